@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from crewlet.version import __version__
 
 if TYPE_CHECKING:
+    from crewlet.client import AsyncClient, Client
     from crewlet.company import Company, NodeSettings, load_company
     from crewlet.errors import TurnStopped
     from crewlet.node import Node
@@ -34,6 +35,8 @@ _MODULE_OF = {
     "Abandon": "crewlet.turn",
     "Ack": "crewlet.turn",
     "Answered": "crewlet.turn",
+    "AsyncClient": "crewlet.client",
+    "Client": "crewlet.client",
     "Company": "crewlet.company",
     "Defer": "crewlet.turn",
     "Misconfigured": "crewlet.turn",
@@ -54,6 +57,8 @@ __all__ = [
     "Abandon",
     "Ack",
     "Answered",
+    "AsyncClient",
+    "Client",
     "Company",
     "Defer",
     "Misconfigured",

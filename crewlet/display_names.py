@@ -163,3 +163,10 @@ WORDS: Final[Mapping[str, Mapping[str, str]]] = {
 def word(kind: str, name: str) -> str:
     """Return the plain words for a wire name: `word("outcome", "ack")` is `done`."""
     return WORDS[kind].get(name) or re.sub(r"[_.]+", " ", name)
+
+
+def outcome_text(handle: str, outcome: str, reason: str) -> str:
+    """Say what a seat did with a task."""
+    if outcome == "dead_letter":
+        return reason
+    return ": ".join(filter(None, (f"{handle} {word('did', outcome)}", reason)))

@@ -19,6 +19,8 @@ class CrewletError(Exception):
 
     code: ClassVar[str] = "error"
     blame: ClassVar[Blame] = "node"
+    id: str = ""
+    """The id of the task, if a `Client` has raised the error after it tried to send one."""
 
 
 class ConfigError(CrewletError):
@@ -41,12 +43,17 @@ class PublishUnknown(CrewletError):
     code = "unknown"
     blame = "peer"
 
-    def __init__(self, message_id: str, topic: str, waited_s: float) -> None:
+    def __init__(self, message_id: str, topic: str, waited_s: float, text: str = "") -> None:
         super().__init__(
-            f"the broker did not say within {waited_s:.0f} s whether it stored message "
+            text
+            or f"the broker did not say within {waited_s:.0f} s whether it stored message "
             f"{message_id} on {topic}; publishing it again under this id is safe"
         )
         self.message_id = message_id
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """A pool of processes hangs on a worker's error that it cannot rebuild."""
+        return type(self), (self.message_id, "", 0.0, str(self)), vars(self)
 
 
 class StoreUnavailable(CrewletError):
@@ -78,7 +85,7 @@ class NodeRefused(CrewletError):
 
 
 class TaskFailed(CrewletError):
-    """The task of `Node.request` has ended without an answer.
+    """The task of a `request` has ended without an answer.
 
     `outcome` is `dead_letter`, `abandon` or `stopped`.
     """
@@ -90,6 +97,13 @@ class TaskFailed(CrewletError):
         super().__init__(message)
         self.outcome = outcome
         self.event_id = event_id
+
+
+class TaskTimeout(CrewletError, TimeoutError):
+    """A client's task is stored and has no answer yet. A call with its `id` waits again."""
+
+    code = "task_timeout"
+    blame = "peer"
 
 
 class TurnStopped(CrewletError):

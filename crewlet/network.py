@@ -77,11 +77,12 @@ class Route:
     variable: str = ""
     proxy: str | None = field(default=None, repr=False)
 
-    def transport(self, library: ModuleType, **options: Any) -> Any:
+    def transport(self, library: ModuleType, *, blocking: bool = False, **options: Any) -> Any:
         """Return a pool of connections of `httpx` or `httpx2`. Raises NetworkSetupError."""
         try:
             proxy = self.proxy and library.Proxy(self.proxy, ssl_context=self.proxy_tls)
-            return library.AsyncHTTPTransport(proxy=proxy, verify=self.tls, **options)
+            pool = library.HTTPTransport if blocking else library.AsyncHTTPTransport
+            return pool(proxy=proxy, verify=self.tls, **options)
         except (library.InvalidURL, ValueError, ImportError) as error:
             why = "needs the package socksio" if isinstance(error, ImportError) else "is invalid"
             fix = f"correct {self.variable} or add the endpoint to NO_PROXY, and restart the node"

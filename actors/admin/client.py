@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
 import os
 import select
 import socket
+import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -57,20 +59,25 @@ class AdminClient:
     def __init__(self, data_dir: Path | str) -> None:
         self._data_dir = Path(data_dir)
 
-    def call(self, verb: str, args: Mapping[str, object] | None = None) -> Iterator[Any]:
+    def call(
+        self, verb: str, args: Mapping[str, object] | None = None, *, within_s: float = math.inf
+    ) -> Iterator[Any]:
         """Yield the decoded rows of the reply as they arrive. Integers of any size stay exact.
 
-        Raises NotRunning, CallFailed or NoAnswer, before or after any row.
+        Raises NotRunning, CallFailed or NoAnswer, before or after any row. NoAnswer also ends a
+        call that has taken `within_s`.
         """
-        for row in self.call_raw(verb, args):
+        for row in self.call_raw(verb, args, within_s=within_s):
             yield json.loads(row)
 
-    async def acall(self, verb: str, args: Mapping[str, object] | None = None) -> list[Any]:
+    async def acall(
+        self, verb: str, args: Mapping[str, object] | None = None, *, within_s: float = math.inf
+    ) -> list[Any]:
         """`call` for asynchronous code: return all rows. It needs no thread."""
         request = frames.encode_request(verb, args or {})
         with self._connect() as connection:  # a Unix socket connects or fails at once
             connection.setblocking(False)
-            reply = await _exchange(connection, request)
+            reply = await _exchange(connection, request, within_s)
         *lines, _unterminated = reply.split(b"\n")
         return [json.loads(row) for row in _rows(iter(lines))]
 
@@ -81,6 +88,7 @@ class AdminClient:
         *,
         endless: bool = False,
         output: int | None = None,
+        within_s: float = math.inf,
     ) -> Iterator[bytes]:
         """Yield the rows as JSON bytes, exactly as the node wrote them.
 
@@ -89,13 +97,14 @@ class AdminClient:
         arrive.
         """
         request = frames.encode_request(verb, args or {})
+        deadline = time.monotonic() + within_s
         with self._connect() as connection:
             # A node that refuses the call may close early. Its last line gives the reason.
             with contextlib.suppress(ConnectionError):
-                _send(connection, request)
+                _send(connection, request, deadline)
             connection.setblocking(False)
             wait_s = None if endless else SILENCE_S
-            yield from _rows(_lines(connection, wait_s, output))
+            yield from _rows(_lines(connection, wait_s, output, deadline))
 
     def _connect(self) -> socket.socket:
         for path in socket_candidates(self._data_dir):
@@ -124,12 +133,12 @@ class AdminClient:
             raise PermissionError(f"{path} is served by another user")
 
 
-def _send(connection: socket.socket, request: bytes) -> None:
+def _send(connection: socket.socket, request: bytes, deadline: float) -> None:
     """Send the request without hanging if a stopped node lets the socket buffer fill up."""
-    connection.settimeout(LOOK_S)
     rest = memoryview(request)
     silent_s = 0.0
     while rest:
+        connection.settimeout(_next_wait_s(connection, deadline))
         try:
             rest = rest[connection.send(rest) :]
             silent_s = 0.0
@@ -138,14 +147,15 @@ def _send(connection: socket.socket, request: bytes) -> None:
             _check_silence(connection, silent_s, SILENCE_S)
 
 
-async def _exchange(connection: socket.socket, request: bytes) -> bytes:
+async def _exchange(connection: socket.socket, request: bytes, within_s: float) -> bytes:
     """Send the request, and read until the node closes the connection."""
     import asyncio  # the command line would start slower
 
     loop = asyncio.get_running_loop()
+    deadline = loop.time() + within_s
     reply = bytearray()
     try:
-        async with asyncio.timeout(SILENCE_S) as silence:
+        async with asyncio.timeout(min(SILENCE_S, within_s)) as silence:
             with contextlib.suppress(ConnectionError):  # as in `call_raw`
                 await loop.sock_sendall(connection, request)
             with contextlib.suppress(ConnectionError):
@@ -153,9 +163,9 @@ async def _exchange(connection: socket.socket, request: bytes) -> bytes:
                     reply += data
                     if len(reply) > frames.MAX_FRAME_BYTES:
                         raise NoAnswer(f"a reply of more than {frames.MAX_FRAME_BYTES} bytes")
-                    silence.reschedule(loop.time() + SILENCE_S)
+                    silence.reschedule(min(loop.time() + SILENCE_S, deadline))
     except TimeoutError:
-        _check_silence(connection, SILENCE_S, SILENCE_S)
+        _check_silence(connection, math.inf, min(SILENCE_S, within_s))
     return bytes(reply)
 
 
@@ -180,7 +190,9 @@ def _connect_error(error: OSError) -> str:
     return error.strerror or str(error)
 
 
-def _lines(connection: socket.socket, wait_s: float | None, output: int | None) -> Iterator[bytes]:
+def _lines(
+    connection: socket.socket, wait_s: float | None, output: int | None, deadline: float = math.inf
+) -> Iterator[bytes]:
     """Yield the connection's lines until it closes. An unterminated last line is dropped."""
     poll = select.poll()
     poll.register(connection, select.POLLIN)
@@ -189,7 +201,7 @@ def _lines(connection: socket.socket, wait_s: float | None, output: int | None) 
     pending = bytearray()
     silent_s = 0.0
     while True:
-        ready = poll.poll(LOOK_S * 1000)
+        ready = poll.poll(_next_wait_s(connection, deadline) * 1000)
         silent_s = 0.0 if ready else silent_s + LOOK_S
         if not ready:
             _check_silence(connection, silent_s, wait_s)
@@ -211,6 +223,15 @@ def _lines(connection: socket.socket, wait_s: float | None, output: int | None) 
             yield from map(bytes, complete)
         if len(pending) > frames.MAX_FRAME_BYTES:
             raise NoAnswer(f"a line of more than {frames.MAX_FRAME_BYTES} bytes")
+
+
+def _next_wait_s(connection: socket.socket, deadline: float) -> float:
+    """Raises NoAnswer after the deadline."""
+    left_s = deadline - time.monotonic()
+    if left_s <= 0:
+        pid = peer.pid_of(connection)
+        raise NoAnswer(f"its process {pid} did not answer in time: the command may have run")
+    return min(LOOK_S, left_s)
 
 
 def _check_silence(connection: socket.socket, silent_s: float, wait_s: float | None) -> None:

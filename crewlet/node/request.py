@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from crewlet.broker.queue.publisher import UNKNOWN_AFTER_S
-from crewlet.display_names import word
+from crewlet.display_names import outcome_text
 from crewlet.errors import NodeRefused, TaskFailed
 from crewlet.events import Event
 from crewlet.node.parts import NodeParts
@@ -34,6 +34,4 @@ async def request_answer(node: NodeParts, handle: str, task: Event, timeout_s: f
 
 
 def _text(handle: str, row: Progress) -> str:
-    if row.outcome == "dead_letter":
-        return row.reason
-    return ": ".join(filter(None, (f"{handle} {word('did', row.outcome)}", row.reason)))
+    return outcome_text(handle, row.outcome, row.reason)

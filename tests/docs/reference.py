@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from crewlet import Node, Turn
+from crewlet import Client, Node, Turn
 from crewlet.cli.app import app
 from crewlet.turns.contract.artifact_client import ArtifactClient, DataClient
 from crewlet.turns.contract.page_client import PageClient
@@ -27,6 +27,7 @@ METHODS = {
     "turn.artifacts": ArtifactClient,
     "turn.data": DataClient,
     "node": Node,
+    "client": Client,
 }
 
 

@@ -58,12 +58,14 @@ def test_the_guide_begins_with_the_example() -> None:
 
 @pytest.mark.real
 def test_the_program_of_the_readme_has_the_actors_that_the_docs_show(tmp_path: Path) -> None:
-    (text,) = re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
+    text, call = re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
     shell = [sys.executable, "-m", "crewlet", "shell", "-c", "tree", "-c", "drain"]
     command = [sys.executable, "-u", "-c", text]
     with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as program:
         try:
             assert program.stdout.readline() == "HELLO\n"
+            client = [sys.executable, "-c", f"{call}print(answer)"]
+            assert subprocess.check_output(client, cwd=tmp_path) == b"REFUND ORDER 7\n"
             tree = subprocess.check_output(shell, cwd=tmp_path, text=True, timeout=60)
             assert program.wait(60) == 0
         finally:

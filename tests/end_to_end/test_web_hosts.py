@@ -52,8 +52,7 @@ def serving(folder, command, **variables):
 
 
 def put(client, id, text):
-    while (reply := client.put(f"/tasks/{id}", params={"text": text})).status_code == 503:
-        pass
+    reply = client.put(f"/tasks/{id}", params={"text": text})
     assert reply.status_code == 200, reply.text
     return reply.json()
 
@@ -109,7 +108,7 @@ def test_a_node_in_a_lifespan_keeps_an_answer_across_a_restart(tmp_path):
 @pytest.mark.real
 @pytest.mark.long
 @pytest.mark.timeout(600)
-@pytest.mark.certifies(1430, 1432)
+@pytest.mark.certifies(1430, 1432, 1630)
 def test_each_id_is_one_task_with_one_answer_while_a_node_is_killed(tmp_path):
     def calls():
         return (tmp_path / "calls").read_text().splitlines()

@@ -1,0 +1,299 @@
+"""Decides one call of a client: which node to ask, how long to wait, and when to give up.
+
+It does no I/O. `Client` and `AsyncClient` carry out the steps that it yields.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Generator, Mapping, Sequence
+from dataclasses import dataclass
+from random import SystemRandom
+from typing import Any, Final, TypeVar
+
+import msgspec
+from msgspec import Struct, structs
+
+from crewlet.client.transport import Cause, Miss, Reply, Transport, Verb
+from crewlet.display_names import outcome_text
+from crewlet.errors import (
+    CrewletError,
+    NodeRefused,
+    PublishUnknown,
+    StorageFull,
+    TaskFailed,
+    TaskTimeout,
+)
+from crewlet.events.ids import named_id, new_id
+from crewlet.task_arguments import check_task
+
+FIRST_REPLY_S: Final = 7.0
+"""How long a call tries if no node has ever replied to its client."""
+
+SEND_S: Final = 15.0
+"""The longest wait for the reply to `send`. A node waits 13 s for its broker."""
+
+ANSWER_S: Final = 20.0
+"""How long one `answer` waits on the node, which is the most that the HTTP API allows."""
+
+GRACE_S: Final = 2.0
+"""How late a reply may come, also after the call's deadline."""
+
+RETRY_S: Final = 0.2
+MAX_RETRY_AFTER_S: Final = 60.0
+
+AVOID_S: Final = 30.0
+"""How long calls prefer a rate-limited node to one that has failed."""
+
+MAX_TASK_BYTES: Final = 8_000_000
+"""An event of 8 MiB holds this. A node reports a larger one like a broker's passing failure."""
+
+_random: Final = SystemRandom()
+
+T = TypeVar("T")
+
+
+class Task(Struct, frozen=True):
+    """The arguments of the verb `send`."""
+
+    handle: str
+    text: str
+    sender: str = ""
+    conversation: str = ""
+    id: str | None = None
+
+    def checked(self) -> Task:
+        """Accept what `Node.send` does, and turn it into the text that a handler reads there."""
+        check_task(**structs.asdict(self))
+        task = structs.replace(self, text=_as_text(self.text), sender=_as_text(self.sender))
+        if (size := len(msgspec.json.encode(task))) > MAX_TASK_BYTES:
+            raise NodeRefused(f"the task has {size} bytes as JSON; the limit is {MAX_TASK_BYTES}")
+        return task
+
+
+def _as_text(value: object) -> str:
+    return str(msgspec.to_builtins(value) or "")
+
+
+class Sent(Struct, frozen=True):
+    """A stored task: its `id`, its `event_id`, and whether this id was `repeated`."""
+
+    id: str
+    event_id: str
+    repeated: bool
+
+
+@dataclass(eq=False)
+class Target:
+    """What all calls of a client know about one node. A race between threads costs only a try."""
+
+    transport: Transport
+    has_replied: bool = False
+    retry_at: float = -math.inf
+    avoid_until: float = -math.inf
+    trouble: str = ""
+
+
+class Ask(Struct, frozen=True):
+    transport: Transport
+    verb: Verb
+    args: Mapping[str, Any]
+    within_s: float
+
+
+class Pause(Struct, frozen=True):
+    seconds: float
+
+
+Steps = Generator[Ask | Pause, Reply | None, T]
+"""An `Ask` is answered with its reply, and a `Pause` with None."""
+
+
+class _Stored(Struct):
+    event_id: str
+    repeated: bool
+
+
+class _Progress(Struct):
+    outcome: str
+    final: bool
+    answer: str | None = None
+    reason: str = ""
+
+
+class Call:
+    """One `send` or `request`. Raises NodeRefused or ValueError for a wrong argument."""
+
+    def __init__(
+        self,
+        targets: Sequence[Target],
+        task: Task,
+        limit_s: float,
+        now: Callable[[], float] = time.monotonic,
+    ) -> None:
+        if not limit_s > 0:
+            raise ValueError(f"the time limit {limit_s!r} must be a positive number of seconds")
+        task = task.checked()
+        self._handle = task.handle
+        self._id = task.id or new_id()
+        self._is_new = task.id is None
+        self._task = structs.asdict(task) | {"id": self._id}
+        self._targets = targets
+        self._waited_at = dict.fromkeys(targets, -math.inf)
+        """The nodes that may still serve this call, and when each last had no answer for it."""
+        self._may_be_stored = False
+        self._limit_s = limit_s
+        self._now = now
+        self._began = now()
+
+    def send(self) -> Steps[Sent]:
+        """Send the task until a node confirms it."""
+        while target := (yield from self._next_target()):
+            rows = yield from self._ask(target, "send", self._task, self._send_s(), list[_Stored])
+            if rows:
+                return Sent(self._id, rows[0].event_id, rows[0].repeated and not self._is_new)
+            if self._left_s() <= 0:
+                break
+        raise self._with_id(self._unconfirmed())
+
+    def request(self) -> Steps[str]:
+        """Send the task, then ask for its answer until it has ended."""
+        sent = yield from self.send()
+        self._may_be_stored = True
+        last = ""
+        while target := (yield from self._next_target()):
+            wait_s = min(ANSWER_S, max(self._left_s(), 0.0))
+            args = {"event_id": sent.event_id, "timeout_s": wait_s}
+            rows = yield from self._ask(target, "answer", args, wait_s + GRACE_S, list[_Progress])
+            for row in rows:
+                if row.outcome == "timeout":
+                    # A node that is cut off from its broker says this too, so another is next.
+                    self._waited_at[target] = self._now()
+                elif row.outcome == "ack":
+                    return row.answer or ""
+                elif row.final:
+                    error = TaskFailed(self._text(row), outcome=row.outcome, event_id=sent.event_id)
+                    raise self._with_id(error)
+                else:
+                    last = self._text(row)
+            if self._left_s() <= 0:
+                break
+        raise self._with_id(self._timeout(last))
+
+    # -- one try ----------------------------------------------------------------------
+
+    def _next_target(self) -> Steps[Target | None]:
+        """Wait until the most promising node may be asked. None if the time ends first."""
+        while True:
+            target = min(self._waited_at, key=self._rank)
+            rest_s = target.retry_at - self._now()
+            if rest_s <= 0:
+                return target
+            # The jitter keeps the calls that wait together from asking at the same moment.
+            yield Pause(max(0.0, min(rest_s + _random.uniform(0, RETRY_S), self._left_s())))
+            if self._left_s() <= 0:
+                return None
+
+    def _rank(self, target: Target) -> float:
+        return max(target.retry_at, target.avoid_until, self._waited_at[target])
+
+    def _ask(
+        self,
+        target: Target,
+        verb: Verb,
+        args: Mapping[str, Any],
+        within_s: float,
+        shape: type[list[T]],
+    ) -> Steps[list[T]]:
+        """Return the rows of one try, or none if the call may try again."""
+        reply = _decoded((yield Ask(target.transport, verb, args, within_s)), shape)
+        if isinstance(reply, Miss):
+            self._missed(target, reply)
+            return []
+        target.has_replied = True
+        target.avoid_until = -math.inf
+        if target.retry_at <= self._now():
+            target.trouble = ""
+        return reply
+
+    def _missed(self, target: Target, miss: Miss) -> None:
+        if miss.cause not in (Cause.DOWN, Cause.SILENT, Cause.UNFIT):
+            target.has_replied = True
+        if miss.cause in (Cause.SILENT, Cause.FAILING):
+            self._may_be_stored = True
+        if miss.cause in (Cause.REFUSED, Cause.FULL):
+            kind = StorageFull if miss.cause is Cause.FULL else NodeRefused
+            raise self._refusal(kind, f"{target.transport.name}: {miss.reason}")
+        target.trouble = miss.reason
+        rest_s = min(max(RETRY_S, miss.retry_after_s), MAX_RETRY_AFTER_S)
+        target.retry_at = max(target.retry_at, self._now() + rest_s)
+        is_healthy = miss.cause is Cause.LIMITED
+        target.avoid_until = -math.inf if is_healthy else target.retry_at + AVOID_S
+        if miss.cause is Cause.UNFIT:
+            del self._waited_at[target]
+            if not self._waited_at:
+                raise self._refusal(NodeRefused, self._troubles())
+
+    # -- time -------------------------------------------------------------------------
+
+    def _knows_a_node(self) -> bool:
+        return any(target.has_replied for target in self._targets)
+
+    def _allowed_s(self) -> float:
+        return self._limit_s if self._knows_a_node() else min(self._limit_s, FIRST_REPLY_S)
+
+    def _left_s(self) -> float:
+        return self._began + self._allowed_s() - self._now()
+
+    def _send_s(self) -> float:
+        """A silent node leaves time for the others, and a short call still gets its reply."""
+        share_s = max(self._allowed_s(), FIRST_REPLY_S) / len(self._targets)
+        return min(SEND_S, share_s, max(self._left_s(), GRACE_S))
+
+    # -- errors -----------------------------------------------------------------------
+
+    def _unconfirmed(self) -> CrewletError:
+        waited_s = self._allowed_s()
+        if not (self._may_be_stored or self._knows_a_node()):
+            fix = "start the node, or correct its address"
+            return NodeRefused(f"no node replied within {waited_s:g} s ({self._troubles()}); {fix}")
+        text = (
+            f"no node confirmed the task within {waited_s:g} s ({self._troubles()}); "
+            f"a call with id={self._id!r} is safe to repeat"
+        )
+        return PublishUnknown(named_id(self._handle, self._id), "", waited_s, text)
+
+    def _timeout(self, last: str) -> TaskTimeout:
+        parts = (
+            f"{self._handle} did not answer within {self._limit_s:g} s",
+            f"the task is stored, and a call with id={self._id!r} waits for it again",
+            f"last: {last}" if last else "",
+            self._troubles(),
+        )
+        return TaskTimeout("; ".join(filter(None, parts)))
+
+    def _refusal(self, kind: type[CrewletError], text: str) -> CrewletError:
+        if self._may_be_stored:
+            text += f"; an earlier try may have stored the task, with id={self._id!r}"
+        return self._with_id(kind(text))
+
+    def _with_id(self, error: CrewletError) -> CrewletError:
+        error.id = self._id
+        return error
+
+    def _troubles(self) -> str:
+        troubled = (target for target in self._targets if target.trouble)
+        return "; ".join(f"{target.transport.name}: {target.trouble}" for target in troubled)
+
+    def _text(self, row: _Progress) -> str:
+        return outcome_text(self._handle, row.outcome, row.reason)
+
+
+def _decoded(reply: Reply | None, shape: type[list[T]]) -> list[T] | Miss:
+    if isinstance(reply, Miss):
+        return reply
+    try:
+        return msgspec.convert(reply, shape) or Miss(Cause.FAILING, "the node is stopping")
+    except msgspec.ValidationError as error:
+        return Miss(Cause.UNFIT, f"not a reply of a node: {error}")

@@ -1,0 +1,139 @@
+"""`Client` and `AsyncClient`: they carry out the steps of a `Call`."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import time
+from pathlib import Path
+from typing import TypeVar, cast
+
+from crewlet.client.call import Call, Pause, Sent, Steps, Target, Task
+from crewlet.client.over_socket import SocketTransport
+from crewlet.client.transport import Transport
+
+T = TypeVar("T")
+
+
+class Client:
+    """Calls seats from any process: `Client(".crewlet").request("dev", "hello")`.
+
+    `nodes` are data folders or URLs of one company, by default `.crewlet`. A URL needs an
+    operator's `token`. Threads and forked children can share a client, and it needs no closing.
+    """
+
+    def __init__(self, *nodes: str | os.PathLike[str], token: str | None = None) -> None:
+        self._targets = _targets(nodes, token)
+
+    def send(
+        self,
+        handle: str,
+        text: str,
+        *,
+        sender: str = "",
+        conversation: str = "",
+        within_s: float = 60.0,
+        id: str | None = None,
+    ) -> Sent:
+        """Put a task into a seat's inbox and return once it is stored.
+
+        For seven days, calls with the same `id` for a seat are one task. Raises NodeRefused for a
+        wrong token, seat, argument or address, StorageFull if the broker's disk has no room, and
+        PublishUnknown if no node confirms within `within_s`. An error has the task's `id`."""
+        task = Task(handle, text, sender, conversation, id)
+        return _run(Call(self._targets, task, within_s).send())
+
+    def request(
+        self,
+        handle: str,
+        text: str,
+        *,
+        conversation: str = "",
+        sender: str = "",
+        timeout_s: float = 600.0,
+        id: str | None = None,
+    ) -> str:
+        """`send` a task and return its answer, also if nodes stop or restart meanwhile.
+
+        Raises the errors of `send`, and TaskFailed if the task ends without an answer. After
+        `timeout_s` it raises TaskTimeout, a TimeoutError; a call with the same `id` waits again."""
+        task = Task(handle, text, sender, conversation, id)
+        return _run(Call(self._targets, task, timeout_s).request())
+
+
+class AsyncClient:
+    """`Client` for asyncio, on any event loop. A cancelled call does not stop its task."""
+
+    def __init__(self, *nodes: str | os.PathLike[str], token: str | None = None) -> None:
+        self._targets = _targets(nodes, token)
+
+    async def send(
+        self,
+        handle: str,
+        text: str,
+        *,
+        sender: str = "",
+        conversation: str = "",
+        within_s: float = 60.0,
+        id: str | None = None,
+    ) -> Sent:
+        """See `Client.send`."""
+        task = Task(handle, text, sender, conversation, id)
+        return await _run_async(Call(self._targets, task, within_s).send())
+
+    async def request(
+        self,
+        handle: str,
+        text: str,
+        *,
+        conversation: str = "",
+        sender: str = "",
+        timeout_s: float = 600.0,
+        id: str | None = None,
+    ) -> str:
+        """See `Client.request`."""
+        task = Task(handle, text, sender, conversation, id)
+        return await _run_async(Call(self._targets, task, timeout_s).request())
+
+
+def _run(steps: Steps[T]) -> T:
+    try:
+        step = next(steps)
+        while True:
+            if isinstance(step, Pause):
+                time.sleep(step.seconds)
+                step = next(steps)
+            else:
+                step = steps.send(step.transport.call(step.verb, step.args, step.within_s))
+    except StopIteration as end:
+        return cast(T, end.value)
+
+
+async def _run_async(steps: Steps[T]) -> T:
+    try:
+        step = next(steps)
+        while True:
+            if isinstance(step, Pause):
+                await asyncio.sleep(step.seconds)
+                step = next(steps)
+            else:
+                step = steps.send(await step.transport.acall(step.verb, step.args, step.within_s))
+    except StopIteration as end:
+        return cast(T, end.value)
+
+
+def _targets(nodes: tuple[str | os.PathLike[str], ...], token: str | None) -> list[Target]:
+    return [Target(_transport(node, token)) for node in nodes or (".crewlet",)]
+
+
+def _transport(node: str | os.PathLike[str], token: str | None) -> Transport:
+    if isinstance(node, str) and "://" in node:
+        from crewlet.client.over_http import HttpTransport  # httpx is slow to import
+
+        return HttpTransport(node, token)
+    if isinstance(node, str) and re.fullmatch(r"[\w.-]+:\d+/?", node):
+        raise ValueError(f"write the URL as http://{node}, or the folder as ./{node}")
+    if isinstance(node, str) and re.fullmatch(r"crewlet_[^/]{40,}", node):  # errors name each node
+        raise ValueError("pass the token as `token=`")
+    return SocketTransport(Path(node))

@@ -1,0 +1,144 @@
+"""Reaches a node through its HTTP API, also behind a proxy."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Mapping
+from contextlib import aclosing, closing, suppress
+from email.utils import parsedate_to_datetime
+from typing import Any, Final
+
+import httpx
+import msgspec
+
+from actors.admin.protocol import MAX_FRAME_BYTES
+from crewlet import network
+from crewlet.client.transport import Cause, Miss, Reply, Verb, miss_of
+
+CONNECT_S: Final = 2.5
+
+_TOO_LONG: Final = Miss(Cause.UNFIT, f"a reply of more than {MAX_FRAME_BYTES} bytes")
+
+
+class _Body(msgspec.Struct):
+    rows: list[Any] | None = None
+    error: str = ""
+    message: str = ""
+
+
+class HttpTransport:
+    """Raises ValueError for a malformed URL or token, without quoting it."""
+
+    def __init__(self, url: str, token: str | None) -> None:
+        _check_url(url)
+        self.name = url.rstrip("/")
+        self._route = network.route(url)
+        self._has_served = False
+        self._headers: dict[str, str] = {}
+        if token := (token or "").strip():
+            if not (token.isascii() and token.isprintable()):
+                raise ValueError("a token is one line, as `crewlet token create` prints it")
+            self._headers["authorization"] = f"Bearer {token}"
+
+    def call(self, verb: Verb, args: Mapping[str, Any], within_s: float) -> Reply:
+        deadline = time.monotonic() + within_s
+        request = self._request(verb, args, within_s)
+        body = bytearray()
+        try:
+            with (
+                self._route.transport(httpx, blocking=True) as pool,
+                closing(pool.handle_request(request)) as response,
+            ):
+                for chunk in response.iter_bytes():
+                    body += chunk
+                    if len(body) > MAX_FRAME_BYTES:
+                        return _TOO_LONG
+                    if time.monotonic() > deadline:  # httpx limits only each single read
+                        raise TimeoutError
+        except (httpx.HTTPError, OSError) as error:
+            return self._miss(error)
+        return self._reply(response, body)
+
+    async def acall(self, verb: Verb, args: Mapping[str, Any], within_s: float) -> Reply:
+        request = self._request(verb, args, within_s)
+        body = bytearray()
+        try:
+            async with (
+                asyncio.timeout(within_s),
+                self._route.transport(httpx) as pool,
+                aclosing(await pool.handle_async_request(request)) as response,
+            ):
+                async for chunk in response.aiter_bytes():
+                    body += chunk
+                    if len(body) > MAX_FRAME_BYTES:
+                        return _TOO_LONG
+        except (httpx.HTTPError, OSError) as error:
+            return self._miss(error)
+        return self._reply(response, body)
+
+    def _request(self, verb: Verb, args: Mapping[str, Any], within_s: float) -> httpx.Request:
+        timeout = httpx.Timeout(within_s, connect=min(CONNECT_S, within_s))
+        limits = {"timeout": timeout.as_dict()}
+        if verb == "answer":
+            url = f"{self.name}/answers/{args['event_id']}?timeout_s={args['timeout_s']}"
+            return httpx.Request("GET", url, headers=self._headers, extensions=limits)
+        return httpx.Request(
+            "POST",
+            f"{self.name}/acts/{verb}",
+            content=msgspec.json.encode(args),
+            headers={**self._headers, "content-type": "application/json"},
+            extensions=limits,
+        )
+
+    def _reply(self, response: httpx.Response, content: bytearray) -> Reply:
+        try:
+            body = msgspec.json.decode(content, type=_Body)
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+            body = _Body()
+        if response.is_success and body.rows is not None:
+            self._has_served = True
+            return body.rows
+        status = response.status_code
+        temporary = response.is_server_error or status in (408, 429)
+        wait_s = _seconds_in(response.headers.get("retry-after", ""))
+        if body.error and body.message and status != 404:
+            return miss_of(body.error, body.message, temporary=temporary, retry_after_s=wait_s)
+        reason = f"HTTP {status} {response.reason_phrase}{self._through}, not from a node's API"
+        # A proxy may drop its route while the node restarts.
+        if temporary or (status == 404 and self._has_served):
+            return Miss(Cause.SILENT, reason, wait_s)
+        if status in (401, 403, 413):
+            return Miss(Cause.REFUSED, reason)
+        return Miss(Cause.UNFIT, f"{reason}: use the address of the dashboard")
+
+    def _miss(self, error: Exception) -> Miss:
+        if wrong := network.setup_error(error):
+            fix = wrong.fix.replace("restart the node", "restart this program")
+            return Miss(Cause.UNFIT, f"{wrong}; {fix}")
+        if isinstance(error, httpx.ConnectError | httpx.ConnectTimeout | httpx.ProxyError):
+            return Miss(Cause.DOWN, f"no connection{self._through}: {str(error) or 'timed out'}")
+        return Miss(Cause.SILENT, f"no reply{self._through}: {network.describe(error)}")
+
+    @property
+    def _through(self) -> str:
+        return f" through the proxy in {self._route.variable}" if self._route.proxy else ""
+
+
+def _check_url(url: str) -> None:
+    with suppress(httpx.InvalidURL):
+        parts = httpx.URL(url)
+        has_more = parts.userinfo or parts.query or parts.fragment
+        if parts.scheme in ("http", "https") and parts.host and not has_more:
+            return
+    raise ValueError("a node's URL is like http://127.0.0.1:18400, without a login, `?` or `#`")
+
+
+def _seconds_in(retry_after: str) -> float:
+    """The header has seconds or a date. Anything else counts as 0."""
+    if retry_after.isdecimal():
+        return float(retry_after)
+    try:
+        return parsedate_to_datetime(retry_after).timestamp() - time.time()
+    except (ValueError, OverflowError):
+        return 0.0

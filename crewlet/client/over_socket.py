@@ -1,0 +1,40 @@
+"""Reaches a node of this machine through the socket of its data folder."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from actors.admin import AdminClient, CallFailed, NoAnswer, NotRunning
+from crewlet.client.transport import Cause, Miss, Reply, Verb, miss_of
+
+_ERRORS: Final = (CallFailed, NoAnswer, NotRunning, OSError)
+
+
+class SocketTransport:
+    def __init__(self, data: Path) -> None:
+        self.name = str(data.expanduser().absolute())  # a server may change its folder later
+        self._admin = AdminClient(self.name)
+
+    def call(self, verb: Verb, args: Mapping[str, Any], within_s: float) -> Reply:
+        try:
+            return list(self._admin.call(verb, args, within_s=within_s))
+        except _ERRORS as error:
+            return _miss(error)
+
+    async def acall(self, verb: Verb, args: Mapping[str, Any], within_s: float) -> Reply:
+        try:
+            return await self._admin.acall(verb, args, within_s=within_s)
+        except _ERRORS as error:
+            return _miss(error)
+
+
+def _miss(error: Exception) -> Miss:
+    match error:
+        case CallFailed(failure=failure):
+            return miss_of(failure.code, failure.message, temporary=failure.exit == 1)
+        case NotRunning():
+            return Miss(Cause.DOWN, "no node runs on this data folder")
+        case _:
+            return Miss(Cause.SILENT, str(error))
