@@ -1,4 +1,4 @@
-"""DBOS, Temporal and an embedded node as subjects of `turns`: one step that does nothing.
+"""DBOS, Temporal and calls of a seat as subjects of `turns`: one step that does nothing.
 
 `python -m benchmarks.peers.workflows NAME LOAD` is the peer's process. It starts the peer's server,
 runs the worker and the callers, and prints the figures as JSON. The callers use the peer's client
@@ -38,6 +38,7 @@ class Peer(NamedTuple):
 PEERS: Final[Mapping[str, Peer]] = {
     "crewlet, request": Peer("embedded_node:requests", "crewlet"),
     "crewlet, request with id": Peer("embedded_node:named_requests", "crewlet"),
+    "crewlet, AsyncClient on the socket": Peer("socket_client:requests", "crewlet"),
     "dbos, sqlite": Peer("dbos_app:on_sqlite", "dbos"),
     "dbos, postgres": Peer("dbos_app:on_postgres", "dbos", ("initdb", "postgres")),
     "dbos, postgres, webhook": Peer("dbos_webhook:on_postgres", "dbos", ("initdb", "postgres")),
