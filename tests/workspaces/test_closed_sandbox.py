@@ -201,6 +201,28 @@ def test_with_read_a_command_sees_only_what_is_listed(tmp_path, origin, monkeypa
 
 @needs_bwrap
 @pytest.mark.certifies(365)
+@pytest.mark.parametrize(("home", "repo"), [(".", "seed"), ("seed", ".")])
+def test_of_your_own_checkout_a_command_sees_only_git_tools_and_what_is_listed(
+    tmp_path, origin, home, repo, monkeypatch
+) -> None:
+    own = tmp_path / "seed"
+    sh(
+        own,
+        "echo key > .env.local; echo listed > rows; "
+        f"{sys.executable} -m venv --without-pip .venv; "
+        "mkdir -p node_modules/.bin node_modules/lint; cd node_modules; "
+        "echo 'echo linted' > lint/run; chmod +x lint/run; ln -s ../lint/run .bin/lint",
+    )
+    monkeypatch.setenv("PATH", f"{own}/.venv/bin:{own}/node_modules/.bin", prepend=":")
+    script = "git fetch -q && git push -q origin HEAD:refs/heads/new && echo pushed"
+    script += "; lint; python -c 'import sys; print(sys.prefix)'"
+    script += f"; cd {own}; cat .env.local README rows 2>&-"
+    said = Turns(tmp_path / home, script, repo=repo, read=[f"{repo}/rows"]).said
+    assert said.split() == ["pushed", "linted", f"{own}/.venv", "listed"]
+
+
+@needs_bwrap
+@pytest.mark.certifies(365)
 def test_a_command_is_ended_at_its_limits(tmp_path, origin) -> None:
     hungry = f"{sys.executable} -Sc 'import signal; x = b\"x\" * 2**26; signal.pause()'"
     many = "for n in $(seq 30); do sleep 99 & done; wait"

@@ -93,7 +93,8 @@ def _fix_for(turn: Turn, ended: Ended) -> str:
     if refused := fix_of_refused_host(turn):
         return f"{refused}, or correct the command"
     return (
-        "correct the command or raise `timeout_s`; list the hosts it needs in `workspace.network`"
+        "correct the command or raise `timeout_s`; list the hosts it needs in `workspace.network`,"
+        " and the files outside its checkout in `workspace.read`"
     )
 
 
