@@ -29,15 +29,19 @@ sys.meta_path[:] = [
 """
 
 
-def checkout(folder: Path, commit: str = RELEASE) -> Path:
-    """Extract a release into `folder` and return it. Skips the test without git history."""
-    command = ["git", "-C", str(ROOT), "archive", commit]
+def archive(commit: str, *paths: str) -> bytes:
+    """Return a release's files as a tar archive. Skips the test without git history."""
+    command = ["git", "-C", str(ROOT), "archive", commit, *paths]
     try:
-        archive = subprocess.run(command, capture_output=True, check=True).stdout
+        return subprocess.run(command, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError):
         pytest.skip(f"This test needs commit {commit}; run it in a clone with full git history.")
+
+
+def checkout(folder: Path, commit: str = RELEASE) -> Path:
+    """Extract a release into `folder` and return it. Skips the test without git history."""
     folder.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["tar", "-x", "-C", str(folder)], input=archive, check=True)
+    subprocess.run(["tar", "-x", "-C", str(folder)], input=archive(commit), check=True)
     (folder / "sitecustomize.py").write_text(SITECUSTOMIZE)
     return folder
 

@@ -6,37 +6,56 @@ module imports no longer, and whose code still exists.
 
 from __future__ import annotations
 
-import ast
+import io
+import re
 import sys
-import tempfile
+import tarfile
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 
 import actors.compat
 import crewlet.compat
-from tests.released.checkout import RELEASE, ROOT, checkout
+from tests.released.checkout import RELEASE, ROOT, archive
 from tests.released.record import LATER
 
 TABLES = {"actors": actors.compat.ALIASES, "crewlet": crewlet.compat.ALIASES}
+COMMITS = (RELEASE, *(commit for _, commit, _ in LATER))
 HEADER = """\
 # A released module, and the names that it imported and imports no longer, as NAME=MODULE[:NAME].
 # Written by `python -m tests.released.list_imports`.
 """
 
+IMPORT = re.compile(rf"\nfrom ((?:{'|'.join(TABLES)})\b[\w.]*) import (\([^)]*|.*)")
+"""Parsing each file of each release would be too slow for `make test`."""
 
-def imports_in(root: Path) -> Iterator[tuple[str, str, str, str]]:
+
+def imports_in(commit: str) -> Iterator[tuple[str, str, str, str]]:
     """Yield a module, a name that it has imported, and the module and name of its origin."""
-    for path in sorted(path for package in TABLES for path in (root / package).rglob("*.py")):
-        module = ".".join(path.relative_to(root).with_suffix("").parts).removesuffix(".__init__")
-        for node in ast.parse(path.read_bytes()).body if path.stem != "__main__" else ():
-            if isinstance(node, ast.ImportFrom) and (node.module or "").split(".")[0] in TABLES:
-                for one in node.names:
-                    yield module, one.asname or one.name, node.module, one.name
+    sources = archive(commit, *(f"{package}/*.py" for package in TABLES))
+    with tarfile.open(fileobj=io.BytesIO(sources)) as files:
+        for file in files:
+            if file.isfile() and not file.name.endswith("__main__.py"):
+                module = file.name.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+                for found in imports_of(files.extractfile(file).read().decode()):
+                    yield module, *found
 
 
+@cache
+def imports_of(source: str) -> list[tuple[str, str, str]]:
+    for quotes in ("'''", '"""'):  # a template's imports are only text
+        source = "".join(source.split(quotes)[::2])
+    return [
+        (alias or name, home, name)
+        for home, names in IMPORT.findall(f"\n{source}")
+        for name, alias in re.findall(r"(\w+)(?: as (\w+))?", re.sub("#.*", "", names))
+    ]
+
+
+@cache
 def is_lost(module: str, name: str, home: str, original: str) -> bool:
     if module.startswith("crewlet.adapters.for_"):  # it imports only with its framework
         return False
@@ -47,14 +66,14 @@ def is_lost(module: str, name: str, home: str, original: str) -> bool:
 
 
 def main(target: Path) -> None:
+    """It empties the tables that were read from these files."""
     for table in TABLES.values():
         table.imported.clear()
     lost: dict[str, dict[str, str]] = defaultdict(dict)
-    for commit in (RELEASE, *(commit for _, commit, _ in LATER)):
-        with tempfile.TemporaryDirectory() as folder:
-            for module, name, home, original in imports_in(checkout(Path(folder), commit)):
-                if is_lost(module, name, home, original):
-                    lost[module][name] = home if original == name else f"{home}:{original}"
+    for commit in COMMITS:
+        for module, name, home, original in imports_in(commit):
+            if is_lost(module, name, home, original):
+                lost[module][name] = home if original == name else f"{home}:{original}"
     for package in TABLES:
         lines = [
             " ".join([module, *map("=".join, sorted(names.items()))]) + "\n"

@@ -18,6 +18,7 @@ import pytest
 import actors.compat
 import crewlet.compat
 from actors.aliases import AliasFinder
+from tests.released import list_imports
 from tests.released.checkout import checkout
 from tests.released.list_names import defined, documented
 
@@ -200,13 +201,28 @@ def test_a_name_that_a_released_module_only_imported_is_still_there(module, name
 
 
 @pytest.mark.long
-def test_the_lists_of_such_names_are_current(tmp_path: Path):
-    checkout(tmp_path / "release")  # skips without the history
-    command = [sys.executable, "-m", "tests.released.list_imports", tmp_path]
-    subprocess.run(command, cwd=ROOT, check=True)
+def test_the_lists_of_such_names_are_current(tmp_path: Path, monkeypatch):
+    for table in TABLES.values():
+        monkeypatch.setattr(table, "imported", {})
+    list_imports.main(tmp_path)
     for path in (f"{package}/compat.txt" for package in TABLES):
         is_current = (ROOT / path).read_text() == (tmp_path / path).read_text()
         assert is_current, "run `python -m tests.released.list_imports`"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("commit", list_imports.COMMITS)
+def test_the_search_for_imports_agrees_with_the_parser(commit, tmp_path: Path):
+    root = checkout(tmp_path, commit)
+    for path in (path for package in TABLES for path in (root / package).rglob("*.py")):
+        source = path.read_text(encoding="utf-8")
+        parsed = [
+            (one.asname or one.name, node.module, one.name)
+            for node in ast.parse(source).body
+            if isinstance(node, ast.ImportFrom) and node.module.partition(".")[0] in TABLES
+            for one in node.names
+        ]
+        assert list_imports.imports_of(source) == parsed, path
 
 
 def test_unknown_names_fail_as_usual():
