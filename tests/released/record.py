@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 
 from tests.released.checkout import (
+    LAST_RELEASE,
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
     WITH_LANDINGS,
@@ -25,9 +26,10 @@ LATER = (
     ("0.3", RELEASE_WITH_PEOPLE, "team"),
     ("078e6b54", WITH_MERGES, "merges"),
     ("e80f399e", WITH_LANDINGS, "landings"),
+    ("0.5", LAST_RELEASE, "calls"),
 )
-"""The version, commit and program of each release after the first. Two releases call themselves
-0.3, so the later ones go by their commits."""
+"""The version, commit and program of each release after the first. 0.3.1 and 0.4.0 go by their
+commits."""
 
 # Reads internals of the release, so it is not one of the programs.
 TABLES = """
