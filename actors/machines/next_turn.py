@@ -13,6 +13,13 @@ MAX_WAITING_BYTES: Final = 64 * 1024 * 1024
 """100 of the largest messages would be 800 MiB."""
 
 
+def candidates(waiting: Sequence[Partition], head_starts: Mapping[str, float]) -> list[Partition]:
+    """The partitions that may be next, in order. A single conversation offers only its first."""
+    if len({(one.letters[0].conversation, one.letters[0].is_chat) for one in waiting}) == 1:
+        return [waiting[0]]
+    return in_order(waiting, head_starts)
+
+
 def in_order(waiting: Sequence[Partition], head_starts: Mapping[str, float]) -> list[Partition]:
     """Sort the partitions by age, counting each conversation's head start in seconds.
 
