@@ -31,7 +31,8 @@ TRUST_VARIABLES: Final = (*TRUST_FILES, "SSL_CERT_DIR", "GIT_SSL_CAPATH")
 VARIABLES: Final = (
     *("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"),
     *("http_proxy", "https_proxy", "all_proxy", "no_proxy"),
-    *("NODE_USE_ENV_PROXY", "NODE_USE_SYSTEM_CA", "UV_NATIVE_TLS"),
+    *("NODE_USE_ENV_PROXY", "NODE_USE_SYSTEM_CA"),
+    *("UV_NATIVE_TLS", "UV_SYSTEM_CERTS", "UV_TLS_CA_STORE"),
     *TRUST_VARIABLES,
 )
 """What a process needs of the node's environment to reach the network as the node does."""

@@ -98,6 +98,7 @@ def test_a_short_secret_takes_only_its_own_variables() -> None:
 def test_the_basic_variables_reach_the_network_and_nothing_else() -> None:
     basic = ("NODE_EXTRA_CA_CERTS", "https_proxy", "NO_PROXY", "REQUESTS_CA_BUNDLE", "HOME")
     basic += ("SSL_CERT_FILE", "CURL_CA_BUNDLE", "GIT_SSL_CAINFO")
+    basic += ("UV_NATIVE_TLS", "UV_SYSTEM_CERTS", "UV_TLS_CA_STORE")
     source = dict.fromkeys((*basic, "DATABASE_URL", "GH_TOKEN"), "x")
     assert set(child_environment("basic", named=["GH_TOKEN"], source=source)) == {
         *basic,
