@@ -195,7 +195,8 @@ def is_read(row: Landing) -> bool:
 
 def _seen(row: Landing, given: pull_inputs.Seen) -> Landing:
     _expect_read(row)
-    if row.state not in JUDGED:
+    # Only a claimed item has holds, so a yes to unclaimed work needs a further read.
+    if row.state not in JUDGED or (row.state == "declined" and not row.is_offered):
         return _only_reviews(row, given)
     return queue.after_reading(row, given)
 
