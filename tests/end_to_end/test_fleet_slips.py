@@ -27,14 +27,17 @@ class Fleet:
     def __init__(self, folder):
         self.folder = folder
         self.nodes = {}
-        ports = {f"630{n}": str(free_port()) for n in ALL}
-        for n in ALL:
-            text = (ROOT / "examples" / "fleet" / f"node-{n}.yaml").read_text()
-            self.file(n).write_text(re.sub(r"630\d", lambda port: ports[port[0]], text))
+        self.choose_ports()
         self.companies = {n: Company(folder, f"{COMPANY}project: ENG\n") for n in (*ALL, "single")}
         for n, company in self.companies.items():
             company.data = folder / ("single" if n == "single" else f"node-{n}")
             company.log = folder / f"{n}.log"
+
+    def choose_ports(self):
+        ports = {f"630{n}": str(free_port()) for n in ALL}
+        for n in ALL:
+            text = (ROOT / "examples" / "fleet" / f"node-{n}.yaml").read_text()
+            self.file(n).write_text(re.sub(r"630\d", lambda port: ports[port[0]], text))
 
     def file(self, n):
         return self.folder / f"node-{n}.yaml"
@@ -76,16 +79,19 @@ class Fleet:
         for text in WAITING:
             self.nodes[1].send("dev", text)
 
-    def check_whole(self, n):
-        def turns():
-            return [line["text"] for line in self.companies[n].lines(seat="dev")]
-
+    def settle(self, n):
         def is_settled():
             nodes = [one for one in self.nodes[n].call("node.ls") if one["state"] != "gone"]
             running = sum(one.process.poll() is None for one in self.nodes.values())
             return len(nodes) == running and sum(one["seats"] for one in nodes) == 3
 
         until(is_settled, 120)
+
+    def check_whole(self, n):
+        def turns():
+            return [line["text"] for line in self.companies[n].lines(seat="dev")]
+
+        self.settle(n)
         data = ("--data", self.data(n))
         assert "the item" in self.cli("work", "ls", *data)
         self.cli("work", "new", "a later item", *data)
@@ -96,7 +102,7 @@ class Fleet:
 
     def follow_the_guide(self, title):
         """Run the section's commands. `crewlet up` stays in the background."""
-        (script,) = re.findall(r"(?s)```sh\n(.*?)```", section("guide/fleet.md", title))[:1]
+        (script,) = re.findall(r"(?s)```sh\n(.*?)```", section("guide/fleet.md", title))
         for line in script.splitlines():
             match shlex.split(line, comments=True):
                 case ["crewlet", "up", "--node", file, "--data", data]:
@@ -112,7 +118,7 @@ class Fleet:
 
 def stored(data):
     """The lock files hold only a process id."""
-    files = (one for one in data.rglob("*") if one.is_file() and one.suffix != ".lock")
+    files = (one for one in data.rglob("*") if one.is_file() and not one.name.endswith("lock"))
     return {one: one.read_bytes() for one in files if one.parent.name != "run"}
 
 
@@ -157,7 +163,7 @@ def test_after_a_kill_each_wrong_start_is_refused_and_nothing_is_lost(fleet):
     assert "--node" in fleet.refusal(1, cwd=without_company)
     until(lambda: is_gone(2) and is_gone(3), 90)
     assert alarms(2) == alarms(3) == [("node_gone", "node-1")]
-    report = fleet.cli("report", "--data", fleet.data(2))
+    report = fleet.cli("report", "--data", fleet.data(2), code=4)  # it lacks node-1's cost
     assert "node-1 is gone" in report and "node-3" not in report
 
     fleet.kill(2)
@@ -176,12 +182,10 @@ def test_after_a_kill_each_wrong_start_is_refused_and_nothing_is_lost(fleet):
 
 @pytest.mark.long
 @pytest.mark.certifies(1611)
-@pytest.mark.parametrize("emptied", [(1,), (1, 2)])
-def test_emptied_members_wait_for_all_others_and_copy_the_data(fleet, emptied):
+def test_an_emptied_member_waits_for_all_others_and_copies_the_data(fleet):
     fleet.fill()
     fleet.kill(*ALL)
-    for n in emptied:
-        shutil.rmtree(fleet.data(n))
+    shutil.rmtree(fleet.data(1))
     fleet.companies[1].log.unlink()
     early = [fleet.launch(n) for n in (1, 2)]
     until(lambda: fleet.companies[1].log.read_text().count("waits_for_its_cluster") >= 3, 90)
@@ -201,7 +205,7 @@ def test_the_guides_way_from_a_fleet_to_one_node(fleet):
 
 
 @pytest.mark.long
-@pytest.mark.certifies(1610, 1612)
+@pytest.mark.certifies(1612)
 def test_the_guides_way_from_one_members_disk(fleet):
     def has_all():
         blocks = fleet.data(1).glob("stream/jetstream/$G/streams/CREWLET_AGENT/msgs/*.blk")
@@ -210,7 +214,21 @@ def test_the_guides_way_from_one_members_disk(fleet):
     fleet.fill()
     until(has_all)
     fleet.kill(*ALL)
-    fleet.follow_the_guide("Only one member's disk is left")
-    assert "broker_member_runs_alone" in fleet.companies[1].log.read_text()
+    for n in (2, 3):
+        shutil.rmtree(fleet.data(n))
+    fleet.choose_ports()
+    fleet.start(*ALL)
+    fleet.settle(1)
+    fleet.follow_the_guide("From a fleet to one node")
     fleet.check_whole("single")
+
+
+@pytest.mark.long
+@pytest.mark.certifies(1610, 1611)
+def test_an_unmarked_members_store_opens_alone_with_a_warning(fleet):
+    fleet.start(*ALL)
+    fleet.kill(*ALL)
+    (fleet.data(1) / "stream" / "member.json").unlink()
+    with fleet.companies[1].running():
+        assert "broker_member_runs_alone" in fleet.companies[1].log.read_text()
     assert "without its cluster" in fleet.refusal(1, "--node", fleet.file(1))

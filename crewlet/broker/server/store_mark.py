@@ -59,7 +59,7 @@ def check_member(folder: Path, wanted: Mark | None = None) -> None:
         raise BrokerRefused(
             f"{folder} has run without its cluster, which would drop what it has taken since. If "
             "the other members run, let it finish its messages alone, then start this member with "
-            f"an empty data folder. Otherwise restore a backup of it into a new fleet ({GUIDE})"
+            f"an empty data folder. To join anyway and lose that work, delete its {MARK}"
         )
     if not _has_cluster_files(folder):
         raise BrokerRefused(
@@ -81,9 +81,9 @@ def note_alone(folder: Path) -> None:
     It is not refused, because it may have run alone before stores were marked."""
     if _has_cluster_files(folder):
         note = (
-            "this store was a cluster member's, and now runs alone. If its fleet still runs, this "
-            "is a second company: stop it, and start the member with --node and an empty data "
-            f"folder. Otherwise see {GUIDE}, From a fleet to one node"
+            "this store was a cluster member's, and now runs alone, without some of its streams. "
+            "If its fleet still runs, this is a second company: stop it, and start the member "
+            f"with --node and an empty data folder ({GUIDE})"
         )
         log.warning("broker_member_runs_alone", folder=str(folder), note=note)
         write(folder, Mark(ran_alone=True))
