@@ -221,6 +221,7 @@ def test_the_search_for_imports_agrees_with_the_parser(commit, tmp_path: Path):
             for node in ast.parse(source).body
             if isinstance(node, ast.ImportFrom) and node.module.partition(".")[0] in TABLES
             for one in node.names
+            if one.name != "*"
         ]
         assert list_imports.imports_of(source) == parsed, path
 
