@@ -59,7 +59,7 @@ def mentions(text: str, names: Names | None = None) -> tuple[str, ...]:
     if "@" not in text:
         return ()
     found: dict[str, str] = {}
-    for name in (names or _names)(_visible_text(text[:MAX_SCANNED])):
+    for name in (names or _names)(visible_text(text[:MAX_SCANNED])):
         found.setdefault(name.casefold(), name)
         if len(found) == MAX_MENTIONS:
             break
@@ -81,7 +81,7 @@ def _names(visible: str) -> Iterator[str]:
         yield f"team:{login}/{team}" if team else login + (match["bot"] or "")
 
 
-def _visible_text(text: str) -> str:
+def visible_text(text: str) -> str:
     """Return the text without code, quotes, HTML comments, links and emphasis marks."""
     paragraphs = "\n".join(_prose(text.splitlines())).split("\n\n")
     visible = "\n\n".join(_without_code_spans(paragraph) for paragraph in paragraphs)

@@ -96,3 +96,20 @@ def test_one_loop_makes_one_question_and_its_yes_resumes_both_seats(posts, nodes
         assert all(one.sender not in (t.seat.handle, "ada") for t in resumed for one in t.events)
 
     in_office(test, always_answers, nodes=nodes)
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(1507)
+@pytest.mark.parametrize(("asker", "counts"), [("bob", False), ("ada", True)])
+def test_a_bare_yes_after_another_persons_question_approves_no_call(posts, asker, counts) -> None:
+    async def test(office: Office) -> None:
+        await office.say("bob", "@dev merge")
+        await office.say(asker, "Should we wait?")
+        await office.say("ada", "yes")
+        assert bool(office.made) == counts
+        if not counts:
+            assert "Reply `approve`" in posts[-1][1]
+            await office.say("ada", "Approved, thanks")
+            assert office.made
+
+    in_office(test)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from crewlet.company import check_text, parse_company
-from crewlet.features.approvals.wording import Answer, canonical, read_answer
+from crewlet.features.approvals.grammar import Answer, read_answer
+from crewlet.features.approvals.wording import canonical
 from crewlet.sources import adf, plane
 
 PEOPLE = "{name: Ada, kind: human, manages: [a]}, {name: Bob, kind: human}"

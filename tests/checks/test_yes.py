@@ -39,6 +39,13 @@ ORDERS = {
     "too close to tell": (COMMAND, [copied(6, 99)], True),
     "after a yes in one poll": (COMMAND, [copied(5, 60, is_yes=True), copied(6, 70)], True),
     "copied out of order": (COMMAND, [copied(4, 70), copied(5, 60, is_yes=True)], True),
+    "unseen by a bare yes": (
+        COMMAND,
+        [copied(5, 60, is_yes=True, is_bare=True), copied(6, 50)],
+        True,
+    ),
+    "without a copy": (COMMAND, [copied(0, 99, read_at=at(101))], True),
+    "found before the yes": (COMMAND, [copied(0, 99, read_at=at(99))], False),
     "before a review": (REVIEW, [copied(9, 99)], False),
     "in a review's second": (REVIEW, [copied(1, 100)], True),
     "its own line": (REVIEW, [copied(9, 101, review=7)], False),

@@ -93,7 +93,7 @@ def test_another_writer_is_told_once_that_only_a_review_is_their_yes(forge):
             team.after_reads(pull)
         forge.status(head, "success")
         assert is_asked(team, key, pull)
-        assert str(forge.comments(pull)).count("approve the pull request in a review") == 1
+        assert str(forge.comments(pull)).count("Approve the pull request in a review") == 1
         assert len(team.requests[key]) == 4
 
 
@@ -157,13 +157,13 @@ def test_a_yes_that_is_read_late_answers_no_later_request(forge):
         team.ci(key)
         team.wait(lambda: team.waiting(key))
         forge.fault = None
-        team.wait(lambda: "came before" in str(forge.comments(pull)) or team.on_main("a.txt"))
+        team.wait(lambda: "Nothing is left" in str(forge.comments(pull)) or team.on_main("a.txt"))
         assert stays_open(team, pull)
+        assert "Comment `approve`" in forge.comments(pull)[-1]
 
-        forge.comment("ada", pull, "yes")
+        forge.comment("ada", pull, "approve")
         team.until_state(key, "done")
         assert team.on_main("a.txt") == "two"
-        assert str(forge.comments(pull)).count("came before") == 1
 
 
 @pytest.mark.certifies(1313)
@@ -223,7 +223,7 @@ def test_the_drop_of_its_goal_ends_an_earlier_yes(forge, yes):
 def test_an_edit_of_a_comment_is_a_later_word(forge, is_polled):
     with working(forge, merge="ask") as team:
         key, _, pull, head = opened(team, claim(), "Thank you.", claim(), "I will wait.")
-        said = forge.api("reviewer", "POST", f"issues/{pull}/comments", {"body": "Nice"})
+        said = forge.api("reviewer", "POST", f"issues/{pull}/comments", {"body": "Neat"})
         team.after(key, 2)
         next_second(team)
         forge.approve("reviewer", pull)

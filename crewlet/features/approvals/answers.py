@@ -17,13 +17,17 @@ from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import Event, decode, types
 from crewlet.events.bodies import NotificationSkipped
 from crewlet.events.ids import derived_id
-from crewlet.features.approvals import wording
+from crewlet.features.approvals import grammar, wording
+from crewlet.features.approvals.names import own_names
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.feature import Host
 from crewlet.inbound.acts import Act, act_of
+from crewlet.sources import Notification
+from crewlet.sources.native import TRACKER
 from crewlet.sources.skip_reasons import QUESTION_OF_ANOTHER
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.active import NoRun
+from crewlet.turns.runs.publication import MERGE, publication_of
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.runs.state_machine import IllegalInput, Run
@@ -52,6 +56,8 @@ class TakeVerdicts:
 
     Nor do another seat's question and its yes or no wake a seat that they do not address. Does no
     I/O for a message that is neither, unless the seat has an open request.
+
+    On an item, checks/comments.py takes the answer to a request to merge.
     """
 
     def __init__(self, host: Host, notifier: Notifier) -> None:
@@ -66,9 +72,11 @@ class TakeVerdicts:
         handle = work.seat.handle
         for message in work.messages:
             event = event_of(message)
-            if (act := act_of(event, self._company(), if_said=True)) is None:
-                continue
+            act = act_of(event, self._company(), if_said=True)
             try:
+                await self._note_question(handle, event, work.partition.fence)
+                if act is None:
+                    continue
                 if await self._take(handle, event, act) or await self._skip(handle, event, act):
                     work.finish([message.id])
             except StoreUnavailable as error:
@@ -89,23 +97,20 @@ class TakeVerdicts:
                     oldest.setdefault(conversation_identity(event), event)
         for event in (oldest[name] for name in conversations if name in oldest):
             act = act_of(event, self._company(), if_said=True)
-            if act is None or wording.read_answer(act.said).answer == "text":
+            if act is None or not _may_be_verdict(act):
                 continue
-            if await self._take(handle, event, act, is_quiet=True):
-                now = self._clock.now()
-                await host.ledger.record(
-                    handle, [event.id], turn_id="", node=host.node_id, at=now, fence=fence
-                )
+            if await self._take(handle, event, act, explains=False):
+                await self._record(handle, [event.id], fence)
 
-    async def _take(self, handle: str, event: Event, act: Act, *, is_quiet: bool = False) -> bool:
-        waiting = [run for run in self._runs.of(handle) if run.request and not run.over]
-        if not waiting or (said := self._said_to(handle, act)) is None:
+    async def _take(self, handle: str, event: Event, act: Act, *, explains: bool = True) -> bool:
+        waiting = [run for run in self._runs.of(handle) if _is_taken_here(run) and not run.over]
+        if not waiting or not (act.operator or act.person in self._company().approvers_of(handle)):
             return False
-        run = next((run for run in waiting if _may_answer(run, event, act, said)), None)
-        if run is None or not (said.run_id or _is_only(run, await self._runs.all(), event, said)):
-            if not is_quiet:
-                await self._say_still_open(waiting, event, act, said)
+        if (answered := await self._answered(waiting, event, act)) is None:
+            if explains:
+                await self._say_still_open(waiting, event, act)
             return False
+        run, said = answered
         verdict = Verdict(
             answer=said.answer,
             at=self._clock.now(),
@@ -119,18 +124,58 @@ class TakeVerdicts:
             return False
         return True
 
-    def _said_to(self, handle: str, act: Act) -> wording.Answer | None:
-        may_answer = act.operator or act.person in self._company().approvers_of(handle)
-        return wording.read_answer(act.said) if may_answer else None
+    async def _answered(
+        self, runs: Sequence[Run], event: Event, act: Act
+    ) -> tuple[Run, grammar.Answer] | None:
+        """Return the one of `runs` that the message answers, and how."""
+        for run in (one for one in runs if _was_open(one, event)):
+            said = await self._said_to(run, event, act)
+            if _may_answer(run, act, said):
+                is_clear = said.run_id or _is_only(run, await self._runs.all(), event, said)
+                return (run, said) if is_clear else None
+        return None
 
-    async def _say_still_open(
-        self, waiting: Sequence[Run], event: Event, act: Act, said: wording.Answer
-    ) -> None:
+    async def _said_to(self, run: Run, event: Event, act: Act) -> grammar.Answer:
+        assert run.request is not None
+        if run.request.kind != "approval":
+            return grammar.read_answer(act.said)
+        # The company file need not have the account by which a message addresses the seat.
+        mentioned = grammar.names_in(act.said)
+        is_seats = len(mentioned) == 1 and event.value("why", str, "") == "addressed"
+        names = own_names(self._company(), run.handle, *(mentioned if is_seats else ()))
+        read = grammar.read_comment(act.said, names, for_tool=run.request.tool != MERGE)
+        is_bare = read.meaning == "yes" and not read.run_id
+        if is_bare and await self._host.ledger.worked(run.handle, [_question_id(run, act.person)]):
+            return grammar.Answer("text", act.said)
+        return grammar.answer_of(read)
+
+    async def _note_question(self, handle: str, event: Event, fence: Fence | None) -> None:
+        """After a person's question, the bare `yes` of any other person may answer that."""
+        approvals = [
+            run
+            for run in self._runs.of(handle)
+            if run.request and run.request.kind == "approval"
+            if _is_taken_here(run) and _was_open(run, event)
+        ]
+        act = act_of(event, self._company()) if approvals else None
+        if act is None or act.agent or act.is_bot or not grammar.has_question(_talk(event, act)):
+            return
+        ids = [_question_id(run, one) for run in approvals for one in run.of if one != act.person]
+        if ids:
+            await self._record(handle, ids, fence)
+
+    async def _record(self, handle: str, ids: Sequence[str], fence: Fence | None) -> None:
+        await self._host.ledger.record(
+            handle, ids, turn_id="", node=self._host.node_id, at=self._clock.now(), fence=fence
+        )
+
+    async def _say_still_open(self, waiting: Sequence[Run], event: Event, act: Act) -> None:
         """A loop's question needs no such word, because any act of a person ends it."""
         asked = [run for run in waiting if act.person in run.of and _was_open(run, event)]
-        if not asked or not wording.is_like_an_answer(act.said):
+        if not asked or not grammar.is_like_an_answer(act.said):
             return
-        named = [run for run in await self._runs.all() if run.run_id == said.run_id]
+        run_id = grammar.read_answer(act.said).run_id
+        named = [run for run in await self._runs.all() if run.run_id == run_id]
         meant = {run.run_id for run in named if _was_open(run, event)}
         for run in asked:
             if run.request and run.request.kind != "loop" and meant <= {run.run_id}:
@@ -168,42 +213,63 @@ class TakeVerdicts:
 
     async def _answered_seat(self, handle: str, event: Event, act: Act) -> str:
         """Return the other seat that takes this message for a yes or no, or ''."""
-        if not (act.person or act.operator):
+        if not (act.person or act.operator) or not _may_be_verdict(act):
             return ""
-        if (said := wording.read_answer(act.said)).answer == "text":
-            return ""
-        runs = await self._runs.all()
-        answered = (
-            run.handle
-            for run in runs
-            if run.handle != handle
-            and run.request is not None
-            and _may_answer(run, event, act, said)
-            and (said.run_id or _is_only(run, runs, event, said))
-        )
-        return next(answered, "")
+        others = [run for run in await self._runs.all() if run.handle != handle]
+        answered = await self._answered([*filter(_is_taken_here, others)], event, act)
+        return answered[0].handle if answered and answered[1].answer != "text" else ""
 
 
-def _is_only(run: Run, runs: Sequence[Run], event: Event, said: wording.Answer) -> bool:
+def _is_taken_here(run: Run) -> bool:
+    if run.request is None:
+        return False
+    if run.request.tool != MERGE or not run.origin.conversation_identity.startswith(f"{TRACKER}:"):
+        return True
+    asked = publication_of(MERGE, run.request.arguments)
+    return asked is None or not asked.landing  # 0.3.1 has asked, which had no landings
+
+
+def _may_be_verdict(act: Act) -> bool:
+    read = grammar.read_comment(act.said, grammar.names_in(act.said))
+    answers = (grammar.answer_of(read), grammar.read_answer(act.said))
+    return any(one.answer != "text" for one in answers)
+
+
+def _talk(event: Event, act: Act) -> str:
+    """A review and a guest's comment answer nothing, but they can ask."""
+    found = event.value("notification", Notification, None)
+    if act.said or found is None or not act.is_talk:
+        return act.said
+    return found.body.replace(found.subject, "", 1)
+
+
+def _question_id(run: Run, person: str) -> str:
+    """It is in the ledger once another person than this one has asked something."""
+    return derived_id(run.run_id, run.opened_at.isoformat(), "question", person)
+
+
+def _is_only(run: Run, runs: Sequence[Run], event: Event, said: grammar.Answer) -> bool:
     """Whether the answer can mean no other request, of any seat, that was open at the time.
 
     All seats of a conversation receive the message, and one "yes" must not release two calls.
+    A question comes before a request to merge on its item.
     """
+    is_approval = run.request is not None and run.request.kind == "approval"
     return not any(
         (other.handle, other.run_id) != (run.handle, run.run_id)
         and _was_open(other, event)
         and other.request is not None
+        and (is_approval or _is_taken_here(other))
         and (said.answer != "text" or other.request.kind == "question")
         for other in runs
     )
 
 
-def _may_answer(run: Run, event: Event, act: Act, said: wording.Answer) -> bool:
+def _may_answer(run: Run, act: Act, said: grammar.Answer) -> bool:
     """An operator's comment approves no tool call, because its assistant may have written it."""
     assert run.request is not None
     return (
         (act.person in run.of or (bool(act.operator) and run.request.kind != "approval"))
-        and _was_open(run, event)
         and said.run_id in ("", run.run_id)
         and (said.answer != "text" or run.request.kind == "question")
     )

@@ -7,7 +7,7 @@ from typing import Final
 from actors.admin import Caller, Refused
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import TaskAssigned
-from crewlet.features.approvals import wording
+from crewlet.features.approvals import grammar, wording
 from crewlet.features.approvals.answers import TakeVerdicts, decide
 from crewlet.features.approvals.approvals import Approvals
 from crewlet.features.approvals.loop_guard import LoopGuard
@@ -20,6 +20,7 @@ from crewlet.features.outbound import Poster
 from crewlet.features.people import is_admin
 from crewlet.turns.contract.outcomes import answered
 from crewlet.turns.hooks import TurnHooks
+from crewlet.turns.runs.publication import MERGE
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import Run, RunState
 
@@ -108,7 +109,8 @@ def _check_among(host: Host, allowed: tuple[str, ...], caller: Caller) -> None:
 def verdict_of_approver(host: Host, handle: str, text: str, caller: Caller) -> Verdict:
     """Return the caller's decision on a seat's work, without a request. Raises Refused."""
     _check_among(host, host.company().approvers_of(handle), caller)
-    return _verdict(host, _not_empty(text), caller)
+    text = _not_empty(text)
+    return _verdict(host, text, grammar.read_decision(text), caller)
 
 
 def _not_empty(text: str) -> str:
@@ -118,17 +120,19 @@ def _not_empty(text: str) -> str:
     return text
 
 
-def _verdict(host: Host, text: str, caller: Caller) -> Verdict:
-    said = wording.read_answer(text)
+def _verdict(host: Host, text: str, said: grammar.Answer, caller: Caller) -> Verdict:
     words = text if said.answer == "text" else said.text
     by = caller.user if caller.is_person else f"operator {caller.user}"
     return Verdict(answer=said.answer, at=host.clock.now(), by=by, text=words)
 
 
 async def _decide(host: Host, run: Run, request: Request, text: str, caller: Caller) -> str:
-    if (named := wording.read_answer(text).run_id) not in ("", run.run_id):
-        raise Refused("bad_args", f"the answer names another run: {named}", exit=2)
-    verdict = _verdict(host, text, caller)
+    said = grammar.read_answer(text)
+    if request.kind == "approval":
+        said = grammar.read_decision(text, for_tool=request.tool != MERGE)
+    if said.run_id not in ("", run.run_id):
+        raise Refused("bad_args", f"the answer names another run: {said.run_id}", exit=2)
+    verdict = _verdict(host, text, said, caller)
     await decide(host.runs, run, verdict)
     return wording.effect(request, verdict)
 

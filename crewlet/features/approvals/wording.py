@@ -1,14 +1,12 @@
-"""Reads a person's yes or no, and writes the texts for people and for the model. No I/O."""
+"""Writes the texts about a request, for people and for the model. No I/O."""
 
 from __future__ import annotations
 
 import json
 import re
-from typing import Final, Literal
+from typing import Final
 
-from msgspec import Struct
-
-from crewlet.inbound.quotes import own_and_quoted
+from crewlet.features.approvals.grammar import RUN_ID
 from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.publication import MERGE, publication_of
 from crewlet.turns.runs.request import Request, Verdict
@@ -26,68 +24,11 @@ _CUT: Final = "\n[This is cut; the inbox shows all.]\n"
 
 STILL_OPEN: Final = "That decided nothing, and the question is still open."
 
-_MENTIONS: Final = re.compile(r"(?:(?:@[^\s,:]+|<@[^>]+>|\[~[^\]]+\])[\s,:]*)*")
-_RUN_ID: Final = re.compile(r"`?\b((?:approval|question|loop)-[0-9a-f]{10})\b`?")
-_STYLED: Final = re.compile(
-    r"(?:(`+|\*+|_+|[\"'])|\{\{|\u201c)([^\n]{1,60}?)(?(1)\1|(?:\}\}|\u201d))(?=[\s.!,:;]|\Z)"
-)
-"""Code, emphasis or quotation marks around the first words, as in a copy from the question."""
-
-_YES: Final = re.compile(r"(?:yes|approved?)[\s.!]*", re.IGNORECASE)
-_NO: Final = re.compile(r"no[ \t]*(?:$|[.!,:;\n]\s*(.*))", re.IGNORECASE | re.DOTALL)
-_LIKE_AN_ANSWER: Final = re.compile(
-    r"\W{0,9}(?:y(?:es|eah|ep|up)?|approved?|i approve|ok(?:ay)?|sure|lgtm|go ahead|ship it|do it"
-    r"|confirm(?:ed)?|no(?:pe)?|n|den(?:y|ied)|reject(?:ed)?|refused?)\b"
-    r"|:?\+1\b|:(?:thumbsup|white_check_mark):|[\U0001f44d\U0001f44e\u2705]",
-    re.IGNORECASE,
-)
-
-
-class Answer(Struct, frozen=True):
-    """A person's words. `run_id` is the question that they name, if any."""
-
-    answer: Literal["yes", "no", "text"]
-    text: str = ""
-    run_id: str = ""
-
-
-def read_answer(said: str) -> Answer:
-    """A yes stands alone, so "yes, but test it first" is text. A no may give a reason.
-
-    Quoted words are no answer. A quoted question is the one that is answered."""
-    own, quoted = own_and_quoted(said)
-    text = _bare(own)
-    named = _RUN_ID.findall(text)[:1] or list(set(_RUN_ID.findall(quoted)))
-    run_id = named[0] if len(named) == 1 else ""
-    text = _RUN_ID.sub("", text, count=1).strip()
-    if len(named) <= 1 and _YES.fullmatch(text):
-        return Answer("yes", "", run_id)
-    if len(named) <= 1 and (no := _NO.fullmatch(text)):
-        return Answer("no", no[1] or "", run_id)
-    whole = _without_mentions(said)
-    return Answer("text", whole if quoted else _RUN_ID.sub("", whole, count=1).strip(), run_id)
-
-
-def is_like_an_answer(said: str) -> bool:
-    """Whether its sender may believe that this message decides a question."""
-    own = _bare(own_and_quoted(said)[0])
-    return bool(_LIKE_AN_ANSWER.match(own) or _RUN_ID.search(own))
-
-
-def _without_mentions(said: str) -> str:
-    return _MENTIONS.sub("", said.strip(), count=1)
-
-
-def _bare(said: str) -> str:
-    text = _without_mentions(said)
-    styled = _STYLED.match(text)
-    return styled[2].strip() + text[styled.end() :] if styled else text
-
 
 def is_notice(handle: str, said: str) -> bool:
     """Whether the node posted this text for the seat: a question, or what is said about one."""
     text = said.replace("\\", "")  # Jira's markup has escapes
-    return bool(re.search(f"run answer {re.escape(handle)} {_RUN_ID.pattern}", text))
+    return bool(re.search(f"run answer {re.escape(handle)} {RUN_ID.pattern}", text))
 
 
 def canonical(arguments: str) -> str:
@@ -147,12 +88,16 @@ def fitted(text: str, most_bytes: int = MAX_NOTICE_BYTES, mark: str = _CUT) -> s
 
 def still_open(run: Run, request: Request, *, in_conversation: bool) -> str:
     """The message for an approver whose words were like an answer and were none."""
-    return f"{STILL_OPEN} A yes must stand alone.\n{_how(run, request, in_conversation)}"
+    why = "A yes must stand alone, and after another question only `approve` is clear."
+    return f"{STILL_OPEN} {why}\n{_how(run, request, in_conversation)}"
 
 
 def _how(run: Run, request: Request, in_conversation: bool) -> str:
     place = "here" if in_conversation else f"in {run.origin.conversation_identity}"
     reply = f"Reply {place}" if request.kind == "question" else how_to_reply(run.run_id, place)
+    if request.kind == "approval":
+        by_id = f"`yes {run.run_id}` or `no {run.run_id}`"
+        reply = f"Reply `approve` or `no` {place} (with several requests, {by_id})"
     can_reply = run.of and run.origin.conversation_identity
     # A post comes back as an event, and nodes of every release know it by the long command.
     commands = f"`{command_for(run)}`" if in_conversation else _short_commands(run, request)

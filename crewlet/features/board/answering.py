@@ -8,6 +8,7 @@ from crewlet.features.domains.calls import author_of
 from crewlet.features.domains.verbs import refused
 from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import read_item
+from crewlet.features.tracker.requesters import people_to_ask
 from crewlet.redaction import redacted_for_storage
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import LogRefusal
@@ -20,9 +21,9 @@ class Answering(ItemQuestions):
     async def find(self, handle: str, key: str) -> int | None:
         try:
             item = await read_item(self._host.state_logs, key)
+            people = await people_to_ask(self._host, handle, key)
         except LogRefusal as error:
             raise refused(error) from None
-        people = self._host.company().approvers_of(handle)
         questions = () if item is None else item.questions
         own = (one.comment for one in questions if one.by == handle and one.ask in people)
         return max(own, default=None)

@@ -7,6 +7,7 @@ from crewlet.errors import AskRefused, StoreUnavailable
 from crewlet.features.board.board import Board
 from crewlet.features.feature import Host
 from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
+from crewlet.features.tracker.requesters import people_to_ask
 from crewlet.redaction import redacted_for_storage
 from crewlet.sources.native import ASK_PERSON
 from crewlet.storage.statelog.domain import Rejected
@@ -16,13 +17,13 @@ from crewlet.turns.contract.turn import Turn
 
 
 async def ask_on_item(host: Host, turn: Turn, key: str, question: str) -> str:
-    """Ask the seat's first approver and tell the others. Return who was asked, or ''."""
+    """Ask the first of `people_to_ask` and tell the others. Return who was asked, or ''."""
     handle = turn.seat.handle
-    if not (people := host.company().approvers_of(handle)):
-        return ""
     outsider = not from_insiders(turn.events, host.company())
     by = Author(name=ASK_PERSON, role=SEAT, seat=handle, turn=turn.turn_id, outsider=outsider)
     try:
+        if not (people := await people_to_ask(host, handle, key)):
+            return ""
         text = redacted_for_storage(question)
         new = AddComment(key=key, text=text, ask=people[0], mentions=people[1:])
         if (await Board(host).detail(key)).has_open_question(handle, people[0], new.text):

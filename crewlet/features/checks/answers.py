@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from crewlet.broker.queue.decode import event_of
 from crewlet.features.approvals.answers import TakeVerdicts
-from crewlet.features.checks import upgrade
+from crewlet.features.checks import comments, upgrade
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import inputs
 from crewlet.features.checks.machine.row import Landing
@@ -60,6 +60,7 @@ async def _decline_if_unasked(keeper: Keeper, row: Landing) -> None:
 
 async def take_ahead(keeper: Keeper) -> None:
     """Take the answers that people have written as comments or in a chat."""
+    await comments.take_ahead(keeper)
     waiting = (row for row in keeper.rows.values() if row.state == "waiting")
     if conversations := {row.source.conversation for row in waiting}:
         await keeper.host.use(TakeVerdicts).take_ahead(keeper.seat, conversations, keeper.fence)

@@ -21,6 +21,7 @@ from crewlet.features.checks.machine import rules
 from crewlet.features.checks.machine.evidence import save_work
 from crewlet.features.checks.machine.inputs import Input, Moved, Stale
 from crewlet.features.checks.machine.row import NEVER, Landing, new_landing
+from crewlet.features.checks.machine.transitions import stamped
 from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
@@ -102,7 +103,7 @@ class Keeper:
         old = stored or default
         if given is None or (new := rules.step(old, given)) == stored:
             return old
-        new = replace(new, changed_at=self.host.clock.now())
+        new = stamped(new, self.host.clock.now())
         revision = await self._write(stored, new, revision)
         if (new.work, new.keys) != (old.work, old.keys):
             for key in new.keys:  # for nodes of 078e6b54

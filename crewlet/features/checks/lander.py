@@ -30,6 +30,7 @@ from crewlet.features.checks.machine import inputs, pull_inputs, retries
 from crewlet.features.checks.machine.row import ENDED, PAUSED, Landing, Mender
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.features.checks.merge import Merger
+from crewlet.features.checks.people.hints import tell_on_items
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.people.moves import take_moves
 from crewlet.features.checks.repositories import is_same_repo
@@ -104,6 +105,9 @@ class Lander:
             if is_full or row.effects or row.moves or row.state not in _AT_REST:
                 with self._logging():
                     await self._look_at(row, is_full=is_full)
+        for row in list(rows.values()) if is_full else ():
+            with self._logging():
+                await tell_on_items(self._host, row)
         self._free_since = {id: since for id, since in self._free_since.items() if id in rows}
         for id, task in self._tasks.items():
             if id not in rows or rows[id].state in ("pushed", "declined"):

@@ -19,6 +19,7 @@ from crewlet.features.checks.keeper import Keepers
 from crewlet.features.feature import Companion, Host, Parts, Singleton
 from crewlet.features.forge import times
 from crewlet.features.forge.forges import Forges, address_for, reason_of, seats_by_place
+from crewlet.features.forge.threads import LinkedThreads
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.tracker.lookup import read_item
 from crewlet.sources.native import TRACKER
@@ -38,6 +39,7 @@ async def setup(host: Host) -> Parts:
     return Parts(
         singletons=(Singleton("forge", partial(_poll_often, forges, alarm), when=seats_by_place),),
         companions=(Companion("follower", partial(_follow, forges), partial(_has_forge, host)),),
+        provides=(LinkedThreads(forges),),
         follow=(forges.follow,),
         listeners=(partial(_hear, forges),),
         hooks=TurnHooks(guards=(partial(_guard, forges),), wrap=(partial(_limit_tools, forges),)),
@@ -72,6 +74,7 @@ async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
 
 async def _poll(forges: Forges, seat: str, lease: SeatLease) -> str:
     """Return why it failed, or ''."""
+    from crewlet.features.forge.hints import Hints
     from crewlet.features.forge.intake import Intake
     from crewlet.features.forge.replies import post_replies
     from crewlet.features.forge.status import Statuses
@@ -82,6 +85,7 @@ async def _poll(forges: Forges, seat: str, lease: SeatLease) -> str:
             if lease.may_start(forges.host.clock.monotonic()):
                 await Statuses(forges, forge).update()
                 await post_replies(forges, forge)
+                await Hints(forges, forge).post()
     except (PostFailed, CrewletError, BrokerError, Refused, TimeoutError) as error:
         return reason_of(error)
     return ""

@@ -14,15 +14,12 @@ from typing import Any, Final
 import structlog
 from msgspec.structs import replace
 
-from crewlet.agents.log_store import digest_of
-from crewlet.features.approvals.wording import read_answer
-from crewlet.features.checks.turn.claims import can_mend
 from crewlet.features.forge import hand_over, issues
 from crewlet.features.forge.board import Board
-from crewlet.features.forge.client import Forge, if_allowed, unless_refused
+from crewlet.features.forge.client import Forge, if_allowed
+from crewlet.features.forge.copying import MAX_COUNTED, Copying, number_of, post_of, sender_of
 from crewlet.features.forge.forges import Forges, seats_by_place
-from crewlet.features.forge.links import Copy, Link, place_of
-from crewlet.features.forge.ordering import most_ahead
+from crewlet.features.forge.links import Link, place_of
 from crewlet.features.forge.people import People
 from crewlet.features.polling.deliveries import AT_ONCE_S, EDITED_AT, Delivery, seconds
 from crewlet.features.polling.poller import RepositoryPoller
@@ -37,25 +34,11 @@ from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.results import Detail
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
-from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.domain import Rejected
 
 FIRST_LOOK_BACK: Final = timedelta(days=1)
 """An issue that was labelled this long before the node's first start still counts."""
 
-MAX_COUNTED: Final = 100
-ONLY_A_REVIEW: Final = (
-    "A `yes` in a comment of `{login}` merges nothing. To say yes, approve the pull request in a "
-    "review."
-)
-NO_REVIEW: Final = (
-    "An approving review of `{login}` merges nothing, because that account may not push. An "
-    "approver can comment `yes` when crewlet asks, or run `crewlet approve`."
-)
-TOO_EARLY: Final = (
-    "The `yes` of `{login}` came before the request that is open now, so it does not answer it. "
-    "If it still holds, comment `yes` again."
-)
 ENDINGS: Final = ("unlabeled", "unassigned", "closed")
 
 log = structlog.get_logger(__name__)
@@ -66,6 +49,7 @@ class Intake:
 
     def __init__(self, forges: Forges, forge: Forge) -> None:
         host = self._host = forges.host
+        self._forges = forges
         self._forge = forge
         self._address = forge.address
         self._links = forges.links
@@ -95,7 +79,7 @@ class Intake:
                 await self._take_edit(issue)
 
     async def _take(self, one: Delivery) -> None:
-        key = await self._links.key_of(self._address, _number(one))
+        key = await self._links.key_of(self._address, number_of(one))
         item = await self._board.item(key)
         try:
             match one.event, one.payload["action"]:
@@ -108,7 +92,7 @@ class Intake:
                 case _, "created" | "edited" | "submitted" if item:
                     await self._copy(one, item)
         except (Rejected, ValueError) as error:  # it would hold up all later events
-            log.error("forge_event_refused", number=_number(one), error=str(error))
+            log.error("forge_event_refused", number=number_of(one), error=str(error))
 
     # -- an issue begins and ends -------------------------------------------------------
 
@@ -120,7 +104,7 @@ class Intake:
         if item is None:
             await self._file(one, seat)
             return
-        await self._links.change(item.id, lambda link: replace(link, handed_by=_sender(one)))
+        await self._links.change(item.id, lambda link: replace(link, handed_by=sender_of(one)))
         if item.state not in OPEN_STATES:
             await self._reopen(one, item, seat)
         elif item.assignee != seat:
@@ -132,7 +116,7 @@ class Intake:
         is_strangers = await self._people.standing(author) != "writer"
         if is_strangers and not (issue := await self._as_handed_over(one, seat)):
             return
-        comments, omitted = await self._of_writers(await self._posts(_number(one), before=one))
+        comments, omitted = await self._of_writers(await self._posts(number_of(one), before=one))
         new = CreateItem(
             title=issues.title_of(issue, is_strangers=is_strangers),
             body=issues.body_of(issue, comments, omitted, is_strangers=is_strangers),
@@ -141,7 +125,7 @@ class Intake:
             references=(fields.text(issue, "html_url"),),
         )
         # The turn may start before the link is stored, so the item's author must show a guest.
-        logins = [author, _sender(one), *map(_author, comments)]
+        logins = [author, sender_of(one), *map(_author, comments)]
         by = max(map(self._people.author, logins), key=lambda person: person.guest)
         by = replace(by, outsider=is_strangers)  # items that are filed for it inherit this
         if item := await self._board.file(new, by, self._op_id(one)):
@@ -149,7 +133,7 @@ class Intake:
 
     async def _as_handed_over(self, one: Delivery, seat: str) -> Payload:
         """Return a stranger's issue, or nothing if no writer may have seen its present words."""
-        issue = await self._forge.issue(_number(one))  # the list may be older than the event
+        issue = await self._forge.issue(number_of(one))  # the list may be older than the event
         if not issue:
             return {}
         latest = await self._latest_hand_over(one, issue)
@@ -159,7 +143,7 @@ class Intake:
         if filed and filed.state in OPEN_STATES and filed.body.startswith(issues.source_of(issue)):
             await self._link(one, filed, issue, is_strangers=True)  # an earlier try has filed it
         else:
-            await self._links.withhold(self._address, _number(one))
+            await self._links.withhold(self._address, number_of(one))
             await hand_over.ask_again(self._forge, self._board, seat, latest)
         return {}
 
@@ -168,16 +152,16 @@ class Intake:
             if one.at < first.at or one.payload["action"] not in ("labeled", "assigned"):
                 continue
             is_for_seat = self._seat_for({**one.payload, "repository": first.payload["repository"]})
-            if is_for_seat and await self._people.standing(_sender(one)) == "writer":
+            if is_for_seat and await self._people.standing(sender_of(one)) == "writer":
                 return one
         return first
 
     async def _link(
         self, one: Delivery, item: Detail, issue: Payload, *, is_strangers: bool
     ) -> None:
-        number = _number(one)
+        number = number_of(one)
         facts = {"place": place_of(self._address), "issue": number, "replies_to": number}
-        facts |= {"handed_by": _sender(one), "wording": issues.wording_of(issue)}
+        facts |= {"handed_by": sender_of(one), "wording": issues.wording_of(issue)}
         await self._links.change(
             item.id, lambda link: replace(link, **facts, is_strangers=is_strangers)
         )
@@ -188,13 +172,13 @@ class Intake:
         issue = await self._forge.issue(number) if number else {}
         history = await self._poller.history(issue) if issue else []
         earlier = takewhile(lambda one: one.id != before.id, history)
-        posts = (one for one in earlier if issues.words_of(_post(one)))
-        return [one for one in posts if not await self._forge.is_own(_post(one))]
+        posts = (one for one in earlier if issues.words_of(post_of(one)))
+        return [one for one in posts if not await self._forge.is_own(post_of(one))]
 
     async def _of_writers(self, posts: Sequence[Delivery]) -> tuple[list[Payload], int]:
         """Also return the number of the others."""
-        kept = [one for one in posts if await self._people.standing(_sender(one)) == "writer"]
-        return [*map(_post, kept)], len(posts) - len(kept)
+        kept = [one for one in posts if await self._people.standing(sender_of(one)) == "writer"]
+        return [*map(post_of, kept)], len(posts) - len(kept)
 
     async def _end(self, one: Delivery, item: Detail) -> None:
         is_about_seat = one.payload["action"] == "closed" or self._seat_for(one.payload)
@@ -211,7 +195,7 @@ class Intake:
         dropped_at = datetime.fromisoformat(next(changes, item.opened_at)) + self._forge.api.skew
         if item.state != "dropped" or one.at + AT_ONCE_S < dropped_at.timestamp():
             return
-        if (await self._forge.pull(_number(one))).state == "open" and await self._is_writers(one):
+        if (await self._forge.pull(number_of(one))).state == "open" and await self._is_writers(one):
             await self._reopen(one, item, item.assignee)
 
     async def _reopen(self, one: Delivery, item: Detail, seat: str | None) -> None:
@@ -247,7 +231,9 @@ class Intake:
             return
         wording = issues.wording_of(issue)
         if link.wording not in ("", wording):
-            await self._links.change(item.id, lambda link: _hearing(link, number, is_guest=True))
+            await self._links.change(
+                item.id, lambda link: replace(link, replies_to=number, has_guest=True)
+            )
             by = replace(self._people.author(_author(issue)), guest=True)
             at = datetime.fromtimestamp(seconds(issue, "updated_at"), UTC)
             comment = AddComment(key=item.key, text=issues.edit_of(issue))
@@ -258,12 +244,12 @@ class Intake:
         await self._links.change(item.id, lambda link: replace(link, wording=wording))
 
     async def _change(self, one: Delivery, item: Detail, **changes: Any) -> None:
-        by = self._people.author(_sender(one))
+        by = self._people.author(sender_of(one))
         await self._board.write(UPDATE, UpdateItem(key=item.key, **changes), by, self._op_id(one))
 
     async def _wanted(self, one: Delivery) -> set[str]:
         """Return the seats that the issue is for now. A later event may have undone this one."""
-        issue = await self._forge.issue(_number(one))
+        issue = await self._forge.issue(number_of(one))
         return {self._seat_for(added) for added in issues.additions(issue, one.payload)} - {""}
 
     def _seat_for(self, change: Payload) -> str:
@@ -272,55 +258,20 @@ class Intake:
     # -- comments and reviews -----------------------------------------------------------
 
     async def _copy(self, one: Delivery, item: Detail) -> None:
-        post = _post(one)
-        number = _number(one)
-        if item.state not in OPEN_STATES or await self._forge.is_own(post):
+        if item.state not in OPEN_STATES or await self._forge.is_own(post_of(one)):
             return
-        if not await self._is_writers(one):
-            await self._links.change(item.id, lambda link: _counting(link, one))
-            return
-        if post.get("state") == "approved" and await self._people.has_only_a_role(_sender(one)):
-            await self._explain(one, NO_REVIEW, f"{item.id}-review")
-        if post.get("state") == "approved" and not can_mend(self._company, item.assignee or ""):
-            post = {**post, "body": ""}  # code cannot read it, so a person is asked
-        if not (text := issues.words_of(post, *await self._forge.comments_in(number, post))):
-            return
-        by = self._people.author(_sender(one))
-        if one.payload["action"] == "edited":  # perhaps by another writer
-            by = replace(by, guest=True)
-        is_approver = by.name in self._company.approvers_of(item.assignee or "")
-        is_yes = read_answer(text).answer == "yes"
-        if is_yes and is_approver and await self._is_before_request(one, item):
-            await self._explain(one, TOO_EARLY, digest_of(one.id.encode()))
-            return
-        is_void_yes = is_yes and not is_approver and not item.questions
-        if is_void_yes and (await self._links.of_item(item.id)).pull:
-            await self._explain(one, ONLY_A_REVIEW, item.id)
-            if not await self._board.ends_with_question(item):
-                return
-        await self._links.change(item.id, lambda link: _hearing(link, number, by.guest))
-        if position := await self._board.comment(item, text, by, self._op_id(one)):
-            copy = Copy(position, datetime.fromtimestamp(one.at, UTC), _review(one))
-            await self._links.change(item.id, lambda link: _with_copy(link, copy))
-
-    async def _is_before_request(self, one: Delivery, item: Detail) -> bool:
-        """Its copy would answer that request, although its writer cannot have seen it."""
-        written = datetime.fromtimestamp(one.at, UTC) - most_ahead(self._forge.api.skew)
-        return any(
-            written < run.opened_at.replace(microsecond=0)
-            for run in await self._host.runs.all()
-            if run.request and not run.over
-            if run.origin.conversation_identity == f"{TRACKER}:{item.key}"
+        copying = Copying(
+            self._forges, self._forge, self._people, one, item, await self._forge.me()
         )
-
-    async def _explain(self, one: Delivery, template: str, topic: str) -> None:
-        """Post it once for each topic and sender."""
-        text = template.format(login=_sender(one))
-        marker = f"{topic}-{digest_of(_sender(one).encode())[:8]}"
-        await unless_refused(self._forge.comment_once(_number(one), text, marker))
+        if await self._people.standing(sender_of(one)) == "unknown":
+            await copying.of_unknown()
+        if await self._is_writers(one):
+            await copying.of_writer(self._op_id(one))
+        else:
+            await self._links.change(item.id, lambda link: _counting(link, one))
 
     async def _is_writers(self, one: Delivery) -> bool:
-        login = _sender(one)
+        login = sender_of(one)
         standing = await self._people.standing(login)
         if standing == "unknown":
             vendor = self._address.vendor
@@ -329,8 +280,8 @@ class Intake:
                 self._seats[0],
                 reference=f"{vendor}:{login}",
                 title=f"May {login} direct agents?",
-                why=f"What {login} did on {self._address.name}#{_number(one)} was ignored, because "
-                f"{vendor} tells only an admin's token who may push.",
+                why=f"What {login} did on {self._address.name}#{number_of(one)} reached no agent, "
+                f"because {vendor} tells only an admin's token who may push.",
                 remedy=f"If so, add `{role}` to `roles`, and ask them to do it again.",
             )
         return standing == "writer"
@@ -348,39 +299,5 @@ def _counting(link: Link, one: Delivery) -> Link:
     return replace(link, omitted=tuple(dict.fromkeys([*link.omitted, id]))[:MAX_COUNTED])
 
 
-def _hearing(link: Link, number: int, is_guest: bool) -> Link:
-    return replace(
-        link,
-        replies_to=number,
-        has_guest=link.has_guest or is_guest,
-        is_discussed=link.is_discussed or number == link.pull,
-    )
-
-
-def _with_copy(link: Link, copy: Copy) -> Link:
-    if any(one.position == copy.position for one in link.copies):
-        return link
-    return replace(link, copies=(*link.copies, copy)[-MAX_COUNTED:])
-
-
-def _review(one: Delivery) -> int | None:
-    """Return the id of the review to which a post belongs. Gitea's timeline has its own ids."""
-    if review := fields.obj(one.payload, "review"):
-        return fields.number(review, "review_id") or fields.number(review, "id")
-    return fields.number(one.payload, "comment", "pull_request_review_id")
-
-
-def _number(one: Delivery) -> int:
-    return fields.number(one.payload.get("issue") or one.payload["pull_request"], "number") or 0
-
-
-def _sender(one: Delivery) -> str:
-    return fields.name(one.payload, "sender", "login")
-
-
 def _author(post: Payload) -> str:
     return fields.name(post, "user", "login")
-
-
-def _post(one: Delivery) -> Payload:
-    return fields.obj(one.payload, "comment") or fields.obj(one.payload, "review")

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Sequence
 from typing import Final
 
 from crewlet.agents.log_store import digest_of
 from crewlet.company import Company
+from crewlet.features.approvals.grammar import read_comment
 from crewlet.features.forge.markup import as_shown, printable, within
 from crewlet.features.tracker.fields import MAX_TITLE
 from crewlet.inbound.recipients import matches
@@ -19,13 +19,6 @@ from crewlet.wording import code_block
 BODY_BYTES: Final = 24_000
 COMMENTS_BYTES: Final = 20_000
 COMMENT_BYTES: Final = 16_000
-
-_PRAISE: Final = re.compile(
-    r"\b(?:lgtm|sgtm|looks? (?:good|great|fine)(?: to me)?|approved?|yes|ok(?:ay)?|ship ?it|"
-    r"(?:all )?good(?: to go)?|fine|great|nice|perfect|thanks|thank you|thumbsup|rocket|tada)"
-    r"(?: work| job| now)?\b|\+1|[\s.,!:\u2705\U0001f44d\U0001f680\U0001f389\U0001f3fb-\U0001f3ff]",
-    re.IGNORECASE,
-)
 
 
 def seat_for(change: Payload, vendor: str, company: Company, seats: Collection[str]) -> str:
@@ -100,9 +93,9 @@ def words_of(*posts: Payload) -> str:
     return within(redacted_for_storage(text), COMMENT_BYTES).strip()
 
 
-def is_bare(approval: str) -> bool:
+def is_bare(approval: str, names: Collection[str] = ()) -> bool:
     """Whether the text of an approving review asks nothing of the agent."""
-    return not _PRAISE.sub("", approval)
+    return not approval.strip() or read_comment(approval, names).meaning not in ("words", "no")
 
 
 def _with_place(post: Payload) -> str:

@@ -15,6 +15,7 @@ from msgspec import Struct
 from crewlet.agents.log_store import digest_of
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Entry, Store, update_row
 from crewlet.company.sections.forge import Address
+from crewlet.features.checks.machine.thread import Post
 
 LINKS: Final = Bucket("forge", age_s=365 * 86_400.0, log=OWNERSHIP)
 TRIES: Final = 5
@@ -26,6 +27,8 @@ class Copy(Struct, frozen=True, array_like=True):
     position: int
     at: datetime
     review: int | None = None
+    number: int = 0
+    """Of its issue or pull request."""
 
 
 class Link(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -40,11 +43,20 @@ class Link(Struct, frozen=True, kw_only=True, omit_defaults=True):
     has_guest: bool = False
     """The item has the words of a person without a role."""
     is_discussed: bool = False
-    """A writer has commented on the pull request."""
+    """A writer has written words on the pull request."""
     omitted: tuple[str, ...] = ()
     """The ids of strangers' comments."""
     copies: tuple[Copy, ...] = ()
     """The latest comments of writers."""
+    copying: tuple[str, Copy] | None = None
+    """The author whose comment is being copied. It gets a later position than this."""
+    uncopied: tuple[Post, ...] = ()
+    """The latest approving reviews, and the posts of people whose right to push is unknown."""
+    login: str = ""
+    ahead_s: float = 0.0
+    """The node's account, and how far the forge's clock may be ahead, at the last copy."""
+    told: tuple[str, ...] = ()
+    """The markers of the latest hints."""
     handed_by: str = ""
     """The login of the person who last gave the issue to an agent."""
     wording: str = ""

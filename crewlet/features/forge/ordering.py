@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from datetime import timedelta
 from typing import Final
 
@@ -39,11 +40,11 @@ async def dated(seen: Seen, row: Landing, links: Links, skew: timedelta) -> Seen
     return replace(seen, remarks=tuple(remarks), reviews=tuple(reviews), past_approvals=tuple(past))
 
 
-def without_uncopied(seen: Seen) -> Seen:
+def without_uncopied(seen: Seen, names: Collection[str] = ()) -> Seen:
     """At a merge, an approval whose words never reached the agent is no yes, as after an edit."""
     copied = {one.review for one in seen.remarks}
     approvals = (one for one in seen.reviews if one.approves and not one.is_agents)
-    unread = [one for one in approvals if not is_bare(one.text) and one.id not in copied]
+    unread = [one for one in approvals if not is_bare(one.text, names) and one.id not in copied]
     if not unread:
         return seen
     doubt = f"The agent has not read what {unread[0].by} wrote in a review, so a person decides."

@@ -7,7 +7,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import retries
+from crewlet.features.approvals.names import own_names
+from crewlet.features.checks.machine import retries, sentences
 from crewlet.features.checks.machine.inputs import Stale
 from crewlet.features.checks.machine.pull import Job, PullRequest, Review
 from crewlet.features.checks.machine.pull_inputs import Seen
@@ -59,6 +60,7 @@ async def read(
     has_ended = all(job.state != "running" for job in jobs)
     goes_back = is_new and has_ended and row.state != "failed" and not found.is_draft
     logs = [await _log(forge, job, found.head) for job in red[:MAX_LOGS] if goes_back]
+    names = own_names(host.company(), row.seat, await forge.me()) if exact else ()
     holds = Holds(host, row.seat, exact=exact)
     if await holds.lost(row):
         raise Stale("its item was closed or reassigned")
@@ -98,7 +100,7 @@ async def read(
         left_queue=left_queue,
     )
     seen = await ordering.dated(seen, row, Links(host.store), forge.api.skew)
-    return ordering.without_uncopied(seen) if exact else seen
+    return ordering.without_uncopied(seen, names) if exact else seen
 
 
 async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, ...]:
@@ -152,5 +154,5 @@ def _doubt(subjects: Sequence[Subject]) -> str:
     if any(one.link.is_strangers for one in subjects):
         return "The issue is a stranger's, so a person decides."
     if any(one.link.is_discussed for one in subjects):
-        return "A person has commented on the pull request, and decides."
+        return sentences.DISCUSSED
     return ""

@@ -6,12 +6,15 @@ from collections.abc import Sequence
 from typing import Final
 
 import structlog
+from msgspec.structs import replace
 
+from crewlet.features.checks.machine.hint import without_hint
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.forge.client import Forge
 from crewlet.features.forge.description import verdict_of
 from crewlet.features.forge.forges import Forges
+from crewlet.features.forge.hints import Hints
 from crewlet.features.forge.inert import as_markdown
 from crewlet.features.forge.links import Link, place_of
 from crewlet.features.forge.markup import within
@@ -59,7 +62,7 @@ async def _post(forges: Forges, forge: Forge, change: Entry, known: Freshness) -
     link = await forges.links.of_item(item.id)
     if link.place != place_of(forge.address) or change.by != item.assignee:
         return
-    comment = item.comments[-1]
+    comment = replace(item.comments[-1], text=without_hint(item.comments[-1].text))
     rows = await LandingStore(forges.host.store).of_item(item.id)
     verdict, words = _verdict_and_words(comment, rows)
     is_private = not (link.replies_to or verdict)  # the item's talk has been only in the tracker
@@ -68,9 +71,15 @@ async def _post(forges: Forges, forge: Forge, change: Entry, known: Freshness) -
     asked = forges.host.company().seat(comment.ask) if comment.ask else None
     login = asked.account(f"{forge.address.vendor}_login") if asked and not asked.is_agent else ""
     text = _text_of(comment, words, verdict, login)
+    hints = Hints(forges, forge)
+    hint = None if comment.ask else await hints.for_reply(item.key, rows)
+    if hint is not None:
+        text += f"\n\n---\n\n{hint.text}"
     try:
         number = _thread_for(change, item, link, rows)
         await forge.comment_once(number, text, f"{item.id}-{comment.number}")
+        if hint is not None:
+            await hints.note(item.id, hint, number)
     except PostFailed as failure:
         if failure.kind != "permanent" and failure.status != 422:
             raise

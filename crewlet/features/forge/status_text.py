@@ -11,6 +11,8 @@ from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.snapshot import head_of, pull_of
 from crewlet.wording import counted
 
+KEPT_CURRENT: Final = "keeps this comment current"
+
 _OPERATOR: Final = "**Waiting for the person who runs crewlet.** `crewlet report` says why."
 _WORKING: Final = "**In progress.**"
 _OTHER_WORK: Final = "**Waiting for other work** that must be finished first."
@@ -65,7 +67,7 @@ def _of_pull(row: Landing) -> str:
     if row.reviewers:
         return f"**Waiting for a review** by {', '.join(f'`{one}`' for one in row.reviewers)}."
     if row.state == "waiting":
-        return "**Waiting for a yes:** an approving review, or an approver's comment `yes`."
+        return "**Waiting for a yes:** an approving review, or an approver's comment `approve`."
     if row.reviewers is not None:
         return "**Waiting for an approving review.**"
     return "**Waiting for a person to merge it.**" if pull.merge == "off" else _OPERATOR
@@ -74,7 +76,7 @@ def _of_pull(row: Landing) -> str:
 def comment_of(state: str, key: str, omitted: int) -> str:
     parts = [state]
     if omitted:
-        others = f"{counted(omitted, 'comment')} of bots or of people who may not push"
+        others = f"{counted(omitted, 'comment')} of bots or of people with no known right to push"
         parts.append(f"The agent was not given {others}. Quote one to pass it on.")
-    parts.append(f"<sub>crewlet has taken this as {key}, and keeps this comment current.</sub>")
+    parts.append(f"<sub>crewlet has taken this as {key}, and {KEPT_CURRENT}.</sub>")
     return "\n\n".join(parts)

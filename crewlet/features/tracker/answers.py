@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from crewlet.company import Company
-from crewlet.errors import CrewletError
+from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.redaction import redacted_for_storage
@@ -19,7 +19,7 @@ from crewlet.storage.statelog.refusals import LogRefusal
 from crewlet.storage.statelog.service import StateLogService
 
 if TYPE_CHECKING:
-    from crewlet.features.tracker.results import CommentView
+    from crewlet.features.tracker.results import CommentView, Detail
 
 NODE: Final = Author(name=native.NODE, role=SYSTEM)
 
@@ -33,6 +33,8 @@ class ItemComments:
     def __init__(self, service: StateLogService, company: Callable[[], Company]) -> None:
         self._service = service
         self._company = company
+        self.ending: Callable[[str, Detail], Awaitable[str]] | None = None
+        """Returns the node's sentence below a seat's answer on an item, or ''."""
 
     async def answer(
         self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
@@ -42,7 +44,8 @@ class ItemComments:
 
         with _as_post_failure():
             shown = await self._service.read(questions.SHOW, queries.Show(key=key), surface="seat")
-        parts = _parts(text)
+            ending = await self.ending(handle, shown.value) if self.ending else ""
+        parts = _parts(f"{text}\n\n{ending}" if ending else text)
         comments = shown.value.comments
         own = [
             one.text
@@ -130,6 +133,8 @@ def _as_post_failure() -> Iterator[None]:
             raise PostFailed("permanent", str(refused)) from refused
         wait_s = refused.retry_after_s or 0.0
         raise PostFailed("outage", str(refused), retry_after_s=wait_s) from refused
+    except StoreUnavailable as error:
+        raise PostFailed("outage", str(error)) from error
     except (CrewletError, ValueError) as error:
         raise PostFailed("permanent", str(error)) from error
 

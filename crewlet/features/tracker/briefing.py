@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from crewlet.agents.prompt import Told
 from crewlet.company import Company
 from crewlet.sources.native import PART, TRACKER, UNBLOCKED, UNCLAIMED
 from crewlet.turns.contract.turn import Turn, state_of
 
 
-def item_told(company: Company, turn: Turn) -> Told:
+def item_told(company: Company, turn: Turn, people: Sequence[str] = ()) -> Told:
+    """`people` are those to ask, if they are not the seat's approvers."""
     handle = turn.seat.handle
     source, _, key = turn.conversation.conversation_identity.partition(":")
     if source != TRACKER or company.work_tools.get(handle) in ("read", "none"):
         return Told()
     text = "" if state_of(turn).reviews else _task(turn, key)
-    if people := company.approvers_of(handle):
+    if people := people or company.approvers_of(handle):
         text += f' To ask a person, call `work_comment` with ask "{people[0]}", and end your turn.'
     return Told(text.lstrip())
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from actors.delivery import ReceivedMessage
 from crewlet.agents.prompt import Told
+from crewlet.errors import CrewletError
 from crewlet.features.domains.parts import DomainParts
 from crewlet.features.domains.register import StateLog, log_spec
 from crewlet.features.feature import Host, Parts, with_log
@@ -15,7 +17,9 @@ from crewlet.features.tracker.answers import ItemComments
 from crewlet.features.tracker.briefing import item_told
 from crewlet.features.tracker.costs import ItemCosts
 from crewlet.features.tracker.earlier_comments import earlier_comments
+from crewlet.features.tracker.lookup import item_of
 from crewlet.features.tracker.lost_costs import LostCosts
+from crewlet.features.tracker.requesters import people_to_ask
 from crewlet.features.wakes.singleton import WakeSingleton
 from crewlet.sources.native import TRACKER, Delivery
 from crewlet.turns.contract.turn import Turn
@@ -64,7 +68,11 @@ async def setup(host: Host) -> Parts:
         return await priorities.head_starts(host.state_logs, waiting)
 
     async def told(turn: Turn) -> Told:
-        return item_told(host.company(), turn)
+        people: tuple[str, ...] = ()
+        if key := item_of(turn):
+            with suppress(CrewletError):  # the approvers are asked then
+                people = await people_to_ask(host, turn.seat.handle, key)
+        return item_told(host.company(), turn, people)
 
     hooks = TurnHooks(head_starts=(head_starts,), prepare=(costs.prepare,))
     return Parts(

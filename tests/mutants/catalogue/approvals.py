@@ -6,7 +6,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from crewlet.features.approvals import answers, loop_guard, wording
+from crewlet.features.approvals import answers, grammar, loop_guard, wording
 from crewlet.features.approvals.approvals import Approvals
 from crewlet.inbound.acts import act_of
 from tests.mutants.mutant import Patches, Tier
@@ -52,13 +52,13 @@ def the_loop_guard_counts_nothing(patch: Patches) -> None:
 @TIER.fault("tests/approvals/test_rules.py::test_a_quoted_or_conditional_yes_is_none", lines=(292,))
 def a_quoted_yes_approves(patch: Patches) -> None:
     """Only the marks of a quote are removed, so its words count as the approver's."""
-    patch.set(wording, "own_and_quoted", lambda said: (said.lstrip("> "), ""))
+    patch.set(grammar, "own_and_quoted", lambda said: (said.lstrip("> "), ""))
 
 
 @TIER.fault(f"{TALK}an_approver_is_told_if_what_looks_like_an_answer_is_none", lines=(297,))
 def an_unclear_answer_gets_no_reply(patch: Patches) -> None:
     """An approver who wrote "LGTM" believes that the call is decided."""
-    patch.set(wording, "is_like_an_answer", lambda said: False)
+    patch.set(grammar, "is_like_an_answer", lambda said: False)
 
 
 @TIER.fault(f"{TALK}a_question_its_reminder_and_its_verdict_wake_no_other_follower", lines=(298,))

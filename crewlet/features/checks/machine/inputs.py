@@ -10,7 +10,7 @@ from crewlet.errors import CrewletError
 from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.row import Hold, Item, Landing, Mender, Move, Opinion, Source
 from crewlet.features.checks.machine.verdict import Finding
-from crewlet.features.checks.machine.yes import Remark
+from crewlet.features.checks.machine.yes import Remark, Taken
 from crewlet.turns.runs.request import Verdict
 
 Claiming: TypeAlias = Literal["new", "kept", "lapsed"]
@@ -144,6 +144,13 @@ class Decided(Input, frozen=True):
     run_id: str = ""
     heard: int = 0
     """As in `Yes`."""
+
+
+class Heard(Input, frozen=True):
+    """A short comment has been judged. It is `decided` too if it is a yes without a request."""
+
+    taken: Taken
+    decided: Decided | None = None
 
 
 class Refused(Input, frozen=True):

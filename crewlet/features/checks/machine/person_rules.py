@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from msgspec.structs import replace
 
 from crewlet.features.checks.machine import sentences
-from crewlet.features.checks.machine.inputs import Decided, Remarked, Stale
+from crewlet.features.checks.machine.inputs import Decided, Heard, Remarked, Stale
 from crewlet.features.checks.machine.row import ENDED, Comment, Hold, Landing, SetState, Wake
 from crewlet.features.checks.machine.snapshot import head_of
 from crewlet.features.checks.machine.transitions import (
@@ -22,6 +24,8 @@ from crewlet.features.checks.machine.transitions import (
 from crewlet.features.checks.machine.yes import Yes
 from crewlet.turns.runs.request import Verdict
 
+MAX_TAKEN: Final = 100
+
 
 def decided(row: Landing, given: Decided) -> Landing:
     if given.run_id and given.run_id == row.answered:
@@ -33,6 +37,15 @@ def decided(row: Landing, given: Decided) -> Landing:
         return _declined(row, verdict)
     row = replace(row, needs_person=row.needs_person or sentences.ASKED_BEFORE)
     return _accepted(row, given) if verdict.answer == "yes" else _refused(row, verdict)
+
+
+def heard(row: Landing, given: Heard) -> Landing:
+    others = (one for one in row.taken if one.position != given.taken.position)
+    row = replace(row, taken=(*others, given.taken)[-MAX_TAKEN:])
+    if given.decided is None:
+        return row
+    has_later_yes = row.approved_by and row.yes and row.yes.at > given.decided.verdict.at
+    return row if has_later_yes else decided(row, given.decided)
 
 
 def remarked(row: Landing, given: Remarked) -> Landing:
@@ -51,9 +64,12 @@ def _accepted(row: Landing, given: Decided) -> Landing:
         commit=row.head,
         at=given.verdict.at,
         heard=given.heard,
+        is_comment=any(one.event_id == given.verdict.event_id for one in row.taken),
         despite=row.hold.code if row.state == "held" and row.hold else "",
         waives=head_of(row).waiver,
     )
+    if given.verdict.event_id and not given.run_id:  # its writer was shown no hold and no trouble
+        yes = replace(yes, despite="", waives=row.yes.waives if row.yes else "")
     if row.yes is not None:
         yes = replace(yes, despite=yes.despite or row.yes.despite)
     row = with_yes(row, yes)

@@ -183,6 +183,9 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     lacks_approval: bool = False
     """It waits for an approving review, which the base's protection demands."""
+    needs_review: str = ""
+    needs_yes: bool = False
+    """Why no comment can merge it, and whether `auto` will ask. Both are known while CI runs."""
     is_rebased: bool = False
     """The forge merges by a rebase, so a merge commit cannot resolve a conflict."""
     heard: Heard = Heard()

@@ -77,6 +77,9 @@ def outranks(row: Landing, hold: Hold, *, on_forge: bool) -> bool:
 
 
 def _need_for_a_yes(row: Landing, facts: Facts) -> Offer | None:
+    if row.yes_ended:
+        doubt = "" if facts.doubt == sentences.DISCUSSED else facts.doubt
+        return Offer(f"{row.yes_ended} {doubt}".strip())
     if row.foreign == row.head and not (facts.doubt or row.is_claimed):
         return Offer(sentences.pushed_by_person(row.head))
     if why := facts.doubt or (row.needs_person if facts.merge == "auto" else ""):

@@ -12,7 +12,7 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.pull import Pull
 from crewlet.features.checks.machine.verdict import Finding
-from crewlet.features.checks.machine.yes import Yes
+from crewlet.features.checks.machine.yes import Pass, Taken, Yes
 from crewlet.sources.native import TRACKER
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Origin
@@ -205,7 +205,12 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     claim: str = ""
     """The commit that the agent has called finished. News for the agent clears it."""
+    passed: Pass | None = None
+    taken: tuple[Taken, ...] = ()
+    """The latest short comments. Each is judged once, so no later state changes its effect."""
     yes: Yes | None = None
+    yes_ended: str = ""
+    """Which words have ended the last yes to this change."""
     refused_at: datetime | None = None
     """The time of the last no, move back, or closing of its pull request. No earlier yes counts."""
     moves: tuple[Move, ...] = ()
@@ -309,6 +314,11 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def is_offered(self) -> bool:
         return bool(self.claims) or not self.needs_claim
+
+    @property
+    def is_shown(self) -> bool:
+        """Whether a person was asked about this head, or can see it on a pull request."""
+        return bool(self.request) or (self.pull is not None and self.pull.state == "open")
 
     @property
     def open_review(self) -> Opinion | None:

@@ -306,6 +306,7 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     inputs.Unchanged: _unchanged,
     inputs.Held: _held,
     inputs.Decided: person_rules.decided,
+    inputs.Heard: person_rules.heard,
     inputs.Remarked: person_rules.remarked,
     inputs.TakingBack: stops.taking_back,
     inputs.MovedBack: stops.moved_back,

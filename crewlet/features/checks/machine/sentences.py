@@ -30,6 +30,7 @@ OPENED_EARLY: Final = (
     "Its pull request was opened before the agent called it finished, so a person decides."
 )
 HAS_WITHDRAWN_WORK: Final = "It has the work of an item that was closed, so a person decides."
+DISCUSSED: Final = "A person has commented on the pull request, and decides."
 BRANCH_DELETED: Final = "Its branch was deleted, so a person decides."
 
 STATES: Final = {
@@ -82,6 +83,17 @@ def moved_after_yes(move: Move, approver: str) -> str:
 
 def pushed_by_person(commit: str) -> str:
     return f"A person has pushed {commit[:7]} to its branch, so a person decides."
+
+
+def unknown_wrote(writer: str) -> str:
+    return f"{writer} has commented, and may have the right to push, so a person decides."
+
+
+def told_by_node(hint: str) -> str:
+    return (
+        f'The node ends your reply with this fact, so do not repeat it: "{hint}" '
+        "Nothing that you do replaces that step, so do not say that the work will be merged."
+    )
 
 
 def goal_dropped(key: str, goal: str) -> str:

@@ -58,6 +58,7 @@ def after_reading(row: Landing, seen: Seen) -> Landing:
     row = with_pull(row, due="", lacks_approval=lacks_approval, is_rebased=seen.is_rebased)
     if head_of(row).queued_since is None:
         row = replace(row, reason="")
+    row = _with_needs(row, seen)
     for line in LINES:
         if (decided := line(row, seen)) is not None:
             return decided
@@ -75,6 +76,16 @@ def _as_ruled(row: Landing, seen: Seen) -> Landing:
             return _waiting(row, hold)
         case Keep():
             return for_person(row, "a person to merge it")
+
+
+def _with_needs(row: Landing, seen: Seen) -> Landing:
+    why = ""
+    if people := [one.by for one in seen.reviews if not one.approves and not one.is_agents]:
+        why = f"`{people[0]}` has requested changes, and must review it again"
+    elif seen.lacks_approval or (head_of(row).was_blocked and not (seen.approvals or seen.demands)):
+        why = "the branch's protection needs an approving review"
+    needs_yes = row.check is not None and isinstance(ruling(row, facts_of(row, seen)), Offer)
+    return with_pull(row, needs_review=why, needs_yes=needs_yes)
 
 
 def _noted(row: Landing, seen: Seen) -> Landing:

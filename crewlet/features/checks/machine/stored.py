@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from crewlet.features.checks.machine.row import ENDED, Landing
 from crewlet.features.checks.machine.snapshot import head_of
-from crewlet.features.checks.machine.yes import Yes
+from crewlet.features.checks.machine.yes import Pass, Yes
 
 
 def encode(row: Landing) -> bytes:
@@ -37,7 +37,18 @@ def decode(value: bytes) -> Landing:
     """Raises MsgspecError."""
     fields = msgspec.json.decode(value)
     row = msgspec.convert(fields, Landing)
-    return row if "claim" in fields else _from_flags(row, fields)
+    return _with_pass(row if "claim" in fields else _from_flags(row, fields))
+
+
+def _with_pass(row: Landing) -> Landing:
+    """Nodes up to 0.5.0 drop `passed`. The row's last change is no earlier than its offer."""
+    found = row.check
+    if row.passed is not None or found is None or found.verdict != "passed":
+        return row
+    at = found.at or row.changed_at
+    turn = row.source.origin.turn_id if row.source.began <= at else ""
+    shown_at = row.changed_at if row.is_shown else None
+    return replace(row, passed=Pass(at=at, turn=turn, shown_at=shown_at, last_yes=row.yes))
 
 
 def _from_flags(row: Landing, fields: dict[str, Any]) -> Landing:

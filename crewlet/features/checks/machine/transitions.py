@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 from typing import Final
 
 from msgspec.structs import replace
@@ -28,7 +29,7 @@ from crewlet.features.checks.machine.row import (
     State,
 )
 from crewlet.features.checks.machine.verdict import Finding
-from crewlet.features.checks.machine.yes import Remark, Yes, objection
+from crewlet.features.checks.machine.yes import Pass, Remark, Yes, objection
 from crewlet.sources.native import TRACKER
 from crewlet.wording import with_work
 
@@ -56,6 +57,20 @@ def judged(row: Landing, found: Finding) -> Landing:
     return owing(with_check(row, found), Record(replace(found, output="")))
 
 
+def stamped(row: Landing, now: datetime) -> Landing:
+    """Note the time of a change, because the rules have no clock. Comments are judged by it."""
+    passed = row.passed
+    if passed is None and row.work.verdict == "passed":
+        passed = Pass(at=now, turn=row.source.origin.turn_id)
+    if passed is None:
+        return replace(row, changed_at=now)
+    if passed.shown_at is None and row.is_shown:
+        # People see a new pull request before the node has the forge's answer.
+        opened_at = row.pull.last_try if row.pull and not row.request else None
+        passed = replace(passed, shown_at=max(passed.at, opened_at or now))
+    return replace(row, changed_at=now, passed=replace(passed, last_yes=row.yes or passed.last_yes))
+
+
 def unclaimed(row: Landing) -> Landing:
     return replace(row, claim="", items=tuple(replace(item, claim="") for item in row.items))
 
@@ -63,7 +78,7 @@ def unclaimed(row: Landing) -> Landing:
 def with_yes(row: Landing, yes: Yes) -> Landing:
     """A yes to work that the agent has not claimed is for all its items."""
     items = row.items if row.claims else tuple(replace(one, claim="done") for one in row.items)
-    return replace(row, items=items, yes=yes)
+    return replace(row, items=items, yes=yes, yes_ended="")
 
 
 def after_remarks(row: Landing, remarks: Sequence[Remark]) -> Landing:
@@ -71,7 +86,8 @@ def after_remarks(row: Landing, remarks: Sequence[Remark]) -> Landing:
     if (yes := row.yes) is None or row.state in ENDED:
         return row
     if later := objection(yes, remarks):
-        return replace(row, yes=None, needs_person=sentences.yes_ended(yes.by, later.by))
+        why = sentences.yes_ended(yes.by, later.by)
+        return replace(row, yes=None, yes_ended=why, needs_person=why)
     has_unseen = any(one.position > yes.heard and not one.is_yes for one in remarks)
     return replace(row, yes=replace(yes, despite="")) if has_unseen else row
 
@@ -79,6 +95,7 @@ def after_remarks(row: Landing, remarks: Sequence[Remark]) -> Landing:
 def carried_over(old: Landing, new: Landing) -> Landing:
     """The node has made the new head from the same change, so the claim and the yes stay."""
     yes = old.yes and replace(old.yes, commit=new.head)
+    new = replace(new, passed=old.passed)
     return replace(new, yes=yes, claim=new.head if old.is_claimed else old.claim)
 
 
@@ -169,6 +186,7 @@ def _shortened(row: Landing) -> Landing:
 def with_new_work(row: Landing, work: Work) -> Landing:
     """Neither a verdict nor a yes holds for another change."""
     work = replace(work, check=None)
+    row = replace(row, passed=None, yes_ended="")
     if row.state == "merged":  # it has kept the count for the report
         row = replace(row, rejections=0)
     return replace(

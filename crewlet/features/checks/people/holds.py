@@ -8,17 +8,21 @@ from datetime import datetime
 from typing import Final, TypeVar
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from crewlet.features.a2a.store import ChannelStore
-from crewlet.features.approvals.wording import read_answer
+from crewlet.features.approvals.grammar import read_decision
 from crewlet.features.checks.machine import sentences
-from crewlet.features.checks.machine.row import Hold, Item, Landing
-from crewlet.features.checks.machine.yes import Remark
+from crewlet.features.checks.machine.hint import is_discussed
+from crewlet.features.checks.machine.row import Hold, Item, Landing, new_landing
+from crewlet.features.checks.machine.thread import Effects, Post, effects
+from crewlet.features.checks.machine.yes import CommentEffect, Remark
 from crewlet.features.checks.people.items import CLOSED, closer_of, is_work_of
-from crewlet.features.domains.seats import is_agent
+from crewlet.features.checks.people.threads import Record, is_nodes, thread_of
+from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import item_of, note_id, read_item
-from crewlet.features.tracker.queries import ItemHistory, Show, start_of
+from crewlet.features.tracker.queries import MAX_PAGE, ItemHistory, Show, start_of
 from crewlet.features.tracker.questions import HISTORY, SHOW
 from crewlet.features.tracker.results import CommentView, Detail, Entry
 from crewlet.features.tracker.reviews import for_the_node
@@ -30,7 +34,6 @@ from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Question, Rejected
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.runs.request import Verdict
-from crewlet.turns.runs.state_machine import Run
 
 A = TypeVar("A", bound=Struct)
 R = TypeVar("R", bound=Struct)
@@ -65,6 +68,11 @@ class Holds:
                 return sentences.goal_dropped(key, goal.key)
             if item.is_for_outsider:
                 return sentences.filed_for_outsider(key)
+            found = await self._effects(row, key) if row.has_pull else ()
+            if unknown := _of_unknown_people(found):
+                return sentences.unknown_wrote(unknown[-1].by)
+            if is_discussed(row, found):
+                return sentences.DISCUSSED
         return ""
 
     async def finished_goals(self, row: Landing) -> tuple[str, ...]:
@@ -84,6 +92,13 @@ class Holds:
     async def thread(self, key: str) -> Detail:
         """Return the item with its latest comments."""
         return await self._read(SHOW, Show(key=key))
+
+    async def record(self, key: str) -> Record:
+        changes = await self._changes(key, 0)
+        return Record(changes, await self._read(SHOW, Show(key=key, comments=MAX_PAGE)))
+
+    async def _effects(self, row: Landing, key: str) -> Effects:
+        return effects(row, await thread_of(self._host, row, await self.record(key)))
 
     async def comment_at(self, key: str, position: int) -> str:
         """Return the number of the comment at a position, or '' if that change did more."""
@@ -126,17 +141,8 @@ class Holds:
         for key in row.keys:
             found += [one for one in await self._goal_drop(key) if one.position > after]
             changes = [one for one in await self._changes(key, after) if self._is_remark(one)]
-            comments = (await self.thread(key)).comments if changes else ()
-            yeses = {str(one.number) for one in comments if read_answer(one.text).answer == "yes"}
-            found += [
-                Remark(
-                    by=one.by,
-                    position=start_of(one.position),
-                    at=_time(one),
-                    is_yes=one.field == "comment" and one.new in yeses,
-                )
-                for one in changes
-            ]
+            judged = await self._effects(row, key) if changes or row.has_pull else ()
+            found += [*_remarks(changes, judged), *_of_unknown_people(judged)]
         return found
 
     async def _goal_drop(self, key: str) -> list[Remark]:
@@ -147,8 +153,7 @@ class Holds:
         ]
 
     def _is_remark(self, change: Entry) -> bool:
-        """The node posts a request and its reminders in the seat's name, outside any turn."""
-        if change.turn or change.by == NODE or is_agent(self._host.company(), change.by):
+        if change.turn or is_nodes(self._host.company(), change):
             return False
         return change.field in (*_TASK, "comment")
 
@@ -156,17 +161,23 @@ class Holds:
         """Return the remarks that end the yes. Only its follower can date a pull request's."""
         if row.yes is None or (row.pull is not None and row.pull.state == "open"):
             return ()
-        return tuple(one for one in await self.remarks(row, row.yes.heard) if not one.is_yes)
+        remarks = await self.remarks(row, row.yes.heard)
+        return tuple(one for one in remarks if one.position and not one.is_yes)
 
     async def heard_before(self, row: Landing, verdict: Verdict) -> int:
         """Return `Yes.heard`. A yes in a comment may be taken only after further comments."""
-        earlier = []
-        if verdict.answer == "yes":
-            with suppress(Rejected):  # the item was purged, which withdraws the row
-                earlier = [one for one in await self.remarks(row) if one.at <= verdict.at]
-        if verdict.event_id and row.needs_claim:
-            earlier = [one for one in earlier if one.is_yes and one.by == verdict.by]
-        return max((one.position for one in earlier), default=0)
+        if verdict.answer != "yes":
+            return 0
+        if taken := [one for one in row.taken if one.event_id == verdict.event_id]:
+            return taken[0].position
+        with suppress(Rejected):  # the item was purged, which withdraws the row
+            earlier = [one for one in await self.remarks(row) if one.at <= verdict.at]
+            if verdict.event_id and row.needs_claim:  # an earlier version has taken the comment
+                own = (one for one in earlier if one.is_yes and one.by == verdict.by)
+                return max((one.position for one in own), default=0)
+            latest = [await self.position_at(key, verdict.at) for key in row.keys]
+            return max([0, *latest, *(one.position for one in earlier)])
+        return 0
 
     async def read_by(self, turn: Turn, item: Item, began: datetime) -> int:
         """Return the position up to which the turn has read the item."""
@@ -187,27 +198,23 @@ class Holds:
         changes = [one for one in changes if one.by not in (self._seat, NODE)]
         if not changes:
             return []
-        comments = (await self._read(SHOW, Show(key=key))).comments
-        numbers = {one.new for one in changes if one.field == "comment"}
-        aside = for_the_node(comments) | {
-            str(one.number)
-            for one in comments
-            if str(one.number) in numbers
-            if _is_for_another(one, comments, self._seat) or await self._is_verdict(key, one)
-        }
-        return [
-            start_of(one.position)
-            for one in changes
-            if one.field in _TASK or (one.field == "comment" and one.new not in aside)
-        ]
+        item = await self.thread(key)
+        for_others = (
+            one for one in item.comments if _is_for_another(one, item.comments, self._seat)
+        )
+        aside = for_the_node(item.comments) | {str(one.number) for one in for_others}
+        said = [one for one in changes if one.field == "comment" and one.new not in aside]
+        positions = {start_of(one.position) for one in said}
+        if any(not one.turn for one in said):
+            positions -= await self._short_comments(item)
+        return sorted(positions | {start_of(one.position) for one in changes if one.field in _TASK})
 
-    async def _is_verdict(self, key: str, comment: CommentView) -> bool:
-        """A yes or no to a request is for the node, and reaches no turn as a comment."""
-        if comment.turn or read_answer(comment.text).answer == "text":
-            return False
-        runs = await self._host.runs.all(self._seat)
-        here = (run for run in runs if run.origin.conversation_identity == f"{TRACKER}:{key}")
-        return any(_answers(comment, run) for run in here)
+    async def _short_comments(self, item: Detail) -> set[int]:
+        """Return the positions of the comments that are for the node, and so reach no turn."""
+        rows = await LandingStore(self._host.store).of_item(item.id)
+        own = [row for row in rows if row.seat == self._seat] or [new_landing("", self._seat, "")]
+        judged = [_by_position(await self._effects(row, item.key)) for row in own]
+        return {post.position for one in judged for post, does in one.values() if does != "words"}
 
     async def _unread(self, words: Sequence[int]) -> list[int]:
         """A running turn gets a person's words as notes."""
@@ -229,17 +236,50 @@ class Holds:
         return (await logs.read(question, args, surface="rest", freshness=known)).value
 
 
+def _by_position(judged: Effects) -> dict[int, tuple[Post, CommentEffect]]:
+    """Return the comments of people."""
+    written = ((post, does) for post, does in judged if not (post.turn or post.is_approval))
+    return {post.position: (post, does) for post, does in written}
+
+
+def _remarks(changes: Sequence[Entry], judged: Effects) -> Iterator[Remark]:
+    comments = _by_position(judged)
+    for change in changes:
+        remark = Remark(by=change.by, position=start_of(change.position), at=_time(change))
+        if change.field != "comment" or remark.position not in comments:
+            yield remark
+            continue
+        post, does = comments[remark.position]
+        if does != "courtesy":
+            is_yes = does in ("yes", "answer") and post.meaning != "no"
+            yield replace(remark, is_yes=is_yes, is_bare=post.meaning == "yes" and not post.run_id)
+
+
+def _of_unknown_people(judged: Effects) -> list[Remark]:
+    """Return the words of people who may be writers. The item has no copy of them."""
+    return [
+        Remark(
+            by=one.by, position=0, at=one.at, is_copied=True, read_at=one.read_at, review=one.review
+        )
+        for one, does in judged
+        if does == "words" and one.place and not one.position
+    ]
+
+
 def _unwanted_goal(item: Standing) -> DroppedGoal | None:
     """Return the item's dropped goal, unless a person has said since that the item goes on."""
     goal = item.dropped_goal
-    return goal if goal and read_answer(goal.answer).answer != "yes" else None
+    return goal if goal and read_decision(goal.answer).answer != "yes" else None
 
 
 def _open_on(item: Detail, seat: str) -> Iterator[Hold]:
-    """A question stops holding once the one who was asked has commented, in any words."""
+    """A question stops holding once the one who was asked has commented, in any words.
+
+    A person who answers in their place can close only one question, which counts for all."""
     for question in (one for one in item.questions if one.by == seat):
         later = (one for one in item.comments if one.number > question.comment)
-        if all(one.by != question.ask for one in later):
+        alike = {one.number for one in item.comments if (one.by, one.ask) == (seat, question.ask)}
+        if not any(_is_reply(one, question.ask, alike, seat) for one in later):
             yield Hold("question", f"an answer from {question.ask} on {item.key}")
     if item.waits_for:
         yield Hold("blocked", ", ".join(item.waits_for))
@@ -252,14 +292,11 @@ def _is_for_another(comment: CommentView, comments: Sequence[CommentView], seat:
     return bool(comment.turn and addressed) and seat not in addressed
 
 
-def _answers(comment: CommentView, run: Run) -> bool:
-    """A comment's time is cut to the second."""
-    if run.request is None or comment.by not in run.of:
-        return False
-    if _time(comment) < run.opened_at.replace(microsecond=0):
-        return False
-    verdict = run.request.verdict
-    return not run.over or bool(verdict and verdict.event_id and _time(comment) <= verdict.at)
+def _is_reply(comment: CommentView, asked: str, questions: set[int], seat: str) -> bool:
+    if comment.turn:
+        return comment.by == asked
+    is_passed_on = bool({name.lower() for name in mentions(comment.text)} - {seat})
+    return comment.answers in questions or (comment.by == asked and not is_passed_on)
 
 
 def _time(entry: Entry | CommentView) -> datetime:

@@ -1,0 +1,178 @@
+"""Applies a person's short comment to the work that waits on its item. It then starts no turn.
+
+A yes is taken from the comment's message, and never from the item's history. Only the message
+tells a person from their assistant, and a comment that was handled before has no message.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from actors.delivery import MAX_BATCH
+from crewlet import topics
+from crewlet.broker.queue.decode import event_of
+from crewlet.errors import CorruptEvent
+from crewlet.events import Event, decode
+from crewlet.features.approvals.answers import LEFT_TO_SEAT, decide
+from crewlet.features.approvals.grammar import read_answer
+from crewlet.features.checks.keeper import Keeper
+from crewlet.features.checks.machine import inputs
+from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.thread import Post, effects, is_waiting, request_for
+from crewlet.features.checks.machine.yes import CommentEffect, Taken
+from crewlet.features.checks.people import hints
+from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.people.threads import thread_of
+from crewlet.features.domains.seats import is_agent_or_program
+from crewlet.features.skipping import skip_message
+from crewlet.features.tracker.lookup import note_id, read_item
+from crewlet.features.tracker.queries import start_of
+from crewlet.inbound.acts import act_in
+from crewlet.sources import Notification, native
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import OPERATOR
+from crewlet.storage.statelog.position import Position
+from crewlet.turns.pending import PendingTurn
+from crewlet.turns.runs.active import NoRun
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import IllegalInput
+
+FOR_THE_NODE: Final = "a yes, a no or courtesy about work that waits for its merge needs no turn"
+
+
+async def take_from_mail(keeper: Keeper, work: PendingTurn) -> None:
+    for message in work.messages:
+        if (comment := _comment_in(keeper, event_of(message))) and await comment.take():
+            await skip_message(keeper.host, work, message, FOR_THE_NODE)
+
+
+async def take_ahead(keeper: Keeper) -> None:
+    """Take the comments that wait in the mailbox of a paused, held or busy seat."""
+    host = keeper.host
+    keys = {key for row in keeper.rows.values() if is_waiting(row) for key in row.keys}
+    taken = {one.event_id for row in keeper.rows.values() for one in row.taken}
+    for message in await host.broker.peek(topics.inbox_of(keeper.seat), MAX_BATCH) if keys else ():
+        with suppress(CorruptEvent):
+            event = decode(message.body)
+            if event.id in taken or host.clock.now() - message.at < LEFT_TO_SEAT:
+                continue
+            comment = _comment_in(keeper, event)
+            if comment is None or comment.key not in keys:
+                continue
+            if not await host.ledger.worked(keeper.seat, [event.id]) and await comment.take():
+                await _record(keeper, event.id)
+
+
+def _comment_in(keeper: Keeper, event: Event) -> _Comment | None:
+    found = event.value("notification", Notification, None)
+    if found is None or found.source != native.TRACKER:
+        return None
+    has_comment = native.COMMENT_NUMBER in found.metadata or native.comment_of(found)
+    is_persons = found.metadata.get("author_role") == OPERATOR
+    return _Comment(keeper, event, found) if has_comment and is_persons else None
+
+
+async def _record(keeper: Keeper, id: str) -> None:
+    host = keeper.host
+    await host.ledger.record(
+        keeper.seat, [id], turn_id="", node=host.node_id, at=host.clock.now(), fence=keeper.fence
+    )
+
+
+class _Comment:
+    """One message to the keeper's seat. Methods raise CrewletError."""
+
+    def __init__(self, keeper: Keeper, event: Event, found: Notification) -> None:
+        self.key = found.conversation_identity.partition(":")[2]
+        self._keeper = keeper
+        self._host = keeper.host
+        self._event = event
+        self._found = found
+        self._act = act_in(found, self._host.company())
+        self._position = start_of(native.position_of(found))
+
+    async def take(self) -> bool:
+        """Return whether the message needs no turn."""
+        logs = self._host.state_logs
+        logs.raise_floor(Position.parse(native.position_of(self._found)))
+        item = await read_item(logs, self.key, stale=True)
+        rows = await self._keeper.store.of_item(item.id) if item else []
+        rows = [row for row in rows if row.passed is not None]
+        own = [row for row in rows if row.seat == self._keeper.seat]
+        if not own and self._keeper.seat in self._found.addressed:
+            return False
+        is_only = sum(map(is_waiting, rows)) <= 1
+        with suppress(Rejected, inputs.Stale):  # the item was purged, or has a new assignee
+            return any([await self._take_for(row, is_only=is_only) for row in own or rows])
+        return False
+
+    async def _take_for(self, row: Landing, *, is_only: bool) -> bool:
+        post, effect, answers = await self._read(row)
+        if post is None or post.meaning == "words":
+            return False
+        if effect == "answer" or not (is_only or post.run_id):
+            effect = "words"  # no other request has taken it, or it may mean two branches
+        has_model = self._has_model()
+        if row.seat == self._keeper.seat:
+            effect = await self._apply(row, post, effect, answers=answers)
+            if effect != "words" and has_model:
+                await _record(self._keeper, note_id(post.position))  # so 0.5.0 takes it as read
+            await hints.tell_on_items(self._host, await self._keeper.apply(row))
+        if effect == "words" or not self._found.event_type.startswith("comment"):
+            return False
+        is_plain = read_answer(self._act.said).answer != "text"
+        return has_model or (is_plain and effect != "courtesy" and bool(row.request))
+
+    def _has_model(self) -> bool:
+        """Other handlers get each comment but a plain answer to a request."""
+        seat = self._keeper.seat
+        return is_agent_or_program(self._host.company(), seat, self._host.has_model(seat))
+
+    async def _read(self, row: Landing) -> tuple[Post | None, CommentEffect, bool]:
+        """Return the post, what it does, and whether it answers the row's request."""
+        record = await Holds(self._host, row.seat, exact=False).record(self.key)
+        # After a crash, the row may have taken it while the request is still open.
+        others = tuple(one for one in row.taken if one.position != self._position)
+        thread = await thread_of(self._host, replace(row, taken=others), record)
+        if not (self._act.person and self._act.said):
+            posts = (
+                replace(one, is_approver=False) if one.position == self._position else one
+                for one in thread.posts
+            )
+            thread = replace(thread, posts=tuple(posts))
+        for post, effect in effects(row, thread):
+            if post.position == self._position and not (post.is_approval or post.turn):
+                return post, effect, request_for(row, thread, post) is not None
+        return None, "words", False
+
+    async def _apply(
+        self, row: Landing, post: Post, effect: CommentEffect, *, answers: bool
+    ) -> CommentEffect:
+        """Return what the comment has done. A crash may repeat this."""
+        taken = Taken(post.position, effect, self._event.id)
+        at = post.at if post.place else self._event.timestamp
+        if effect not in ("yes", "no"):
+            await self._keeper.apply(row, inputs.Heard(taken))
+            return effect
+        verdict = Verdict(
+            answer="yes" if effect == "yes" else "no",
+            at=at,
+            by=post.by,
+            text=read_answer(self._act.said).text if effect == "no" else "",
+            event_id=self._event.id,
+        )
+        try:
+            if answers:
+                await self._keeper.apply(row, inputs.Heard(taken))
+                run = await self._host.runs.get(row.seat, row.request)
+                await decide(self._host.runs, run, replace(verdict, at=max(at, run.opened_at)))
+            elif taken not in row.taken:
+                decided = inputs.Decided(row.head, row.base, verdict, heard=post.position)
+                await self._keeper.apply(row, inputs.Heard(taken, decided))
+        except (inputs.Stale, NoRun, IllegalInput):
+            await self._keeper.apply(row, inputs.Heard(replace(taken, effect="words")))
+            return "words"
+        return effect

@@ -1,0 +1,222 @@
+"""Decides what each comment does while passed work waits. No I/O.
+
+An item, its issue and its pull request are one thread. approvals/grammar.py says what a comment
+means by itself. A short one may answer any earlier comment, so it is for the node only if the
+thread is quiet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+
+from crewlet.features.approvals.grammar import Meaning
+from crewlet.features.checks.machine.row import MERGEABLE, Landing
+from crewlet.features.checks.machine.yes import CommentEffect, Yes
+
+TAKEN_WITHIN: Final = timedelta(minutes=10)
+"""A go-ahead or an approval that is not the row's yes after this time will not become it."""
+
+
+class Post(Struct, frozen=True, kw_only=True):
+    """A comment or review of a person, or of an agent's `turn`. It was written in the second `at`.
+
+    `position` is the tracker's, or 0 if the item has no copy. `place` is the number of the issue
+    or pull request, or 0 for the item. The node has learnt of a forge's post at `read_at`."""
+
+    by: str
+    at: datetime
+    position: int = 0
+    place: int = 0
+    read_at: datetime | None = None
+    turn: str = ""
+    meaning: Meaning = "words"
+    run_id: str = ""
+    asks: bool = False
+    """It has a question mark."""
+    is_approver: bool = False
+    is_asked: bool = False
+    """It goes to a question that the item has recorded."""
+    is_approval: bool = False
+    """It is a yes that is no comment: a writer's approving `review`, a command or a button."""
+    review: int | None = None
+
+
+class Asked(Struct, frozen=True, kw_only=True):
+    """A request to the people `of`. Unless it `is_here`, it is posted in another conversation."""
+
+    run_id: str
+    of: tuple[str, ...]
+    since: datetime
+    until: datetime | None = None
+    is_here: bool = True
+
+    def is_open_for(self, post: Post) -> bool:
+        has_ended = self.until is not None and self.until < post.at
+        return post.by in self.of and second_of(self.since) <= post.at and not has_ended
+
+
+class Thread(Struct, frozen=True, kw_only=True):
+    """It has neither the node's own sentences nor the approval of `workspace.reviewer`."""
+
+    posts: tuple[Post, ...]
+    now: datetime
+    requests: tuple[Asked, ...] = ()
+    merge: str = "ask"
+
+
+Effects: TypeAlias = Sequence[tuple[Post, CommentEffect]]
+
+
+def effects(row: Landing, thread: Thread) -> Effects:
+    """Return each post with what it does, oldest first. What the row has `taken` stays so."""
+    taken = {one.position: one.effect for one in row.taken}
+    found: list[tuple[Post, CommentEffect]] = []
+    for post in sorted((*thread.posts, *_last_yes(row)), key=_order):
+        if post.is_approval:
+            found.append((post, "yes"))
+        elif post.turn:
+            found.append((post, "words"))
+        else:
+            found.append((post, taken.get(post.position) or _effect(row, thread, found, post)))
+    return found
+
+
+def _effect(row: Landing, thread: Thread, earlier: Effects, post: Post) -> CommentEffect:
+    if post.meaning == "words":
+        return "words"
+    if (
+        post.meaning in ("yes", "go-ahead")
+        and is_rows_yes(row, post)
+        and post.by == row.approved_by
+    ):
+        return "yes"  # an earlier version has taken it
+    if post.review is not None and not post.position and post.meaning == "courtesy":
+        return "courtesy"  # an approving review that does not count
+    short: CommentEffect = "no" if post.meaning == "no" else "yes"
+    request = request_for(row, thread, post)
+    is_answer = request is not None and request.is_here and post.meaning != "courtesy"
+    if is_answer and post.run_id == row.request:
+        return short
+    if _has_other_request(row, thread, post):
+        return "words" if post.meaning == "courtesy" else "answer"
+    if post.is_asked or post.run_id not in ("", row.request):
+        return "words"
+    if thread.merge == "off" or not _was_waiting(row, post):
+        # Without a copy, it can be no answer to the agent.
+        return "words" if post.position or post.meaning == "no" else "courtesy"
+    if post.meaning == "go-ahead" and post.is_approver:
+        return "yes" if was_shown(row, post.at) else "words"
+    if not _is_quiet(row, thread, earlier, post.by):
+        return "words"
+    if is_answer:
+        return short
+    return "words" if post.meaning == "no" else "courtesy"
+
+
+def request_for(row: Landing, thread: Thread, post: Post) -> Asked | None:
+    """Return the row's open request, if it was open to this person when they wrote."""
+    if row.state != "waiting" or not post.is_approver:
+        return None
+    own = (one for one in thread.requests if one.run_id == row.request and not one.until)
+    return next((one for one in own if one.is_open_for(post)), None)
+
+
+def _has_other_request(row: Landing, thread: Thread, post: Post) -> bool:
+    others = (one for one in thread.requests if one.run_id != row.request or one.until)
+    return any(one.is_open_for(post) for one in others)
+
+
+def is_waiting(row: Landing) -> bool:
+    """Whether passed work waits for its merge. Work that was never called finished does not."""
+    if row.passed is None or row.state not in (*MERGEABLE, "approved"):
+        return False
+    return row.is_offered or row.passed.shown_at is not None
+
+
+def _was_waiting(row: Landing, post: Post) -> bool:
+    if row.passed is None or post.at < second_of(row.passed.at):
+        return False
+    return is_waiting(row) or (row.state == "merged" and post.at <= row.changed_at)
+
+
+def was_shown(row: Landing, at: datetime) -> bool:
+    """Whether the row's commit had been offered, or was on its pull request, in that second."""
+    shown_at = row.passed.shown_at if row.passed else None
+    return shown_at is not None and second_of(shown_at) <= at
+
+
+# -- a quiet thread --------------------------------------------------------------------
+
+
+def _is_quiet(row: Landing, thread: Thread, earlier: Effects, person: str) -> bool:
+    return not _has_new_words(row, thread, earlier) and not _has_new_question(earlier, person)
+
+
+def _has_new_words(row: Landing, thread: Thread, earlier: Effects) -> bool:
+    """Look back to the standing yes, or else to the answer with which the commit first passed."""
+    passed = row.passed
+    assert passed is not None
+    for post, effect in reversed(earlier):
+        if (post.turn and post.turn == passed.turn) or post.at < second_of(passed.at):
+            return False
+        if effect == "yes" and (is_rows_yes(row, post) or is_pending(row, thread, post)):
+            return False
+        if effect == "words":
+            return True
+    return False
+
+
+def _has_new_question(earlier: Effects, person: str) -> bool:
+    """Look back to the person's last comment or yes."""
+    for post, _ in reversed(earlier):
+        if post.by == person and not post.turn:
+            return False
+        if post.asks:
+            return True
+    return False
+
+
+# -- the yeses in a thread -------------------------------------------------------------
+
+
+def is_rows_yes(row: Landing, post: Post) -> bool:
+    if row.yes is None:
+        return False
+    return post == _post_of(row.yes) or 0 < post.position == row.yes.heard
+
+
+def is_pending(row: Landing, thread: Thread, yes: Post) -> bool:
+    """Whether the row is about to get this yes. Comments and reviews reach it by different ways."""
+    if thread.now - (yes.read_at or yes.at) > TAKEN_WITHIN or not was_shown(row, yes.at):
+        return False
+    if row.refused_at is not None and yes.at <= row.refused_at:
+        return False
+    if not yes.is_approval:
+        return all(one.position != yes.position for one in row.taken)
+    return row.pull is not None and yes.review not in (None, *row.pull.used_reviews)
+
+
+def _last_yes(row: Landing) -> list[Post]:
+    """A yes in a comment is in the thread already."""
+    yes = row.yes or (row.passed.last_yes if row.passed else None)
+    return [] if yes is None or yes.is_comment else [_post_of(yes)]
+
+
+def _post_of(yes: Yes) -> Post:
+    at = second_of(yes.at)
+    return Post(by=yes.by, at=at, position=yes.heard, is_approval=True, review=yes.review)
+
+
+def _order(post: Post) -> tuple[datetime, int, bool]:
+    """Within one second, an approving review is first, and a command follows what it has heard."""
+    is_review = post.is_approval and post.review is not None
+    return post.at, -1 if is_review else post.position, post.is_approval
+
+
+def second_of(moment: datetime) -> datetime:
+    """The tracker and the forges tell the time of a comment in whole seconds."""
+    return moment.replace(microsecond=0)

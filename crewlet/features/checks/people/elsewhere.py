@@ -1,0 +1,26 @@
+"""What a forge adds to the thread of an item. features/forge provides it."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+
+from msgspec import Struct
+
+from crewlet.features.checks.machine.thread import Post
+
+
+class OnForge(Struct, frozen=True):
+    """`login` is the node's account there, and `own_posts` has parts of what it posts."""
+
+    posts: Sequence[Post]
+    login: str = ""
+    own_posts: tuple[str, ...] = ()
+
+
+class ForgeThreads(ABC):
+    @abstractmethod
+    async def complete(self, item_id: str, posts: Sequence[Post]) -> OnForge:
+        """Give each copy its original's time and place, and add the posts that have no copy.
+
+        Raises StoreUnavailable."""

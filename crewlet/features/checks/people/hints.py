@@ -1,0 +1,73 @@
+"""Tells a person on an item what merges its work. forge/hints.py does the same on a forge."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+from crewlet.features.checks.effects import items_of
+from crewlet.features.checks.machine.hint import Hint, hints
+from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.thread import is_waiting
+from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.people.threads import Record, is_nodes, thread_of
+from crewlet.features.checks.store import LandingStore
+from crewlet.features.feature import Host
+from crewlet.features.tracker.queries import start_of
+from crewlet.features.tracker.results import Detail
+from crewlet.storage.statelog.operation_id import derived_op_id
+
+REPLY_WITHIN: Final = timedelta(minutes=10)
+"""So long a hint waits for the agent's reply, which ends with it."""
+
+
+async def hints_on(
+    host: Host, row: Landing, key: str, approvers: Sequence[str] | None = None
+) -> tuple[list[Hint], Record]:
+    """`approvers` are their names where the hint is read. Raises as the methods of `Holds`."""
+    record = await Holds(host, row.seat, exact=False).record(key)
+    names = host.company().approvers_of(row.seat) if approvers is None else approvers
+    return hints(row, await thread_of(host, row, record), names), record
+
+
+async def end_of_reply(host: Host, handle: str, item: Detail) -> str:
+    """Return the hint for the seat's answer, if a person has last written on the item itself."""
+    for row in await LandingStore(host.store).of_item(item.id):
+        if row.seat == handle and is_waiting(row):
+            found, _ = await hints_on(host, row, item.key)
+            return found[-1].text if found and not found[-1].post.place else ""
+    return ""
+
+
+async def tell_on_items(host: Host, row: Landing) -> None:
+    for key in row.keys if is_waiting(row) else ():
+        found, record = await hints_on(host, row, key)
+        for hint in (one for one in found if not one.post.place):
+            if _is_told(host, hint, record) or await awaits_reply(host, row, hint, record):
+                continue
+            op_id = derived_op_id(hint.since, row.id, key, hint.step, step="hint")
+            await items_of(host, row).comment(op_id, key=key, text=hint.text)
+
+
+def _is_told(host: Host, hint: Hint, record: Record) -> bool:
+    return any(
+        one.text.endswith(hint.step) and datetime.fromisoformat(one.at) >= hint.since
+        for one in record.item.comments
+        if one.turn or is_nodes(host.company(), one)
+    )
+
+
+async def awaits_reply(
+    host: Host, row: Landing, hint: Hint, record: Record, posted: int | None = None
+) -> bool:
+    """On a forge, the agent's comments are `posted` up to that position."""
+    post = hint.post
+    is_overdue = host.clock.now() - (post.read_at or post.at) > REPLY_WITHIN
+    if is_overdue or not (hint.follows_words and row.source.posts):
+        return False
+    comments = (one for one in record.changes if one.field == "comment" and one.turn)
+    latest = max((start_of(one.position) for one in comments if one.by == row.seat), default=0)
+    if latest > post.position:
+        return posted is not None and latest > posted
+    return not await host.is_paused(row.seat)

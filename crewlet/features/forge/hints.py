@@ -1,0 +1,76 @@
+"""Tells a person on an issue or a pull request what merges its work."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.agents.log_store import digest_of
+from crewlet.features.checks.machine.hint import Hint
+from crewlet.features.checks.machine.row import Item, Landing
+from crewlet.features.checks.machine.thread import is_waiting
+from crewlet.features.checks.people.hints import awaits_reply, hints_on
+from crewlet.features.checks.store import LandingStore
+from crewlet.features.forge.client import Forge, unless_refused
+from crewlet.features.forge.forges import Forges
+from crewlet.features.forge.links import place_of
+from crewlet.features.tracker.queries import start_of
+from crewlet.storage.statelog.domain import Rejected
+
+MAX_TOLD: Final = 10
+
+
+class Hints:
+    """For one read of one repository. Methods raise PostFailed and CrewletError."""
+
+    def __init__(self, forges: Forges, forge: Forge) -> None:
+        self._host = forges.host
+        self._links = forges.links
+        self._forge = forge
+
+    async def post(self) -> None:
+        """Post those that no reply of the agent has carried."""
+        for row in await LandingStore(self._host.store).open():
+            for item in row.items if row.has_pull and is_waiting(row) else ():
+                with suppress(Rejected):  # the item was purged
+                    await self._post_for(row, item)
+
+    async def _post_for(self, row: Landing, item: Item) -> None:
+        link = await self._links.of_item(item.id)
+        if link.place != place_of(self._forge.address) or not (link.copies or link.uncopied):
+            return
+        found, record = await hints_on(self._host, row, item.key, self._approvers(row))
+        for hint in found:
+            number = hint.post.place
+            if not number or (marker := _marker(hint, number)) in link.told:
+                continue
+            posted = start_of(await self._links.posted(self._forge.address))
+            if not await awaits_reply(self._host, row, hint, record, posted):
+                await unless_refused(self._forge.comment_once(number, hint.text, marker))
+                await self.note(item.id, hint, number)
+
+    async def for_reply(self, key: str, rows: Sequence[Landing]) -> Hint | None:
+        row = next((row for row in rows if row.has_pull and is_waiting(row)), None)
+        if row is None:
+            return None
+        found, _ = await hints_on(self._host, row, key, self._approvers(row))
+        return found[-1] if found else None
+
+    async def note(self, item_id: str, hint: Hint, number: int) -> None:
+        """Note that the issue or pull request with this number has the hint."""
+        marker = _marker(hint, number)
+        await self._links.change(
+            item_id, lambda link: replace(link, told=(*link.told, marker)[-MAX_TOLD:])
+        )
+
+    def _approvers(self, row: Landing) -> list[str]:
+        company = self._host.company()
+        seats = filter(None, map(company.seat, company.approvers_of(row.seat)))
+        return [one.account(f"{self._forge.address.vendor}_login") or one.handle for one in seats]
+
+
+def _marker(hint: Hint, number: int) -> str:
+    return "hint-" + digest_of(f"{number} {hint.since.timestamp()} {hint.step}".encode())[:16]

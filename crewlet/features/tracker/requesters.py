@@ -1,0 +1,21 @@
+"""Finds the people whom an agent asks about an item."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+
+from crewlet.features.feature import Host
+
+
+class Requesters(ABC):
+    """A feature that files items for people provides it."""
+
+    @abstractmethod
+    async def of(self, handle: str, key: str) -> str:
+        """Return the human seat that has handed the item to this agent, or ''."""
+
+
+async def people_to_ask(host: Host, handle: str, key: str) -> tuple[str, ...]:
+    """Return the person who handed it over, and then the approvers. Raises CrewletError."""
+    first = [await one.of(handle, key) for one in host.provided() if isinstance(one, Requesters)]
+    return tuple(dict.fromkeys(filter(None, [*first, *host.company().approvers_of(handle)])))

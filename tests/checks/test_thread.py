@@ -1,0 +1,144 @@
+"""What each comment does in its thread, and what its writer is told."""
+
+import json
+from datetime import timedelta
+
+import pytest
+from msgspec.structs import replace
+
+from crewlet.features.approvals.grammar import has_question, read_comment
+from crewlet.features.checks.machine import hint, inputs, rules, stored
+from crewlet.features.checks.machine.pull import Head, Pull
+from crewlet.features.checks.machine.row import NEVER
+from crewlet.features.checks.machine.thread import Asked, Post, Thread, effects
+from crewlet.features.checks.machine.verdict import Finding
+from crewlet.features.checks.machine.yes import Pass, Taken, Yes
+from crewlet.turns.runs.request import Verdict
+from tests.checks.exploration import ITEM, START, work
+
+pytestmark = pytest.mark.quick
+
+
+def at(seconds):
+    return NEVER + timedelta(seconds=seconds)
+
+
+ID = "approval-0123456789"
+IN_CI = replace(
+    START,
+    state="submitted",
+    work=replace(work("a"), check=Finding(verdict="passed", head="a", text="Passed", at=at(0))),
+    claim="a",
+    items=(replace(ITEM, claim="done"),),
+    pull=Pull(state="open", number=2, merge="ask"),
+    passed=Pass(at=at(0), turn="first", shown_at=at(0)),
+)
+ASKING = replace(IN_CI, state="waiting", request=ID)
+REQUEST = Asked(run_id=ID, of=("ada",), since=at(0))
+
+
+def approved(second):
+    return replace(IN_CI, yes=Yes(by="ada", commit="a", at=at(second)))
+
+
+def thread(lines, *requests, merge="ask"):
+    """Line N is written in second 10 N. `first` is the answer that passed, and carol is unknown."""
+    posts = []
+    for number, line in enumerate(lines.split(" | "), 1):
+        by, _, text = line.partition(": ")
+        read = read_comment(text)
+        is_review = text == "(approves)"
+        post = Post(by=by, at=at(10 * number), meaning=read.meaning, run_id=read.run_id)
+        post = replace(post, asks=has_question(text), is_approver=by == "ada")
+        post = replace(post, turn=by) if by in ("first", "dev") else replace(post, place=2)
+        post = replace(post, is_approval=True, review=number) if is_review else post
+        posts.append(post if is_review or by == "carol" else replace(post, position=number))
+    return Thread(posts=tuple(posts), now=at(99), requests=requests, merge=merge)
+
+
+def last_effect(row, lines, *requests):
+    requests = requests or ((REQUEST,) if row.request else ())
+    return effects(row, thread(lines, *requests))[-1][1]
+
+
+THREADS = [
+    (ASKING, "bob: Use 90 | first: Done. | ada: yes", "yes"),
+    (ASKING, "first: Done. | bob: LGTM | ada: no", "no"),
+    (ASKING, "ada: Does it break? | dev: It does. Shall I fix that? | ada: yes", "words"),
+    (ASKING, "dev: Tell me if I should fix that. | ada: yes", "words"),
+    (ASKING, "bob: @ada hold it? | ada: Yes.", "words"),
+    (ASKING, "carol: Hold it? | ada: yes", "words"),
+    (ASKING, "first: Done. Shall I update the docs? | ada: no", "words"),
+    (ASKING, "bob: Postpone? | first: Done. | ada: yes", "words"),
+    (ASKING, "dev: Red? | ada: Blue | first: Done. | ada: yes", "yes"),
+    (ASKING, "dev: Shall I? | ada: approve", "yes"),
+    (ASKING, f"dev: Shall I? | ada: yes {ID}", "yes"),
+    (ASKING, "ada: approve approval-aaaaaaaaaa", "words"),
+    (ASKING, "bob: merge it", "courtesy"),
+    (ASKING, "bob: no", "words"),
+    (ASKING, "dev: Shall I? | bob: merge it", "words"),
+    (IN_CI, "ada: yes", "courtesy"),
+    (IN_CI, "ada: no", "words"),
+    (IN_CI, "ada: LGTM, merge it", "yes"),
+    (IN_CI, "carol: Thanks", "courtesy"),
+    (IN_CI, "ada: Why? | dev: So. | ada: (approves) | ada: Thanks!", "courtesy"),
+    (IN_CI, "dev: Shall I? | ada: (approves) | bob: ok", "words"),
+    (approved(25), "ada: Why? | dev: So. Clear? | ada: Thanks!", "courtesy"),
+    (approved(5), "dev: I can undo it. | ada: ok", "words"),
+    (replace(IN_CI, passed=Pass(at=at(0), shown_at=at(11))), "ada: approve", "words"),
+    (replace(IN_CI, passed=Pass(at=at(0))), "ada: approve", "words"),
+    (replace(IN_CI, state="failed"), "ada: ok", "words"),
+    (replace(START, taken=(Taken(1, "courtesy", "e"),)), "ada: Thanks", "courtesy"),
+]
+
+
+@pytest.mark.certifies(1501, 1502, 1503)
+def test_a_short_comment_is_for_the_node_only_in_a_quiet_thread():
+    for row, lines, effect in THREADS:
+        assert last_effect(row, lines) == effect, lines
+
+
+@pytest.mark.certifies(1501)
+def test_a_comment_answers_neither_a_later_request_nor_past_another():
+    assert last_effect(ASKING, "ada: yes", replace(REQUEST, since=at(11))) == "courtesy"
+    assert last_effect(ASKING, "ada: approve", REQUEST, replace(REQUEST, run_id="x")) == "answer"
+
+
+@pytest.mark.certifies(1503)
+@pytest.mark.parametrize(("run_id", "waives"), [(ID, "slow"), ("", "")])
+def test_a_go_ahead_waives_ci_only_as_the_answer_to_its_request(run_id, waives):
+    row = replace(ASKING, pull=replace(ASKING.pull, head=Head(commit="a", waiver="slow")))
+    verdict = Verdict(answer="yes", at=at(1), by="ada", event_id="e")
+    assert rules.step(row, inputs.Decided("a", row.base, verdict, run_id)).yes.waives == waives
+
+
+@pytest.mark.certifies(1503)
+def test_a_go_ahead_from_before_an_earlier_versions_last_change_is_none():
+    fields = json.loads(stored.encode(replace(IN_CI, changed_at=at(15))))
+    del fields["passed"]
+    row = stored.decode(json.dumps(fields).encode())
+    found = effects(row, thread("ada: ship it | ada: ship it"))
+    assert [effect for _, effect in found] == ["words", "yes"]
+
+
+PROTECTED = replace(approved(5), pull=replace(IN_CI.pull, needs_review="it is protected"))
+HINTS = [
+    (IN_CI, "ask", "ada: go ahead", f"it needs a yes. `ada` may say yes. {hint.BY_COMMENT}"),
+    (IN_CI, "ask", "bob: merge it", hint.BY_REVIEW),
+    (IN_CI, "ask", "first: Done.", ""),
+    (IN_CI, "ask", "ada: approve", ""),
+    (IN_CI, "ask", "bob: (approves) | bob: Thanks!", ""),
+    (IN_CI, "auto", "ada: Thanks!", ""),
+    (IN_CI, "auto", "ada: go ahead", hint.BY_COMMENT),
+    (IN_CI, "off", "ada: go ahead", ""),
+    (approved(5), "auto", "bob: Wait", "`bob` wrote after the last yes"),
+    (approved(15), "ask", "bob: Wait", ""),
+    (PROTECTED, "ask", "ada: Thanks", hint.BY_REVIEW),
+]
+
+
+@pytest.mark.certifies(1505)
+def test_the_state_decides_whether_a_person_is_told():
+    for row, merge, lines, part in HINTS:
+        told = "".join(one.text for one in hint.hints(row, thread(lines, merge=merge), ["ada"]))
+        assert part in told if part else not told, lines

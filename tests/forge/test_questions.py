@@ -1,0 +1,36 @@
+"""The person who has handed an issue over answers the agent's questions about it."""
+
+import pytest
+
+from crewlet.features.forge.board import Board
+from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
+from crewlet.features.tracker.requesters import people_to_ask
+from crewlet.storage.statelog.envelope import SEAT, Author
+from tests.forge.scene import played
+
+BOB = "  - {name: Bob, kind: human, contact: {github_login: reviewer}}\napprovers: [ada]\n"
+
+
+@pytest.mark.certifies(1506)
+@pytest.mark.parametrize(
+    ("roles", "asked", "by", "text", "answers"),
+    [
+        (BOB, "ada", "reviewer", "Blue, @fixer", True),
+        ("", "ada", "reviewer", "Blue", True),
+        (BOB, "bob", "reviewer", "@ada what do you think?", False),
+        (BOB, "bob", "ada", "Blue", True),
+    ],
+    ids=["with a role", "without a role", "passed on", "an approver"],
+)
+def test_their_comment_answers_unless_it_mentions_another(roles, asked, by, text, answers):
+    async def story(scene, forge):
+        issue = await scene.labelled("reviewer", "reviewer")
+        assert (await people_to_ask(scene.host, "dev", "ENG-1"))[0] == ("bob" if roles else "ada")
+        board = Board(scene.host)
+        dev = Author(name="dev", role=SEAT, seat="dev", turn="t")
+        await board.write(ADD_COMMENT, AddComment(key="ENG-1", text="Which?", ask=asked), dev)
+        forge.comment(by, issue, text)
+        await scene.polled()
+        assert ((await board.item("ENG-1")).questions == []) == answers
+
+    played(story, more=roles)
