@@ -70,6 +70,14 @@ def is_stopped(pid: int) -> bool:
         return False
 
 
+def shares_pid_namespace(pid: int) -> bool:
+    """True if the process is in this one's PID namespace. False if that is unknown, as on macOS."""
+    try:
+        return os.readlink(f"/proc/{pid}/ns/pid") == os.readlink("/proc/self/ns/pid")  # noqa: PTH115
+    except OSError:
+        return False
+
+
 @contextmanager
 def short_address(path: str) -> Iterator[str]:
     """Yield an address for `bind` or `connect`, which take about 100 bytes, for any path."""

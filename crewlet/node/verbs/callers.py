@@ -14,6 +14,7 @@ from typing import Final
 import psutil
 
 from actors.admin import Refused
+from actors.syscalls import shares_pid_namespace
 from crewlet.agents.processes.owners import has_process, turn_of
 from crewlet.agents.workspaces.sandbox import MARK
 from crewlet.company import Company
@@ -60,6 +61,8 @@ def refuse_sandboxed(pid: int) -> None:
 
 def _in_sandbox(pid: int) -> bool:
     """No process can leave the sandbox's tree. One that is gone may have passed its connection."""
+    if shares_pid_namespace(pid):  # a sandbox has its own; the walk below costs as much as a turn
+        return False
     try:
         os.kill(pid, 0)
     except OSError as error:
