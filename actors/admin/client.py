@@ -58,6 +58,7 @@ class AdminClient:
 
     def __init__(self, data_dir: Path | str) -> None:
         self._data_dir = Path(data_dir)
+        self._usual_path = self._data_dir / peer.SOCKET_NAME
 
     def call(
         self, verb: str, args: Mapping[str, object] | None = None, *, within_s: float = math.inf
@@ -106,8 +107,14 @@ class AdminClient:
             wait_s = None if endless else SILENCE_S
             yield from _rows(_lines(connection, wait_s, output, deadline))
 
+    def _paths(self) -> Iterator[Path]:
+        """The usual path comes first, because the others need the folder's links resolved."""
+        if len(bytes(self._usual_path)) <= peer.MAX_PATH_BYTES:
+            yield self._usual_path
+        yield from socket_candidates(self._data_dir)
+
     def _connect(self) -> socket.socket:
-        for path in socket_candidates(self._data_dir):
+        for path in self._paths():
             connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
             try:
                 connection.settimeout(CONNECT_S)
@@ -129,7 +136,8 @@ class AdminClient:
 
     def _check_server(self, connection: socket.socket, path: Path) -> None:
         """Refuse to send arguments to a socket that another user serves."""
-        if peer.uid_of(connection) not in (os.getuid(), 0, owner_of(self._data_dir)):
+        uid = peer.uid_of(connection)
+        if uid not in (os.getuid(), 0) and uid != owner_of(self._data_dir):
             raise PermissionError(f"{path} is served by another user")
 
 
@@ -148,7 +156,7 @@ def _send(connection: socket.socket, request: bytes, deadline: float) -> None:
 
 
 async def _exchange(connection: socket.socket, request: bytes, within_s: float) -> bytes:
-    """Send the request, and read until the node closes the connection."""
+    """Send the request, and read the whole reply."""
     import asyncio  # the command line would start slower
 
     loop = asyncio.get_running_loop()
@@ -159,10 +167,12 @@ async def _exchange(connection: socket.socket, request: bytes, within_s: float) 
             with contextlib.suppress(ConnectionError):  # as in `call_raw`
                 await loop.sock_sendall(connection, request)
             with contextlib.suppress(ConnectionError):
-                while data := await loop.sock_recv(connection, 1 << 18):
+                while data := await loop.sock_recv(connection, 1 << 16):
                     reply += data
                     if len(reply) > frames.MAX_FRAME_BYTES:
                         raise NoAnswer(f"a reply of more than {frames.MAX_FRAME_BYTES} bytes")
+                    if frames.is_complete(reply):  # a fork of the node may keep the socket open
+                        break
                     silence.reschedule(min(loop.time() + SILENCE_S, deadline))
     except TimeoutError:
         _check_silence(connection, math.inf, min(SILENCE_S, within_s))

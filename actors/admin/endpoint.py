@@ -42,6 +42,9 @@ MAX_CONNECTIONS: Final = 512
 FINISH_S: Final = 2.0
 """How long `stop` waits for verbs that end by themselves."""
 
+BATCH_BYTES: Final = 64 * 1024
+"""Lines that are ready together are sent in one write, until they have this size."""
+
 
 def _log() -> Any:
     import structlog  # a client imports this package too, and would start slower
@@ -65,20 +68,30 @@ class Connection:
         self._verbs = verbs
         self._explain = explain
         self._caller = caller
-        self._work: asyncio.Task[bytes] | None = None
+        self._work: asyncio.Task[object] | None = None
+        self._unsent = bytearray()
         self._may_end = True  # no request yet, so closing loses nothing
         self._final_line: bytes | None = None
 
     async def serve(self) -> None:
         """Read one request and answer it. Errors of the client or the verb are not raised."""
-        work = self._work = asyncio.ensure_future(self._answer())
+        work = self._work = asyncio.current_task()
+        assert work is not None
         try:
-            await asyncio.wait((work,))
+            last_line = await self._answer()
+        except asyncio.CancelledError:
+            if self._final_line is not None:
+                work.uncancel()
+            elif work.cancelling():  # otherwise the verb has raised it
+                raise
+            last_line = self._final_line or b""
+        except ConnectionError:
+            last_line = b""
+        except Exception as error:
+            last_line = error_line(self._failure("", error))
         finally:
-            # Otherwise the verb would keep running after the connection is cancelled.
-            work.cancel()
-        with contextlib.suppress(ConnectionError):
-            await self._close(self._last_line(work))
+            self._work = None
+        await self._close(last_line)
 
     async def refuse(self, failure: Failure) -> None:
         """Send a failure without reading a request."""
@@ -96,17 +109,9 @@ class Connection:
         )
 
     def _interrupt(self, final_line: bytes) -> None:
-        if self._work is not None and not self._work.done() and self._final_line is None:
+        if self._work is not None and self._final_line is None:
             self._final_line = final_line
             self._work.cancel()
-
-    def _last_line(self, work: asyncio.Task[bytes]) -> bytes:
-        if work.cancelled():
-            return self._final_line or b""
-        error = work.exception()
-        if isinstance(error, ConnectionError):
-            return b""
-        return work.result() if error is None else error_line(self._failure("", error))
 
     async def _answer(self) -> bytes:
         """Read the request, send the rows and return the last line to send."""
@@ -139,17 +144,16 @@ class Connection:
 
         A client sends nothing after its request, so anything read from it counts as a disconnect.
         """
-        sending = asyncio.ensure_future(self._send(verb, rows))
-        gone = asyncio.ensure_future(self._reader.read(1))
+        watching = asyncio.create_task(self._end_at_disconnect())
         try:
-            await asyncio.wait((sending, gone), return_when=asyncio.FIRST_COMPLETED)
-            if not sending.done():
-                raise ConnectionResetError("the caller has gone")
-            return sending.result()
+            return await self._send(verb, rows)
         finally:
-            gone.cancel()
-            sending.cancel()
-            await asyncio.wait((sending, gone))
+            watching.cancel()
+
+    async def _end_at_disconnect(self) -> None:
+        with contextlib.suppress(OSError):
+            await self._reader.read(1)
+        self._interrupt(b"")
 
     async def _send(self, verb: str, rows: AsyncGenerator[object, None]) -> bytes:
         try:
@@ -164,9 +168,18 @@ class Connection:
         return end_line(End())
 
     def _write(self, line: bytes) -> None:
-        if self._writer.is_closing():  # uvloop would raise RuntimeError
+        if self._writer.is_closing():
             raise ConnectionResetError
-        self._writer.write(line)
+        if not self._unsent:
+            asyncio.get_running_loop().call_soon(self._flush)
+        self._unsent += line
+        if len(self._unsent) >= BATCH_BYTES:
+            self._flush()
+
+    def _flush(self) -> None:
+        lines, self._unsent = self._unsent, bytearray()
+        if lines and not self._writer.is_closing():  # uvloop would raise RuntimeError
+            self._writer.write(lines)
 
     def _failure(self, verb: str, error: BaseException) -> Failure:
         if isinstance(error, Refused):
@@ -183,6 +196,10 @@ class Connection:
         """Send the last line and close. Abort the connection if the client does not read."""
         try:
             self._write(last_line)
+            self._flush()
+            if not self._writer.transport.get_write_buffer_size():
+                self._writer.close()
+                return
             async with asyncio.timeout(FAREWELL_S):
                 await self._writer.drain()
                 self._writer.close()

@@ -90,6 +90,14 @@ def error_line(failure: Failure) -> bytes:
     return _encoder.encode({"error": failure}) + b"\n"
 
 
+def is_complete(reply: bytearray) -> bool:
+    """Whether the reply has its `end_line` or `error_line`."""
+    if not reply.endswith(b"\n"):
+        return False
+    last_line_at = reply.rfind(b"\n", 0, -1) + 1
+    return reply.startswith((b'{"end":', b'{"error":'), last_line_at)
+
+
 def decode_frame(line: bytes) -> Frame:
     """Decode a reply line. Raises ValueError if it is malformed."""
     try:

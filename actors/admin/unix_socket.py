@@ -9,6 +9,7 @@ import pwd
 import socket
 import stat
 from collections.abc import Iterator
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -80,6 +81,7 @@ def identity(path: Path) -> tuple[int, int] | None:
     return found.st_dev, found.st_ino
 
 
+@lru_cache(maxsize=128)  # the look-up reads a file, or asks a directory server
 def caller(uid: int, pid: int = 0) -> Caller:
     """Return the Caller for a uid, with the user's name if the system knows it."""
     try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 import os
@@ -230,3 +231,35 @@ def test_a_truncated_reply_raises_no_answer(tmp_path: Path):
         with pytest.raises(NoAnswer):
             next(rows)
         thread.join(5)
+
+
+@pytest.mark.real
+def test_a_reply_ends_at_its_last_line_while_the_connection_stays_open(tmp_path: Path):
+    """A child that the node's host has forked holds the connections of that moment."""
+    writers = []
+
+    def answer(reader, writer):
+        writers.append(writer)
+        writer.write(b'{"row":{"end":1}}\n{"end":{}}\n')
+
+    async def main():
+        async with await asyncio.start_unix_server(answer, tmp_path / "crewlet.sock"):
+            try:
+                return await AdminClient(tmp_path).acall("count")
+            finally:
+                writers[0].close()
+
+    assert asyncio.run(main()) == [{"end": 1}]
+
+
+@pytest.mark.real
+def test_a_short_reply_is_one_write(client: AdminClient, monkeypatch: pytest.MonkeyPatch):
+    writes = []
+
+    def write(self, data):
+        writes.append(data)
+        self.transport.write(data)
+
+    monkeypatch.setattr(asyncio.StreamWriter, "write", write)
+    assert len(list(client.call("count", {"to": 3}))) == 3
+    assert len(writes) == 1

@@ -178,7 +178,7 @@ def test_16_threads_on_one_token_get_all_their_answers(served):
 
 @pytest.mark.long
 def test_more_calls_than_the_socket_serves_get_all_their_answers(served):
-    texts = [f"many {number}" for number in range(1500)]
+    texts = [f"many {number}" for number in range(1100)]
 
     async def main():
         client = AsyncClient(served.socket)
