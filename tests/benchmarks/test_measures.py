@@ -128,7 +128,7 @@ def test_turns_reports_the_median_round_and_names_missing_peers(monkeypatch) -> 
     monkeypatch.setattr(workflows, "find_spec", lambda name: name == "temporalio" or None)
     monkeypatch.setattr(workflows.shutil, "which", lambda program: None)
     report = Report("turns")
-    subjects = tuple(one for one in turns.QUICK.subjects if "request" not in one)
+    subjects = (turns.ONE_NODE, *(one for one in workflows.PEERS if "crewlet" not in one))
     size = dataclasses.replace(turns.QUICK, subjects=subjects, rounds=3)
     asyncio.run(turns.measure(report, size))
     assert [(row.subject, row.metric, row.value) for row in report.rows] == [
