@@ -73,7 +73,8 @@ def is_stopped(pid: int) -> bool:
 def shares_pid_namespace(pid: int) -> bool:
     """True if the process is in this one's PID namespace. False if that is unknown, as on macOS."""
     try:
-        return os.readlink(f"/proc/{pid}/ns/pid") == os.readlink("/proc/self/ns/pid")  # noqa: PTH115
+        own = os.readlink("/proc/self/ns/pid")  # noqa: PTH115
+        return os.readlink(f"/proc/{pid}/ns/pid") == own  # noqa: PTH115
     except OSError:
         return False
 

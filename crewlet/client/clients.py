@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-import time
+import threading
 from pathlib import Path
 from typing import TypeVar, cast
 
@@ -102,7 +102,7 @@ def _run(steps: Steps[T]) -> T:
         step = next(steps)
         while True:
             if isinstance(step, Pause):
-                time.sleep(step.seconds)
+                threading.Event().wait(step.seconds)
                 step = next(steps)
             else:
                 step = steps.send(step.transport.call(step.verb, step.args, step.within_s))
