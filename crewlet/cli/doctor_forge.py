@@ -136,7 +136,8 @@ async def _without_role(company: Company, forge: Forge, check: str) -> AsyncIter
     logins = [login for login in members if login != own and people.seat(login) is None]
     for login in logins[:MAX_PEOPLE]:
         why = f"{login} has no role, and so can stop a merge, but cannot direct agents or say yes"
-        yield "warning", check, why, how_to_add(company, forge.address.vendor, login, own)
+        edit = how_to_add(company, forge.address.vendor, login, own)
+        yield "warning", check, why, f"{edit}; a running node needs `crewlet apply`"
     if more := len(logins[MAX_PEOPLE:]):
         why = f"the same holds for {counted(more, 'more member')}"
         yield "warning", check, why, f"add their roles, or make {own} an admin of the repository"

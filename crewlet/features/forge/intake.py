@@ -14,7 +14,7 @@ from typing import Any, Final
 import structlog
 from msgspec.structs import replace
 
-from crewlet.features.forge import hand_over, issues
+from crewlet.features.forge import hand_over, issues, missing_roles
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.client import Forge, if_allowed
 from crewlet.features.forge.copying import MAX_COUNTED, Copying, number_of, post_of, sender_of
@@ -99,7 +99,12 @@ class Intake:
     async def _begin(self, one: Delivery, item: Detail | None) -> None:
         is_reopening = one.payload["action"] == "reopened"
         seat = (item and item.assignee) if is_reopening else self._seat_for(one.payload)
-        if not seat or seat not in await self._wanted(one) or not await self._is_writers(one):
+        if not seat or seat not in await self._wanted(one):
+            return
+        if not await self._is_writers(one):
+            is_taken = item is not None and item.state in OPEN_STATES
+            if not is_taken and await self._people.standing(sender_of(one)) == "unknown":
+                await missing_roles.say_not_taken(self._forge, one)
             return
         if item is None:
             await self._file(one, seat)
@@ -271,18 +276,10 @@ class Intake:
             await self._links.change(item.id, lambda link: _counting(link, one))
 
     async def _is_writers(self, one: Delivery) -> bool:
-        login = sender_of(one)
-        standing = await self._people.standing(login)
+        standing = await self._people.standing(sender_of(one))
         if standing == "unknown":
-            vendor = self._address.vendor
-            role = f"{{name: {login}, kind: human, contact: {{{vendor}_login: {login}}}}}"
-            await self._board.tell_person(
-                self._seats[0],
-                reference=f"{vendor}:{login}",
-                title=f"May {login} direct agents?",
-                why=f"What {login} did on {self._address.name}#{number_of(one)} reached no agent, "
-                f"because {vendor} tells only an admin's token who may push.",
-                remedy=f"If so, add `{role}` to `roles`, and ask them to do it again.",
+            await missing_roles.ask_for_role(
+                self._forge, self._board, self._company, self._seats[0], one
             )
         return standing == "writer"
 

@@ -9,8 +9,8 @@ from crewlet.company import Company, Seat
 from crewlet.company.starter import handles_for, scalar
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.client import Forge, unless_refused
+from crewlet.features.forge.copying import number_of, sender_of
 from crewlet.features.polling.deliveries import Delivery
-from crewlet.sources import fields
 
 NOT_TAKEN: Final = (
     "@{login} crewlet has not taken this issue, because it cannot tell whether you may push. Ask "
@@ -55,20 +55,23 @@ def _names(company: Company, vendor: str, login: str) -> str:
 async def ask_for_role(
     forge: Forge, board: Board, company: Company, seat: str, act: Delivery
 ) -> None:
-    """Tell the seat's approver once for each login, and the person once for each hand-over."""
+    """Tell the seat's approver, once for each login."""
     vendor = forge.address.vendor
-    login = fields.name(act.payload, "sender", "login")
-    number = fields.number(act.payload.get("issue") or act.payload["pull_request"], "number") or 0
+    login = sender_of(act)
     edit = how_to_add(company, vendor, login, await forge.me())
     await board.tell_person(
         seat,
         reference=f"{vendor}:{login}",
-        title=f"To direct agents, {login} needs a role with `{contact_of(vendor, login)}`",
-        why=f"What {login} did on {forge.address.name}#{number} has not reached the agent, "
+        title=f"No role has `{contact_of(vendor, login)}`",
+        why=f"What {login} did on {forge.address.name}#{number_of(act)} reached no agent, "
         f"because {vendor} tells only an admin's token who may push.",
         remedy=f"If {login} may direct agents, {edit}. Run `crewlet apply`, and ask them to do it "
         "again.",
     )
-    if act.event == "issues":
-        marker = f"role-{digest_of(act.id.encode())}"
-        await unless_refused(forge.comment_once(number, NOT_TAKEN.format(login=login), marker))
+
+
+async def say_not_taken(forge: Forge, hand_over: Delivery) -> None:
+    """Tell the person on the issue, once for each hand-over."""
+    text = NOT_TAKEN.format(login=sender_of(hand_over))
+    marker = f"role-{digest_of(hand_over.id.encode())}"
+    await unless_refused(forge.comment_once(number_of(hand_over), text, marker))
