@@ -6,14 +6,21 @@ import sys
 
 import pytest
 
-from tests.checks.shop import claim
+from tests.checks.shop import claim, work
 from tests.checks.test_upgrade import ASK
 from tests.forge.rig import HURRIED, on_github
 from tests.forge.team import working
 from tests.released.checkout import LAST_RELEASE, ROOT, checkout, environment
 from tests.stories.test_latest_word import is_asked, opened
+from tests.upgrade.test_landings import (
+    test_an_issue_keeps_its_item_and_its_pull_request,
+    test_an_open_review_is_finished,
+    test_half_a_merge_in_a_persons_checkout_is_made_whole,
+    test_landings_merges_and_the_base_are_kept,
+)
 from tests.upgrade.test_named_tasks import PROGRAM
 from tests.upgrade.test_reasons import (
+    test_a_node_of_the_release_merges_only_what_still_has_a_reason,
     test_submitted_work_keeps_its_claim_its_yes_and_its_review,
     test_waiting_approved_and_failed_work_lands_once,
 )
@@ -26,9 +33,12 @@ def old(tmp_path_factory):
     return checkout(tmp_path_factory.mktemp("code"), LAST_RELEASE)
 
 
+def hurried(code):
+    return {"PYTHONPATH": f"{code / 'tests/forge/hurried'}:{code}"}
+
+
 def test_an_ended_yes_stays_ended_and_the_status_comment_stays_one(old, tmp_path):
-    hurried_old = {"PYTHONPATH": f"{old / 'tests/forge/hurried'}:{old}"}
-    with on_github(tmp_path) as forge, working(forge, env=hurried_old, **ASK) as team:
+    with on_github(tmp_path) as forge, working(forge, env=hurried(old), **ASK) as team:
         key, issue, pull, head = opened(team, claim(), "It is right.")
         forge.approve("reviewer", pull)
         team.text("refuse", key, "Do not merge this")
@@ -44,10 +54,60 @@ def test_an_ended_yes_stays_ended_and_the_status_comment_stays_one(old, tmp_path
         assert str(forge.comments(issue)).count("Pull request: #") == 1
 
 
-def test_a_named_task_keeps_its_answer(old, tmp_path):
-    def answer(code, release):
-        program = PROGRAM % "print(await node.request('dev', 'a', id='a'))"
-        command = [sys.executable, "-c", program, release]
+def test_approved_pull_requests_keep_their_places_in_the_queue(old, tmp_path):
+    strict = {"approvals": 1, "statuses": ["ci/test"], "strict": True}
+    with (
+        on_github(tmp_path) as forge,
+        working(forge, protection=strict, env=hurried(old), **ASK) as team,
+    ):
+        keys = [team.file("dev", *work(f"touch {name}")) for name in "abcd"]
+        for key in keys:
+            team.ci(key)
+        merged, first, *others = reversed(keys)
+        forge.approve("ada", team.pull(merged))
+        team.until_state(merged, "done")
+        forge.approve("ada", team.pull(first))
+        team.until_waits(first, "CI to start")
+        for key in others:
+            forge.approve("ada", team.pull(key))
+            team.until_waits(key, "queue")
+
+        team.use(HURRIED)
+        team.restart()
+
+        for key in (first, *others):
+            team.ci(key)
+            team.until_state(key, "done")
+        added = forge.git("git log -4 --reverse --format= --name-only origin/main")
+        assert added.split() == list("dcba")
+        assert [len(team.requests[key]) for key in keys] == [4] * 4
+
+
+def test_a_refusal_takes_a_pull_request_out_of_githubs_queue(old, tmp_path):
+    with on_github(tmp_path) as forge, working(forge, env=hurried(old), **ASK) as team:
+        forge.server.rules = [{"type": "merge_queue"}]
+        key, _, pull, head = opened(team)
+        forge.status(head, "success")
+        team.say(key, "yes")
+        team.until_waits(key, "merge queue")
+
+        team.use(HURRIED)
+        team.restart()
+
+        team.after_reads(pull, 1)
+        assert forge.server.queue == [(pull, head)]
+        team.text("refuse", key)
+        team.wait(lambda: forge.server.queue == [])
+        assert forge.writes.count(f"PUT pulls/{pull}/merge-async") == 1
+
+
+def test_answered_and_waiting_tasks_keep_their_ids(old, tmp_path):
+    def play(code, release, line):
+        command = [sys.executable, "-c", PROGRAM % line, release]
         return subprocess.check_output(command, cwd=tmp_path, env=environment(code), text=True)
 
-    assert answer(old, "old") == answer(ROOT, "new") == "a by old\n"
+    leave_b = "await node.drain(); await node.send('dev', 'b', id='b')"
+    play(old, "old", f"await node.request('dev', 'a', id='a'); {leave_b}")
+    repeat = "print([await node.request('dev', 'x', id=id) for id in 'ab'])"
+    assert play(ROOT, "new", repeat) == "['a by old', 'b by new']\n"
+    assert play(old, "old", repeat) == "['a by old', 'b by new']\n"
