@@ -80,6 +80,8 @@ THREADS = [
     (IN_CI, "ada: yes", "courtesy"),
     (IN_CI, "ada: no", "words"),
     (IN_CI, "ada: LGTM, merge it", "yes"),
+    (START, "first: Hold it? | carol: Yes.", "words"),
+    (START, "first: Done. | carol: Thanks", "courtesy"),
     (IN_CI, "carol: Thanks", "courtesy"),
     (IN_CI, "ada: Why? | dev: So. | ada: (approves) | ada: Thanks!", "courtesy"),
     (IN_CI, "dev: Shall I? | ada: (approves) | bob: ok", "words"),

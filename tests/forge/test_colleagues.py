@@ -139,7 +139,7 @@ def test_a_yes_that_does_not_count_costs_no_turn():
         forge.comment("reviewer", 1, "yes")
         await scene.polled()
         assert scene.asked() == []
-        assert "approve the pull request in a review" in forge.comments(1)[-1]
+        assert "Approve the pull request in a review" in forge.comments(1)[-1]
 
     played(story)
 

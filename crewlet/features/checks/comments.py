@@ -18,12 +18,12 @@ from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode
 from crewlet.features.approvals.answers import LEFT_TO_SEAT, decide
 from crewlet.features.approvals.grammar import read_answer
+from crewlet.features.checks import hints
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import inputs
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.thread import Post, effects, is_waiting, request_for
 from crewlet.features.checks.machine.yes import CommentEffect, Taken
-from crewlet.features.checks.people import hints
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.people.threads import thread_of
 from crewlet.features.domains.seats import is_agent_or_program
@@ -164,15 +164,24 @@ class _Comment:
             text=read_answer(self._act.said).text if effect == "no" else "",
             event_id=self._event.id,
         )
-        try:
-            if answers:
-                await self._keeper.apply(row, inputs.Heard(taken))
-                run = await self._host.runs.get(row.seat, row.request)
-                await decide(self._host.runs, run, replace(verdict, at=max(at, run.opened_at)))
-            elif taken not in row.taken:
-                decided = inputs.Decided(row.head, row.base, verdict, heard=post.position)
+        if answers and await self._answer(row, taken, verdict):
+            return effect
+        if taken in row.taken:
+            return effect
+        if post.meaning == "go-ahead":  # it needs no request
+            decided = inputs.Decided(row.head, row.base, verdict, heard=post.position)
+            with suppress(inputs.Stale):
                 await self._keeper.apply(row, inputs.Heard(taken, decided))
-        except (inputs.Stale, NoRun, IllegalInput):
-            await self._keeper.apply(row, inputs.Heard(replace(taken, effect="words")))
-            return "words"
-        return effect
+                return effect
+        await self._keeper.apply(row, inputs.Heard(replace(taken, effect="words")))
+        return "words"
+
+    async def _answer(self, row: Landing, taken: Taken, verdict: Verdict) -> bool:
+        """False if the request has just ended. The row gets the verdict from its run."""
+        await self._keeper.apply(row, inputs.Heard(taken))
+        try:
+            run = await self._host.runs.get(row.seat, row.request)
+            await decide(self._host.runs, run, replace(verdict, at=max(verdict.at, run.opened_at)))
+        except (NoRun, IllegalInput):
+            return False
+        return True

@@ -25,12 +25,12 @@ from crewlet.errors import CrewletError
 from crewlet.features.checks import answers, upgrade
 from crewlet.features.checks.by_hand import MergesByHand
 from crewlet.features.checks.git.trial import Tips
+from crewlet.features.checks.hints import tell_on_items
 from crewlet.features.checks.keeper import Keeper, is_in_turn
 from crewlet.features.checks.machine import inputs, pull_inputs, retries
 from crewlet.features.checks.machine.row import ENDED, PAUSED, Landing, Mender
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.features.checks.merge import Merger
-from crewlet.features.checks.people.hints import tell_on_items
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.people.moves import take_moves
 from crewlet.features.checks.repositories import is_same_repo

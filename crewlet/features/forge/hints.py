@@ -9,10 +9,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.agents.log_store import digest_of
+from crewlet.features.checks.hints import awaits_reply, hints_on
 from crewlet.features.checks.machine.hint import Hint
 from crewlet.features.checks.machine.row import Item, Landing
 from crewlet.features.checks.machine.thread import is_waiting
-from crewlet.features.checks.people.hints import awaits_reply, hints_on
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.forge.client import Forge, unless_refused
 from crewlet.features.forge.forges import Forges
@@ -34,7 +34,7 @@ class Hints:
     async def post(self) -> None:
         """Post those that no reply of the agent has carried."""
         for row in await LandingStore(self._host.store).open():
-            for item in row.items if row.has_pull and is_waiting(row) else ():
+            for item in row.items if is_waiting(row) else ():
                 with suppress(Rejected):  # the item was purged
                     await self._post_for(row, item)
 
@@ -53,7 +53,7 @@ class Hints:
                 await self.note(item.id, hint, number)
 
     async def for_reply(self, key: str, rows: Sequence[Landing]) -> Hint | None:
-        row = next((row for row in rows if row.has_pull and is_waiting(row)), None)
+        row = next((row for row in rows if is_waiting(row) and not row.is_aside), None)
         if row is None:
             return None
         found, _ = await hints_on(self._host, row, key, self._approvers(row))

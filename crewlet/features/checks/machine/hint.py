@@ -109,7 +109,8 @@ def _needs_yes(row: Landing, thread: Thread, found: Effects) -> bool:
         return True
     if row.state == "submitted" and row.pull is not None and row.pull.needs_yes:
         return True
-    return is_discussed(row, found)
+    of_unknown = any(does == "words" and one.place and not one.position for one, does in found)
+    return of_unknown or is_discussed(row, found)
 
 
 def is_discussed(row: Landing, found: Effects) -> bool:
@@ -123,6 +124,8 @@ def _way_for(row: Landing, post: Post, approvers: Sequence[str]) -> tuple[str, s
     names = " or ".join(f"`{one}`" for one in approvers)
     if row.pull is not None and row.pull.needs_review:
         return "A comment cannot replace that review.", BY_REVIEW
+    if post.is_approver and not (post.position or post.is_approval):
+        return f"{names} may say yes, but not by a review if they may not push.", BY_COMMENT
     if post.is_approver:
         return f"{names} may say yes.", BY_COMMENT
     who = f"Only {names} may comment `approve`." if names else "No comment can say yes."

@@ -106,8 +106,9 @@ def _effect(row: Landing, thread: Thread, earlier: Effects, post: Post) -> Comme
     if post.is_asked or post.run_id not in ("", row.request):
         return "words"
     if thread.merge == "off" or not _was_waiting(row, post):
-        # Without a copy, it can be no answer to the agent.
-        return "words" if post.position or post.meaning == "no" else "courtesy"
+        # The row takes no post without a copy, so one about an earlier commit is judged anew.
+        is_courtesy = not post.position and post.meaning != "no" and _was_always_quiet(earlier)
+        return "courtesy" if is_courtesy else "words"
     if post.meaning == "go-ahead" and post.is_approver:
         return "yes" if was_shown(row, post.at) else "words"
     if not _is_quiet(row, thread, earlier, post.by):
@@ -154,6 +155,12 @@ def was_shown(row: Landing, at: datetime) -> bool:
 
 def _is_quiet(row: Landing, thread: Thread, earlier: Effects, person: str) -> bool:
     return not _has_new_words(row, thread, earlier) and not _has_new_question(earlier, person)
+
+
+def _was_always_quiet(earlier: Effects) -> bool:
+    """Whether the only words are those of one turn, which has asked nothing."""
+    words = [post for post, effect in earlier if effect == "words"]
+    return all(post.turn and post.turn == words[0].turn and not post.asks for post in words)
 
 
 def _has_new_words(row: Landing, thread: Thread, earlier: Effects) -> bool:

@@ -49,8 +49,11 @@ async def thread_of(host: Host, row: Landing, record: Record) -> Thread:
         )
         for position, one in comments.items()
     ]
+    spec = company.workspaces.get(row.seat)
     forge = next((one for one in host.provided() if isinstance(one, ForgeThreads)), None)
-    whole = await forge.complete(item.id, posts) if forge and row.pull else OnForge(posts)
+    whole = (
+        await forge.complete(item.id, posts) if forge and row.is_for_forge(spec) else OnForge(posts)
+    )
     names = own_names(company, row.seat, whole.login)
     own_posts = [hint.NOT_YET, hint.BY_COMMENT, *whole.own_posts]
     own_posts += [one.text for one in item.comments if is_nodes(company, one)]
@@ -64,12 +67,12 @@ async def thread_of(host: Host, row: Landing, record: Record) -> Thread:
     posts = [*map(with_meaning, whole.posts), *_unposted_answer(row)]
     taken = {0, *(one.position for one in row.taken)}
     is_decided = all(one.meaning == "words" or one.position in taken for one in posts)
-    spec = company.workspaces.get(row.seat)
+    merge = spec.merge if spec else "off"
     return Thread(
         posts=tuple(posts),
         now=host.clock.now(),
         requests=() if is_decided else await _requests(host, row, item.key),
-        merge=spec.merge if spec else "off",
+        merge=row.pull.merge if row.pull and row.has_pull else merge,
     )
 
 
