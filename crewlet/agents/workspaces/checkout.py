@@ -10,6 +10,7 @@ import asyncio
 import os
 from collections.abc import Mapping
 from contextlib import suppress
+from itertools import takewhile
 from pathlib import Path
 from typing import Final
 
@@ -21,12 +22,21 @@ from crewlet.agents.workspaces import refs, submodules
 from crewlet.agents.workspaces.branch import changes_between
 from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
 from crewlet.agents.workspaces.durable import flush_repository, push_options, receive_pack
-from crewlet.agents.workspaces.follow import Distance, Found, Move, Upstream, move_of, notes_on
+from crewlet.agents.workspaces.follow import (
+    Distance,
+    Found,
+    Move,
+    Upstream,
+    move_of,
+    notes_on,
+    outdated_note,
+)
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.index import Index
 from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.lost import Split
 from crewlet.agents.workspaces.markers import added_markers
+from crewlet.agents.workspaces.merged import MergedWork
 from crewlet.agents.workspaces.replay import replay
 from crewlet.agents.workspaces.snapshot import SNAPSHOT, Snapshot
 from crewlet.agents.workspaces.tree import (
@@ -37,7 +47,7 @@ from crewlet.agents.workspaces.tree import (
     remove_all_but,
     remove_tree,
 )
-from crewlet.turns.contract.branch import Branch, FileChange
+from crewlet.turns.contract.branch import Branch, FileChange, MergeRecord
 from crewlet.wording import counted
 
 MAX_COMMITS: Final = 50
@@ -52,6 +62,9 @@ LOST: Final = ".lost"
 
 SET_UP: Final = "crewlet-setup-"
 """With the script's digest, the mark in `.git` that `workspace.setup` has run."""
+
+UNFINISHED: Final = "Keep unfinished work"
+"""The subject of the commit in which the node keeps a turn's edits."""
 
 log = structlog.get_logger(__name__)
 
@@ -81,6 +94,8 @@ class Fetched(Struct, frozen=True, kw_only=True):
     follows_pull: bool = True
     start: str = ""
     """The base with the work that this conversation has waited for."""
+    merged: MergeRecord | None = None
+    has_forge: bool = False
 
 
 class Conflicts(GitFailed):
@@ -124,6 +139,8 @@ class Checkout:
         """The branch's commit in the repository at the last `create` or `update`."""
         self.starts: tuple[str, ...] = ()
         """The commit of the base at that time, and those that the turn before it had."""
+        self.has_base = False
+        """Whether the checkout then contained that commit of the base."""
 
     async def create(self, fetched: Fetched) -> list[str]:
         """Like `update`. The folder appears when it is complete."""
@@ -141,6 +158,7 @@ class Checkout:
         self._base = fetched.base
         self.fetched_head = new.fetched_head
         self.starts = new.starts
+        self.has_base = new.has_base
         self.unfilled = new.unfilled
         return notes
 
@@ -157,6 +175,8 @@ class Checkout:
         seen = await tree.commit_of(refs.ORIGIN + branch)
         if seen and await self._contains("HEAD", seen):
             await tree.git("update-ref", PUSHED, seen)
+        if fetched.has_forge:  # it would be the pull request's title, and CI may lint each commit
+            await self._uncommit_edits()
         return await self._follow(fetched, seen)
 
     async def _follow(
@@ -172,19 +192,55 @@ class Checkout:
         names = {"branch": branch, "base": fetched.base, "default": fetched.default}
         await asyncio.to_thread(refs.lend, tree.git_dir, _lent(fetched, upstream), **names)
         found = Found(head="", on=branch) if is_empty else await self._found(upstream, seen)
-        move = await self._move_for(found, upstream)
-        whole = move == "stay" or await tree.fetch_lfs(upstream.target)
-        moved = move != "stay" and await self._move(move, upstream)
-        head = upstream.target if moved else found.head
+        work = self._merged_work(fetched)
+        if work and found.on == branch and await work.outdates(found.head):
+            whole = await tree.fetch_lfs(upstream.target)
+            moved = await self._leave_merged(work, upstream)
+            head = await self._head()
+        else:
+            move = await self._move_for(found, upstream)
+            whole = move == "stay" or await tree.fetch_lfs(upstream.target)
+            moved = move != "stay" and await self._move(move, upstream.target)
+            head = upstream.target if moved else found.head
         if head and is_empty:
             refs.create(tree.git_dir, PUSHED, head)
         elif head and head == upstream.target:
             await tree.git("update-ref", PUSHED, head)
-        notes = list(notes_on(found, upstream, await self._lacks(head, upstream), moved=moved))
+        lacks = await self._lacks(head, upstream)
+        self.has_base = not lacks.base
+        notes = list(notes_on(found, upstream, lacks, moved=moved))
+        if work and await work.outdates(head):
+            notes.append(outdated_note(fetched.base, work.merge.head))
         if not whole:
             notes.append("The server lacks some LFS files, which are only pointers here.")
         await self._fill_submodules(tree)
         return notes + list(self.unfilled.values())
+
+    def _merged_work(self, fetched: Fetched) -> MergedWork | None:
+        base = fetched.refs.get(HEADS + fetched.base)
+        if fetched.merged is None or base is None:
+            return None
+        return MergedWork(self._tree.git_dir, fetched.merged, base)
+
+    async def _leave_merged(self, work: MergedWork, upstream: Upstream) -> bool:
+        """Move to the target with the work that was never pushed. Return whether it has moved."""
+        await self.commit_edits(UNFINISHED)
+        target = upstream.target
+        new = await work.rebased("HEAD", target, target, f"--glob={PUSHED}*")
+        moved = bool(new) and await self._move("reset", new)
+        if moved:
+            await self._tree.git("update-ref", PUSHED, target)
+        await self._uncommit_edits()
+        return moved
+
+    async def _uncommit_edits(self) -> None:
+        """Undo `commit_edits`, as far as its commits are the last ones and were not pushed."""
+        tree = self._tree
+        options = ("--ignore-missing", "--first-parent", "--no-show-signature", "--format=%s")
+        unpushed = ("HEAD", "--not", f"--glob={PUSHED}*", "--")
+        subjects = (await tree.git("log", *options, *unpushed)).split("\n")
+        if kept := list(takewhile(lambda subject: subject == UNFINISHED, subjects)):
+            await tree.succeeds("reset", "--quiet", "--soft", f"HEAD~{len(kept)}")
 
     async def _fill_submodules(self, tree: Tree) -> None:
         self.unfilled = {}
@@ -435,7 +491,7 @@ class Checkout:
         The git folder stays, which is small and also has stashes, other branches and LFS files. So
         does what no commit holds: nested repositories, submodules and an unfinished merge.
         """
-        await self.commit_edits("Keep unfinished work\n\nIts checkout was put away.")
+        await self.commit_edits(f"{UNFINISHED}\n\nIts checkout was put away.")
         tree = await self._reclaimed()
         kept = [".git", *(entry[3:] for entry in await tree.status()), *await self._ignored(tree)]
         kept += (str(one.path.relative_to(self.path)) for one in await submodules.registered(tree))
@@ -513,13 +569,18 @@ class Checkout:
             base_name=fetched.base,
             base=base,
             pushed=pushed,
-            merged=bool(base and pushed) and await self._contains(base, pushed),
+            merged=bool(base and pushed) and await self._is_merged(pushed, base, fetched),
             pull_name=fetched.pull_ref and f"pull/{fetched.pull_ref.split('/')[2]}",
             pull=pull,
             trusted=on_branch,
             wants_pull=fetched.follows_pull,
             start=fetched.start,
         )
+
+    async def _is_merged(self, pushed: str, base: str, fetched: Fetched) -> bool:
+        if work := self._merged_work(fetched):
+            return not await work.later_commits(pushed)
+        return await self._contains(base, pushed)
 
     async def _found(self, upstream: Upstream, seen: str) -> Found:
         """`seen` is the remote branch as the last turn left it."""
@@ -543,15 +604,15 @@ class Checkout:
         diverged = move == "fast-forward" and not await self._contains(upstream.target, found.head)
         return "stay" if diverged else move
 
-    async def _move(self, move: Move, upstream: Upstream) -> bool:
+    async def _move(self, move: Move, target: str) -> bool:
         """Git refuses both moves if they would overwrite a changed or untracked file."""
         tree = self._tree
-        target = upstream.target
+        branch = self.origin.branch
         if self.path.suffix != ".new" and not await tree.status():
             self._moving_file.touch()
         try:
             if move == "reset":
-                await tree.git("checkout", "--quiet", "--no-track", "-B", upstream.branch, target)
+                await tree.git("checkout", "--quiet", "--no-track", "-B", branch, target)
             else:
                 await tree.git("merge", "--quiet", "--ff-only", "--no-autostash", target)
         except GitFailed as error:

@@ -15,7 +15,7 @@ Move: TypeAlias = Literal["stay", "reset", "fast-forward"]
 class Upstream(Struct, frozen=True, kw_only=True):
     """The commits that a checkout may follow, each '' if there is none.
 
-    - `pushed`: the conversation's own branch. It is `merged` if the base contains it.
+    - `pushed`: the conversation's own branch. It is `merged` if it has only merged commits.
     - `pull`: the head of the pull request that the conversation is about, known as `pull_name`.
       It is `trusted` if it is a branch of the repository, so that its author may write there.
       Code from a fork is never checked out: the turn may run it beside the token.
@@ -102,7 +102,7 @@ def _on_commits(found: Found, upstream: Upstream, lacks: Distance, *, moved: boo
         yield f"{remote} was rewritten by a force-push from elsewhere. {done}"
     elif moved and found.head:
         yield f"It was updated to {upstream.target[:12]}, so files may have changed. {before}"
-    if lacks.pushed:
+    if lacks.pushed and not upstream.merged:
         commits = counted(lacks.pushed, "commit")
         yield f"It lacks {commits} of {remote}. Merge or rebase before you push; do not force."
     if lacks.base:
@@ -113,6 +113,14 @@ def _on_commits(found: Found, upstream: Upstream, lacks: Distance, *, moved: boo
         yield f"It has {' and '.join(work)} from earlier."
     if upstream.pull_name:
         yield _pull_note(upstream, lacks)
+
+
+def outdated_note(base: str, merged: str) -> OwnNote:
+    return OwnNote(
+        f"Its commits up to {merged[:12]} were merged, but its later work could not be put on "
+        f"origin/{base}. First commit your edits, run `git rebase --onto origin/{base} "
+        f"{merged[:12]}` and force your push. `git merge` could undo your changes."
+    )
 
 
 def _pull_note(upstream: Upstream, lacks: Distance) -> str:

@@ -11,9 +11,10 @@ NODE_EMAIL: Final = "node@crewlet.invalid"
 LEFT_OUT: Final = "Left-out"
 """The trailer of the node's commit that lacks a part of the work, because that had a conflict."""
 
+_TRAILER: Final = f"%(trailers:key={LEFT_OUT},valueonly,unfold,separator=%x20)"
 LOG_OPTIONS: Final = (
     *("--topo-order", "--reverse", "--raw", "--no-abbrev", "--no-renames", "--ignore-missing"),
-    f"--format=%x00%H %P%n%ae %at %s%n%ce %(trailers:key={LEFT_OUT},valueonly,separator=%x20)",
+    f"--format=%x00%H %P%n%ae %at %s%n%ce {_TRAILER}",
 )
 
 
@@ -30,12 +31,14 @@ class Split(Struct, frozen=True, kw_only=True):
     """The commits of a branch that its base lacks, oldest first.
 
     `ends` are the `lost` ones that the `own` ones build on. `returned` are the files to which the
-    own commits give a content that the base has lost."""
+    own commits give a content that the base has lost. `mixed` are those that both kinds change, if
+    the branch has a merge commit: where an own one takes a line back, git may have restored it."""
 
     own: tuple[str, ...] = ()
     lost: tuple[str, ...] = ()
     ends: tuple[str, ...] = ()
     returned: tuple[str, ...] = ()
+    mixed: tuple[str, ...] = ()
     left_out: str = ""
 
 
@@ -56,9 +59,14 @@ def read_log(text: str) -> dict[str, Logged]:
     return log
 
 
-def split(log: Mapping[str, Logged], head: str, starts: Collection[str]) -> Split:
-    """`log` has what the base lacks of `head`, and of the `starts` that it once had."""
-    taken_off = _ancestors(log, starts)
+def split(
+    log: Mapping[str, Logged], head: str, starts: Collection[str], merged: Collection[str] = ()
+) -> Split:
+    """`log` has what the base lacks of `head`, and of the `starts` that it once had.
+
+    It still has the work of the `merged` starts, in other commits."""
+    earlier = _ancestors(log, starts)
+    taken_off = _ancestors(log, set(starts) - set(merged))
     originals: dict[str, set[str]] = {}
     for one in taken_off.values():
         originals.setdefault(one.authorship, set()).update(one.files)
@@ -67,20 +75,26 @@ def split(log: Mapping[str, Logged], head: str, starts: Collection[str]) -> Spli
     for commit, one in _ancestors(log, [head]).items():
         # A rebase onto the new base copies the lost commits to the bottom of the branch.
         is_copy = one.files and one.files.keys() <= originals.get(one.authorship, set())
-        if commit in taken_off or (is_copy and own.keys().isdisjoint(one.parents)):
+        if commit in earlier or (is_copy and own.keys().isdisjoint(one.parents)):
             lost.append(commit)
         else:
             own[commit] = one
     parents = {parent for one in own.values() for parent in one.parents}
     gone = {change for one in taken_off.values() for change in one.files.items()}
     returned = {path for one in own.values() for path, _ in gone & one.files.items()}
+    has_merge = any(len(one.parents) > 1 for one in own.values())
     return Split(
         own=tuple(own),
         lost=tuple(lost),
         ends=tuple(commit for commit in lost if commit in parents),
         returned=tuple(sorted(returned)),
+        mixed=tuple(sorted(_paths(log, own) & _paths(log, lost))) if has_merge else (),
         left_out=log[head].left_out if head in log else "",
     )
+
+
+def _paths(log: Mapping[str, Logged], commits: Collection[str]) -> set[str]:
+    return {path for commit in commits for path in log[commit].files}
 
 
 def _ancestors(log: Mapping[str, Logged], tips: Collection[str]) -> dict[str, Logged]:

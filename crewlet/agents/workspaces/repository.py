@@ -56,12 +56,12 @@ class Repository(Struct, frozen=True):
     async def git(self, *args: str) -> str:
         return await git(self.clone.path, *args, env=self.env)
 
-    async def fetch(self, *only: str) -> dict[str, str]:
-        """Update these branches, or all. Return the commit of each ref that the clone has."""
+    async def fetch(self, *only: str, also: str = "") -> dict[str, str]:
+        """Update these branches, or all, and the ref `also`. Return the commit of each ref."""
         async with self.clone.lock:
             self.clone.path.parent.parent.mkdir(mode=0o700, exist_ok=True)
             self.clone.path.parent.mkdir(exist_ok=True)
-            return await self.clone.fetch(self.url, self.env, only=only)
+            return await self.clone.fetch(self.url, self.env, also, only)
 
     async def repair(self) -> bool:
         """See `BareClone.repair`."""
@@ -140,7 +140,7 @@ class Repository(Struct, frozen=True):
         date = await self.git("log", "-1", "--no-show-signature", "--format=%cI", head)
         facts = {"NAME": "crewlet", "EMAIL": NODE_EMAIL, "DATE": date}
         env = {f"GIT_{who}_{key}": facts[key] for who in ("AUTHOR", "COMMITTER") for key in facts}
-        options = ("-p", start, "-p", head, "-m", f"Merge {head[:12]}")
+        options = ("-p", start, "-p", head, "-m", f"Merge {head[:12]} into {start[:12]}")
         return await git(self.clone.path, "commit-tree", *options, tree, env=env)
 
 

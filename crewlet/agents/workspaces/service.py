@@ -32,6 +32,7 @@ from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials
 from crewlet.agents.workspaces.follow import OwnNote
 from crewlet.agents.workspaces.git import GitFailed, folder_of
+from crewlet.agents.workspaces.merged import MergedWork, restart_branch
 from crewlet.agents.workspaces.pull_requests import (
     ITEM_NAME,
     is_branch_of,
@@ -59,7 +60,7 @@ SHORT_BRANCHES: Final = "short_branches"
 
 NEW: Final = "It was just made, so it has only what was pushed, and no other edits from earlier."
 RESTORED: Final = (
-    "It was put away and has been made again. Edits from earlier are in its last commit, which is "
+    "It was put away and has been made again. Edits from earlier are kept but "
     "not pushed, and ignored files are gone."
 )
 
@@ -387,12 +388,13 @@ class Workspaces:
         if must_push(spec) and (spec.repo, spec.token) not in self._may_push:
             await try_push(repository.url, repository.env)  # before a model is paid
             self._may_push.add((spec.repo, spec.token))
+        fetched, restarted = await _after_merge(turn, repository, fetched, record.origin.branch)
         blockers = state_of(turn).blockers
         start, waited = await start_after(repository, fetched.refs, fetched.base, blockers)
         notes = await self._prepare(
             checkout, structs.replace(fetched, start=state_of(turn).reviews or start)
         )
-        return fetched, notes + waited
+        return fetched, notes + restarted + waited
 
     async def _fetch(
         self, checkout: Checkout, record: Record, spec: WorkspaceSpec, repository: Repository
@@ -420,6 +422,7 @@ class Workspaces:
             default=default,
             pull_ref=record.pull_ref,
             follows_pull=spec.per != "seat",
+            has_forge=bool(spec.forge),
         )
 
     async def _prepare(self, checkout: Checkout, fetched: Fetched) -> list[str]:
@@ -523,6 +526,18 @@ class Workspaces:
         part = path.with_suffix(".part")
         part.write_bytes(msgspec.json.encode(record))
         part.replace(path.with_suffix(".json"))
+
+
+async def _after_merge(
+    turn: Turn, repository: Repository, fetched: Fetched, branch: str
+) -> tuple[Fetched, list[str]]:
+    merge_of = state_of(turn).merge_of
+    base = fetched.refs.get(HEADS + fetched.base)
+    if merge_of is None or base is None or (merged := await merge_of(branch, base)) is None:
+        return fetched, []
+    work = MergedWork(repository.clone.path, merged, base)
+    refs, notes = await restart_branch(repository, fetched.refs, branch, work)
+    return structs.replace(fetched, refs=refs, merged=merged), notes
 
 
 def conversation_of(turn: Turn) -> str:

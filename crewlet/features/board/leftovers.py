@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from crewlet.agents.services import agents_of
 from crewlet.agents.session import AgentSession, events_text
+from crewlet.agents.workspaces.checkout import UNFINISHED
 from crewlet.features.feature import Host
 from crewlet.turns.context import NodeTurnContext, conversation_in
 from crewlet.turns.contract.turn import Conversation, Nak, Turn
@@ -29,4 +30,4 @@ async def keep_work(host: Host, turn: Turn, why: str) -> None:
     # A program that has outlived its node may still be editing.
     await host.runs.programs.after_turn(handle, turn.turn_id, Nak(why))
     if (agents := agents_of(turn)) is not None and agents.workspaces is not None:
-        await agents.workspaces.commit_edits(turn, f"Keep unfinished work\n\n{why}.")
+        await agents.workspaces.commit_edits(turn, f"{UNFINISHED}\n\n{why}.")

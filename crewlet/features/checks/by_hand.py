@@ -9,11 +9,13 @@ from msgspec.structs import replace
 
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.merged import MergedWork
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import inputs, sentences
 from crewlet.features.checks.machine.row import PAUSED, Landing
 from crewlet.features.checks.machine.verdict import Finding
+from crewlet.turns.contract.branch import MergeRecord
 
 _WAITING: Final = ("waiting", "declined", "reviewing")
 
@@ -38,6 +40,9 @@ class MergesByHand:
             base = refs.get(HEADS + row.base, "")
             is_new = (row.head, base) not in self._compared
             if is_new and (merged := await _merged(repository, row, base)):
+                tip = refs.get(HEADS + row.branch, row.head)
+                if tip != row.head and not await repository.contains(base, tip):
+                    merged = merged.adding(sentences.came_late(tip, row.branch))
                 await self._record(row, merged)
             else:
                 compared.add((row.head, base))
@@ -59,10 +64,17 @@ class MergesByHand:
 async def _merged(repository: Repository, row: Landing, base: str) -> Finding | None:
     if row.check is None or base in ("", row.check.base):
         return None
-    with suppress(GitFailed):  # they conflict, or git is too old to recognise a squash
+    with suppress(GitFailed):
         if await repository.contains(base, row.head):
             return row.check.merged(row.base, await repository.merge_of(base, row.head))
-        tree = await repository.git("merge-tree", "--write-tree", base, row.head)
-        if tree == await repository.git("rev-parse", f"{base}^{{tree}}"):
-            return replace(row.check.merged(row.base, ""), text=sentences.merged_elsewhere(row))
-    return None
+    return await squashed(repository, row, base)
+
+
+async def squashed(repository: Repository, row: Landing, base: str) -> Finding | None:
+    """Return the verdict on checked work that the base has in other commits."""
+    if row.check is None or base == row.check.base:
+        return None
+    work = MergedWork(repository.clone.path, MergeRecord(row.head, ""), base)
+    if not await work.outdates(row.head) or not await work.is_on_base():
+        return None
+    return replace(row.check.merged(row.base, ""), base=base, text=sentences.merged_elsewhere(row))

@@ -131,7 +131,8 @@ class Merger:
         own = await own_work(self.trials, tips, self.row, self._keeper.check_fence)
         if own.tips.head != tips.head:
             work = await self.work_at(own.tips, self.row.work.unpushed)
-            await self.apply(inputs.Replayed(tips.head, work, (*self.row.starts, tips.base)))
+            starts = (*self.row.starts, tips.base)
+            await self.apply(inputs.Replayed(tips.head, work, starts, own.needs_person))
         if own.verdict is not None:
             return replace(own.verdict.adding(own.note), base=tips.base, at=now)
         found = (await self._run_check(own.tips, earlier)).adding(own.note)
@@ -275,6 +276,8 @@ class Merger:
 
     async def _message(self) -> str:
         row = self.row
+        if self.trials.spec.forge:  # it only updates the branch, and linters skip this subject
+            return f"Merge {row.base} into {row.branch}"
         keys = row.claims or row.keys
         items = [await read_item(self._host.state_logs, key, stale=True) for key in keys]
         subject = "; ".join(f"{one.key}: {one.title}" for one in items if one) or row.branch

@@ -19,6 +19,7 @@ from actors.tasks import cancel_and_wait
 from crewlet.agents.workspaces.bases import keep_base
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.merged import MergedWork
 from crewlet.agents.workspaces.repository import Repository, is_checkout
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.coordination.store import LANDINGS
@@ -104,7 +105,11 @@ async def _delete(repository: Repository, row: Landing) -> None:
     """The repository refuses if a person has the branch checked out, or has just pushed to it."""
     refs = await repository.fetch(row.base, row.branch)
     head = refs.get(HEADS + row.branch)
-    if head and await repository.contains(refs.get(HEADS + row.base, ""), head):
+    base = refs.get(HEADS + row.base)
+    if head is None or base is None or row.merge is None:
+        return
+    work = MergedWork(repository.clone.path, row.merge, base)
+    if not await work.later_commits(head) and await work.is_on_base():
         with _logging(row.repo):
             await repository.push(row.branch, head, "")
             log.info("merged_branch_deleted", seat=row.seat, branch=row.branch, head=head)

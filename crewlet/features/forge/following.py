@@ -18,6 +18,7 @@ from crewlet.features.checks.merge import Merger
 from crewlet.features.checks.people.moves import take_moves
 from crewlet.features.forge import description, presenting, queueing, reading, reviewers
 from crewlet.features.forge.comparison import compare
+from crewlet.features.forge.ending import ending_of
 from crewlet.features.forge.intake import Intake
 from crewlet.features.forge.opening import close_twins
 from crewlet.features.forge.visit import Visit
@@ -120,7 +121,8 @@ class Following:
                         key=one.item.key, state="done" if found.state == "merged" else "dropped"
                     )
                     await visit.board.write(UPDATE, change, by)
-            visit.row = await apply(pull_inputs.Ended(found, at=visit.host.clock.now()))
+            visit.row = await apply(None)
+            visit.row = await apply(await ending_of(visit, found))
 
     # -- what may be due ----------------------------------------------------------------
 
@@ -174,7 +176,7 @@ class Following:
                 result = replace(result, reason=one_line(result.reason, REASON_CHARS))
                 visit.row = await apply(pull_inputs.Postponed(seen.at, result, seen))
             elif (found := await self._forge.pull(found.number)).state == "merged":
-                visit.row = await apply(pull_inputs.Ended(found, seen))
+                visit.row = await apply(pull_inputs.Ended(replace(found, head=row.head), seen))
                 visit.forges.news += 1  # for the next in the queue
         if pull_of(visit.row).due == "update":
             await self._update()

@@ -118,5 +118,5 @@ def _verdict_and_words(comment: CommentView, rows: Sequence[Landing]) -> tuple[s
         if row.check is not None and row.answer and row.source.origin.turn_id == comment.turn:
             _, start, rest = comment.text.partition(f"`\n\n{row.answer[:_ANSWERS_START]}")
             if start:
-                return row.check.text, (start + rest).removeprefix("`\n\n")
+                return row.source.verdict or row.check.text, (start + rest).removeprefix("`\n\n")
     return "", comment.text

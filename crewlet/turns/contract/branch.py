@@ -26,6 +26,13 @@ class FileChange(Struct, frozen=True):
         return f"{shown(self.path)} {counts}"
 
 
+class MergeRecord(Struct, frozen=True):
+    """A branch was merged up to `head`. The base has had that work since its `commit`."""
+
+    head: str
+    commit: str
+
+
 class Branch(Struct, frozen=True, kw_only=True):
     """`head` and `base` are commits of the repository, or empty. `files` is what `head` changes.
 

@@ -73,7 +73,7 @@ def the_base_is_what_is_checked_out(patch: Patches) -> None:
 @TIER.fault(f"{WORK}::test_a_commit_that_was_taken_off_stays_off[amend]", lines=(986,))
 def lost_commits_count_as_the_items(patch: Patches) -> None:
     """A file of secrets that the person has amended away is merged again."""
-    patch.set(own_work, "split", lambda log, head, starts: lost.Split())
+    patch.set(own_work, "split", lambda log, head, starts, merged: lost.Split())
 
 
 @TIER.fault(f"{WORK}::test_work_that_lacks_a_part_after_a_conflict_is_not_merged", lines=(986,))

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+
+from crewlet.agents.workspaces import merged
 from crewlet.features.checks import by_hand, repositories
+from crewlet.features.checks.git import own_work
 from crewlet.features.checks.judging import undoing
 from crewlet.features.checks.machine import sentences
 from crewlet.features.tracker import lineage, standing
@@ -10,6 +14,8 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("wanted_work")
 STORIES = "tests/stories/test_wanted_work.py"
+REOPENED = "tests/stories/test_reopened.py"
+SQUASH = "tests/checks/test_after_a_squash.py"
 
 
 @TIER.fault("tests/checks/test_undoing.py::test_a_slip_is_found[ours]", lines=(1340,))
@@ -58,3 +64,32 @@ def a_merge_by_hand_goes_unseen(patch: Patches) -> None:
         return None
 
     patch.set(by_hand, "_merged", unseen)
+
+
+@TIER.fault(
+    "tests/checks/test_undoing.py::test_an_equal_file_of_the_agent_is_no_rename[empty]",
+    lines=(1340,),
+)
+def an_equal_file_is_a_rename(patch: Patches) -> None:
+    """A person's new file is lost, because the agent has added one with the same bytes."""
+    patch.set(undoing._Comparison, "_only_paired", lambda self, work: asyncio.sleep(0, set()))
+
+
+@TIER.fault(f"{REOPENED}::test_a_correction_is_merged_whole", lines=(1550,))
+def a_squashed_branch_goes_on(patch: Patches) -> None:
+    """The correction of a reopened issue does not land."""
+    patch.set(merged.MergedWork, "outdates", lambda self, tip: asyncio.sleep(0, False))
+
+
+@TIER.fault(f"{SQUASH}::test_work_that_was_not_pushed_moves_to_the_base", lines=(1551,))
+def later_commits_are_dropped(patch: Patches) -> None:
+    """Work beyond the merged head is gone when the item goes on."""
+    patch.set(merged.MergedWork, "_picked", lambda self, commit, onto: asyncio.sleep(0, onto))
+
+
+@TIER.fault(
+    f"{REOPENED}::test_auto_asks_if_the_agent_merges_its_old_commits_with_the_base", lines=(1551,)
+)
+def half_a_correction_needs_no_person(patch: Patches) -> None:
+    """`git merge` has restored a line that the agent took back, and `auto` merges the rest."""
+    patch.set(own_work, "MAY_LACK_A_PART", "")

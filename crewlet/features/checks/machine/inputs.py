@@ -30,13 +30,14 @@ class Input(Struct, frozen=True):
 class Started(Input, frozen=True):
     """A turn for `items` gets a checkout with the commits `starts` of the branch `base`.
 
-    At the start of the turn, the base is at `tip`."""
+    At the start of the turn, the base is at `tip`. `has_tip`: the checkout contains that."""
 
     base: str
     starts: tuple[str, ...]
     items: tuple[Item, ...] = ()
     is_aside: bool = False
     tip: str = ""
+    has_tip: bool = False
 
 
 class Pushed(Input, frozen=True):
@@ -55,6 +56,7 @@ class Replayed(Input, frozen=True):
     old: str
     work: Work
     starts: tuple[str, ...]
+    needs_person: str = ""
 
 
 class Read(Input, frozen=True):
@@ -163,6 +165,8 @@ class Refused(Input, frozen=True):
 class Merged(Input, frozen=True):
     found: Finding
     in_turn: bool = False
+    has_news: bool = False
+    """The agent has yet to read that news, so its items stay open."""
 
 
 class Withdrawn(Input, frozen=True):

@@ -68,11 +68,17 @@ class Unreachable(Input, frozen=True):
 
 
 class Ended(Input, frozen=True):
-    """The pull request is merged or closed. The node has merged it if there is a `by_node`."""
+    """The pull request is merged or closed. The node has merged it if there is a `by_node`.
+
+    `work` is what was merged, if that is not the row's. `late` is a head of the branch that the
+    merge lacks, and `note` says so."""
 
     found: PullRequest
     by_node: Seen | None = None
     at: datetime | None = None
+    work: Work | None = None
+    late: str = ""
+    note: str = ""
 
 
 class Seen(Input, frozen=True, kw_only=True):

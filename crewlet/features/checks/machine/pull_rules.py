@@ -279,10 +279,11 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
     row = replace(
         row,
         reason=row.reason if given.by_node or head_of(row).queued_since else "",
-        work=replace(row.work, head=found.head),
+        work=given.work or replace(row.work, head=found.head),
+        late=given.late,
         items=tuple(replace(item, claim="done") for item in row.items),
     )
-    return merged(row, replace(check, reason=""), in_turn=False)
+    return merged(row, replace(check.adding(given.note), reason=""), in_turn=False)
 
 
 def _closed_at(row: Landing, given: pull_inputs.Ended) -> datetime | None:

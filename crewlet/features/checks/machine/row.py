@@ -14,6 +14,7 @@ from crewlet.features.checks.machine.pull import Pull
 from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.machine.yes import Pass, Taken, Yes
 from crewlet.sources.native import TRACKER
+from crewlet.turns.contract.branch import MergeRecord
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Origin
 
@@ -95,7 +96,8 @@ class Source(Struct, frozen=True, kw_only=True):
     """The last turn that answered for the branch, and the name of its `conversation`.
 
     `step` is equal in all attempts of that turn. `is_trusted`: only insiders woke it. `posts`: its
-    answer is posted. `sent_back` counts the failures that it got."""
+    answer is posted. `sent_back` counts the failures that it got. `verdict` is the text of its
+    verdict, if the row has kept that on earlier work."""
 
     origin: Origin = Origin(turn_id="")
     conversation: str = ""
@@ -104,6 +106,7 @@ class Source(Struct, frozen=True, kw_only=True):
     is_trusted: bool = False
     posts: bool = False
     sent_back: int = 0
+    verdict: str = ""
 
 
 # -- effects: each may be repeated -----------------------------------------------------
@@ -191,6 +194,10 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     base: str = ""
     starts: tuple[str, ...] = ()
     """The commits of the base that the work was given. The unmerged work began at the first."""
+    merges: tuple[MergeRecord, ...] = ()
+    """The latest merges of the branch's earlier work."""
+    late: str = ""
+    """A head that came too late for the merge. It is new work only from the next turn on."""
     made_for: str = ""
     """The id of the item whose conversation has made the branch."""
     is_aside: bool = False
@@ -267,6 +274,13 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def check(self) -> Finding | None:
         return self.work.check
+
+    @property
+    def merge(self) -> MergeRecord | None:
+        """None unless the work is merged. Of a squash by hand, only the base after it is known."""
+        if self.state != "merged" or self.check is None:
+            return None
+        return MergeRecord(self.head, self.check.merge or self.check.base)
 
     @property
     def keys(self) -> tuple[str, ...]:

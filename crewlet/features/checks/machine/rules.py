@@ -50,6 +50,7 @@ from crewlet.features.checks.machine.verdict import Finding
 from crewlet.wording import with_work
 
 MAX_STARTS: Final = 200
+MAX_MERGES: Final = 20
 
 
 def step(row: Landing, given: Input) -> Landing:
@@ -61,7 +62,10 @@ def step(row: Landing, given: Input) -> Landing:
 
 
 def _started(row: Landing, given: inputs.Started) -> Landing:
-    begins_anew = not row.starts or (row.state == "merged" and not row.work.unpushed)
+    is_at_tip = given.has_tip or not row.work.unpushed
+    begins_anew = not row.starts or (row.state == "merged" and is_at_tip)
+    if given.tip:
+        row = replace(row, late="")
     first = [given.tip] if given.tip and begins_anew else []
     starts = tuple(dict.fromkeys([*first, *row.starts, *given.starts]))
     if len(starts) > MAX_STARTS:  # the later ones contain those between, unless they were lost
@@ -74,7 +78,7 @@ def _started(row: Landing, given: inputs.Started) -> Landing:
 
 def _pushed(row: Landing, given: inputs.Pushed) -> Landing:
     work = given.work
-    is_known = work.head in ("", row.head) or (row.state == "merged" and not work.files)
+    is_known = work.head in ("", row.head, row.late) or (row.state == "merged" and not work.files)
     if is_known and not given.new_base:
         # A branch that was merged or deleted has no diff, so the earlier one stays.
         row = replace(row, work=replace(row.work, unpushed=work.unpushed))
@@ -85,7 +89,8 @@ def _pushed(row: Landing, given: inputs.Pushed) -> Landing:
         if not is_known:
             row = replace(row, foreign=work.head)
         return held(with_new_work(row, work), Hold("check", "a check of its new commit"))
-    if row.state == "merged":
+    if row.merge is not None:
+        row = replace(row, merges=(*row.merges, row.merge)[-MAX_MERGES:], late="")
         row = owing(row, *(Reopen(item.key) for item in given.items))
     if row.state in ENDED:
         row = replace(row, description="", described_in="")
@@ -102,6 +107,7 @@ def _with_items(row: Landing, items: Iterable[Item]) -> Landing:
 def _replayed(row: Landing, given: inputs.Replayed) -> Landing:
     """It is the same change, so a claim and a yes stay. The new head has yet to pass."""
     _expect_head(row, given.old)
+    row = replace(row, needs_person=row.needs_person or given.needs_person)
     row = carried_over(row, replace(row, work=replace(given.work, check=None), starts=given.starts))
     return entered(row, "pushed") if row.state in ("passed", "waiting", "declined") else row
 
@@ -190,7 +196,7 @@ def _failed(row: Landing, given: inputs.Failed) -> Landing:
     found = given.found
     _expect_check(row, found, in_turn=given.in_turn)
     if row.state in ENDED:
-        return row if given.mender == "agent" else owing(row, Record(found))
+        return row if given.mender == "agent" else _for_the_turn(row, found)
     if row.has_pull and not given.in_turn:
         row, given = pull_rules.counted_failure(row, given)
     was_asked = row.state == "failed" and row.mender == "person" and not given.in_turn
@@ -220,8 +226,14 @@ def _unchanged(row: Landing, given: inputs.Unchanged) -> Landing:
     if row.state not in ENDED:
         was_merged_by_hand = row.work.files and row.work.verdict == "passed"
         row = entered(row if was_merged_by_hand else with_check(row, found), "passed")
-    row = owing(row, Record(found), CloseQuestion(sentences.no_answer_needed(found)))
+    row = owing(_for_the_turn(row, found), CloseQuestion(sentences.no_answer_needed(found)))
     return settled(row, "" if given.merge == "off" else "review", but=given.goals)
+
+
+def _for_the_turn(row: Landing, found: Finding) -> Landing:
+    """Record a verdict that may not be about the row's work."""
+    source = replace(row.source, verdict="" if found == row.check else found.text)
+    return owing(replace(row, source=source), Record(found))
 
 
 def _held(row: Landing, given: inputs.Held) -> Landing:
@@ -270,7 +282,7 @@ def _merged(row: Landing, given: inputs.Merged) -> Landing:
     _expect_head(row, found.head)
     if row.state == "merged":
         return row
-    return merged(row, found, in_turn=given.in_turn)
+    return merged(unclaimed(row) if given.has_news else row, found, in_turn=given.in_turn)
 
 
 def _adopted(row: Landing, given: inputs.Adopted) -> Landing:

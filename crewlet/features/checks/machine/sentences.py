@@ -108,6 +108,16 @@ def merged_elsewhere(row: Landing) -> str:
     return f"Merged elsewhere: {row.base} has all changes of {row.head[:7]}."
 
 
+def came_late(commit: str, branch: str) -> str:
+    """`branch` is empty if it was deleted."""
+    if not branch:
+        return f"Not merged: {commit[:7]}. Its branch is deleted, and the node's clone keeps it."
+    return (
+        f"Not merged: {commit[:7]} came too late for this merge, and stays on {branch}. "
+        "To have it merged, reopen the item or its issue."
+    )
+
+
 def work_taken_out(row: Landing, files: str) -> str:
     return (
         f"{row.base} no longer has your work in {files}, or only a part: it was taken out after "

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from functools import partial
+
+from msgspec.structs import replace
 
 from crewlet.agents.turn_workspace import workspace_for
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks import upgrade
+from crewlet.features.checks.by_hand import squashed
 from crewlet.features.checks.git.trial import workspaces_of
 from crewlet.features.checks.judging.undoing import undone_by
 from crewlet.features.checks.keeper import Keeper
@@ -20,20 +24,35 @@ from crewlet.features.checks.turn.ownership import Ownership
 from crewlet.features.tracker.lookup import item_of, read_item
 from crewlet.features.tracker.results import Detail
 from crewlet.sources.native import TRACKER
-from crewlet.turns.contract.branch import listed, shown
+from crewlet.turns.contract.branch import MergeRecord, listed, shown
 from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.contract.workspace import Blocker, Workspace
 
 
 async def find_branches(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> None:
     """Give the turn the branch of its item, and those of that item's blockers."""
+    state = state_of(turn)
+    state.merge_of = partial(_merge_of, keeper, turn, spec)
     if (item := await _item(keeper, turn, spec)) is None:
         return
-    state = state_of(turn)
     state.item_branch = await Ownership(keeper, turn, spec, item).branch()
     for other in item.blocked_by:
         if blocker := await read_item(keeper.host.state_logs, other.key, stale=True):
             state.blockers.append(await _blocker(keeper, blocker))
+
+
+async def _merge_of(
+    keeper: Keeper, turn: Turn, spec: WorkspaceSpec, branch: str, base: str
+) -> MergeRecord | None:
+    """A person may squash the work and comment on it before the lander has looked."""
+    with suppress(inputs.Stale):  # another seat has the branch
+        row = await upgrade.row_of_branch(keeper, branch, item_of(turn), spec.repo)
+        if spec.merges and row.work.verdict == "passed" and not row.has_pull:
+            repository = await workspaces_of(turn).repository(spec)
+            if found := await squashed(repository, row, base):
+                row = await keeper.apply(row, inputs.Merged(found, in_turn=False, has_news=True))
+        return row.merge
+    return None
 
 
 async def _blocker(keeper: Keeper, item: Detail) -> Blocker:
@@ -79,13 +98,15 @@ async def _tell_if_taken_out(turn: Turn, spec: WorkspaceSpec, row: Landing, base
 
 def _started(turn: Turn, workspace: Workspace, item: Detail | None) -> inputs.Started:
     inherited = (start for one in state_of(turn).blockers for start in one.starts)
-    own = workspaces_of(turn).checkout_of(workspace).starts
+    checkout = workspaces_of(turn).checkout_of(workspace)
+    own = checkout.starts
     starts = (*inherited, *own)
     tip = own[-1] if own else ""
+    started = inputs.Started(workspace.base, starts, tip=tip, has_tip=checkout.has_base)
     if item is None:
-        return inputs.Started(workspace.base, starts, tip=tip)
+        return started
     is_aside = item.assignee not in (turn.seat.handle, None)
-    return inputs.Started(workspace.base, starts, (Item(item_of(turn), item.id),), is_aside, tip)
+    return replace(started, items=(Item(item_of(turn), item.id),), is_aside=is_aside)
 
 
 async def _item(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> Detail | None:

@@ -1,0 +1,45 @@
+"""An issue goes on after each kind of merge, on the real Gitea and on GitHub's double."""
+
+# ruff: noqa: F401, F811 - fixtures
+import pytest
+
+from tests.forge import reopening
+from tests.forge.rig import HURRIED
+from tests.forge.team import working
+from tests.real.forges import forge, gitea, gitea_server, github
+from tests.upgrade.test_latest_formats import old
+
+
+@pytest.fixture(params=["merge", "squash", "rebase"], autouse=True)
+def _method(request, forge):
+    forge.merge_by(request.param)
+    forge.push("main", reopening.SETTINGS)
+
+
+@pytest.mark.certifies(953, 1550)
+@pytest.mark.parametrize("by", ["node", "person"])
+def test_main_has_what_the_agent_meant(forge, by):
+    with working(forge) as team:
+        reopening.takes_back_a_part(team, *reopening.merged(team, by))
+        team.merge_other(reopening.SETTINGS)
+        edited = reopening.setting("timeout", 2)
+        reopening.takes_back_a_part_and_merges_the_base(team, *reopening.merged(team, by), edited)
+
+
+@pytest.mark.certifies(1550)
+def test_an_item_that_the_last_release_has_merged(forge, old):
+    with working(forge, env={"PYTHONPATH": f"{old / 'tests/forge/hurried'}:{old}"}) as team:
+        key, issue = reopening.merged(team)
+        team.use(HURRIED)
+        team.restart()
+        reopening.takes_back_a_part_and_merges_the_base(team, key, issue)
+
+
+@pytest.mark.certifies(1551, 1552)
+@pytest.mark.parametrize("turn", ["ends", "runs"])
+def test_a_late_commit_is_named_and_lands_with_the_next_work(forge, turn):
+    with working(forge) as team:
+        key, issue = reopening.merged_during_a_turn(team, turn_ends=turn == "ends")
+        reopening.shows_a_late_commit_as_not_merged(team, key)
+        reopening.takes_back_a_part(team, key, issue)
+        assert team.on_main("e.txt") == "e"
