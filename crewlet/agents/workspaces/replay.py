@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+from textwrap import TextWrapper
+from typing import Final
 
 from msgspec import structs
 
@@ -10,6 +12,9 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.lost import LEFT_OUT, NODE_EMAIL, Split
 from crewlet.agents.workspaces.tree import Tree
 from crewlet.turns.contract.branch import listed, shown
+
+_TRAILER: Final = TextWrapper(subsequent_indent=" ", break_long_words=False, break_on_hyphens=False)
+"""A linter of commits refuses long lines."""
 
 
 async def replay(tree: Tree, base: str, head: str, commits: Split) -> str:
@@ -26,9 +31,10 @@ async def replay(tree: Tree, base: str, head: str, commits: Split) -> str:
     if paths := await _apply_as_one(tree, base, head, commits):
         span = f"{commits.ends[-1][:12]} {head[:12]}"
         left_out += f" {listed([shown(path) for path in paths])} (see `git diff {span}`)"
-    message = await tree.git("log", "--no-walk=unsorted", "--format=%B", *commits.own)
+    messages = ("log", "--no-walk=unsorted", "--format=%B", *commits.own)
+    message = await tree.git(*messages, "--no-merges") or await tree.git(*messages)
     if left_out := left_out.strip():
-        message += f"\n\n{LEFT_OUT}: {left_out}"
+        message += "\n\n" + _TRAILER.fill(f"{LEFT_OUT}: {left_out}")
         tree = structs.replace(tree, env={**tree.env, "GIT_COMMITTER_EMAIL": NODE_EMAIL})
     content = await tree.git("write-tree")
     commit = await tree.git("commit-tree", "-p", base, content, stdin=os.fsencode(f"{message}\n"))
