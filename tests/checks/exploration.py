@@ -192,6 +192,8 @@ def _plain(row):
         reason="",
         base="main",
         starts=(),
+        merges=(),
+        source=replace(row.source, verdict=""),
         hold=row.hold and HOLD,
         needs_person=row.needs_person and "Asked.",
         request=row.request and "request",
