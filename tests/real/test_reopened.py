@@ -3,6 +3,7 @@
 # ruff: noqa: F401, F811 - fixtures
 import pytest
 
+from tests.checks.shop import work
 from tests.forge import reopening
 from tests.forge.rig import HURRIED
 from tests.forge.team import working
@@ -41,5 +42,9 @@ def test_a_late_commit_is_named_and_lands_with_the_next_work(forge, turn):
     with working(forge) as team:
         key, issue = reopening.merged_during_a_turn(team, turn_ends=turn == "ends")
         reopening.shows_a_late_commit_as_not_merged(team, key)
-        reopening.takes_back_a_part(team, key, issue)
+        reopening.reopen(team, key, issue, *work(reopening.setting("timeout", 5)))
+        team.ci(key)
+        team.say(key, "yes")  # `auto` asks, because a person has commented on the work
+        team.landing(key, "merged")
+        assert reopening.settings(team) == "timeout=5 retries=3 level=info"
         assert team.on_main("e.txt") == "e"

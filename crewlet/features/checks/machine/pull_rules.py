@@ -270,6 +270,8 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
     check = row.check
     if check is None or check.head != found.head:
         text = f"Not checked: the node has no verdict on {found.head[:7]}."
+        if given.late and given.late == row.head:  # which has replaced any verdict on that commit
+            text = f"The pull request ended at {found.head[:7]}."
         check = Finding(verdict="passed", head=found.head, text=text, skipped=True)
     check = check.merged(found.base, found.merge)
     if found.merged_by and given.by_node is None:
