@@ -8,7 +8,18 @@ from msgspec.structs import replace
 
 from crewlet.features.checks.machine import approvals, queue, snapshot
 from crewlet.features.checks.people import holds
-from crewlet.features.forge import api, client, feature, inert, intake, opening, people, status
+from crewlet.features.forge import (
+    api,
+    client,
+    copying,
+    feature,
+    inert,
+    intake,
+    opening,
+    people,
+    status,
+    threads,
+)
 from crewlet.features.polling import poller
 from tests.mutants.mutant import Patches, Tier
 
@@ -145,7 +156,8 @@ def an_edited_issue_is_not_read(patch: Patches) -> None:
 @TIER.fault(f"{WORD}a_yes_that_is_read_late_answers_no_later_request", lines=(1313,))
 def a_yes_counts_from_its_copy(patch: Patches) -> None:
     """A yes from before a refusal merges the agent's next commit."""
-    patch.set(intake.Intake, "_is_before_request", lambda self, one, item: ready(False))
+    patch.set(copying.Copying, "_later_requests", lambda self: ready([]))
+    patch.set(threads, "_as_written", lambda post, link: post)
 
 
 @TIER.fault(f"{WORD}a_new_commit_does_not_erase_the_word_after_an_approval[item]", lines=(1313,))

@@ -1,0 +1,36 @@
+"""Faults that take a person's comment for what it does not mean."""
+
+from __future__ import annotations
+
+from crewlet.features.approvals import grammar
+from crewlet.features.checks.machine import thread
+from crewlet.features.checks.people import holds
+from tests.mutants.mutant import Patches, Tier
+
+TIER = Tier("comments")
+STORY = "tests/stories/test_comments.py::test_"
+THREADS = "tests/checks/test_thread.py::test_a_short_comment_is_for_the_node_only_in_a_quiet_thread"
+
+
+@TIER.fault(f"{STORY}a_yes_to_the_agents_question_merges_nothing", lines=(1501,))
+def every_thread_is_quiet(patch: Patches) -> None:
+    """A yes to "Shall I fix that?" merges the broken commit."""
+    patch.set(thread, "_is_quiet", lambda row, whole, earlier, person: True)
+
+
+@TIER.fault(THREADS, lines=(1503,))
+def a_go_ahead_counts_for_any_commit(patch: Patches) -> None:
+    """A go-ahead merges a commit that its writer cannot have seen."""
+    patch.set(thread, "was_shown", lambda row, at: True)
+
+
+@TIER.fault(f"{STORY}a_person_who_may_be_a_writer_stops_a_merge[review]", lines=(1504,))
+def an_unknown_person_is_a_stranger(patch: Patches) -> None:
+    """On Gitea, the node merges past the objection of a colleague without a role."""
+    patch.set(holds, "_of_unknown_people", lambda judged: [])
+
+
+@TIER.fault("tests/approvals/test_grammar.py::test_the_whole_comment_decides[words]", lines=(1500,))
+def a_comment_for_a_colleague_approves(patch: Patches) -> None:
+    """The comment "@bob approve" merges the work."""
+    patch.set(grammar, "_is_for_others", lambda own, quoted, names, own_posts: False)
