@@ -125,7 +125,7 @@ def test_a_go_ahead_from_before_an_earlier_versions_last_change_is_none():
 
 PROTECTED = replace(approved(5), pull=replace(IN_CI.pull, needs_review="it is protected"))
 HINTS = [
-    (IN_CI, "ask", "ada: go ahead", f"it needs a yes. `ada` may say yes. {hint.BY_COMMENT}"),
+    (IN_CI, "ask", "ada: go ahead", f"it needs an approval. `ada` may approve. {hint.BY_COMMENT}"),
     (IN_CI, "ask", "bob: merge it", hint.BY_REVIEW),
     (IN_CI, "ask", "first: Done.", ""),
     (IN_CI, "ask", "ada: approve", ""),
@@ -133,7 +133,7 @@ HINTS = [
     (IN_CI, "auto", "ada: Thanks!", ""),
     (IN_CI, "auto", "ada: go ahead", hint.BY_COMMENT),
     (IN_CI, "off", "ada: go ahead", ""),
-    (approved(5), "auto", "bob: Wait", "`bob` wrote after the last yes"),
+    (approved(5), "auto", "bob: Wait", "`bob` wrote after the last approval"),
     (approved(15), "ask", "bob: Wait", ""),
     (PROTECTED, "ask", "ada: Thanks", hint.BY_REVIEW),
 ]

@@ -78,14 +78,14 @@ def _what_is_missing(row: Landing, thread: Thread, found: Effects) -> str:
     if row.pull is not None and row.pull.needs_review:
         return row.pull.needs_review
     if row.state == "waiting" and head_of(row).waiver:
-        return "CI has not passed, and a yes merges it without CI"
+        return "CI has not passed, and this step merges it without CI"
     if row.approved_by and not ended_by:
         return ""
     if row.state == "declined" and row.refused_at:
         return "a person has said no"
     if ended_by and threads.was_shown(row, max(one.at for one, does in found if does == "yes")):
-        return f"`{ended_by.rpartition(':')[2]}` wrote after the last yes"
-    return "it needs a yes" if _needs_yes(row, thread, found) else ""
+        return f"`{ended_by.rpartition(':')[2]}` wrote after the last approval"
+    return "it needs an approval" if _needs_yes(row, thread, found) else ""
 
 
 def _yeses_since_words(found: Effects) -> tuple[list[Post], str]:
@@ -125,10 +125,10 @@ def _way_for(row: Landing, post: Post, approvers: Sequence[str]) -> tuple[str, s
     if row.pull is not None and row.pull.needs_review:
         return "A comment cannot replace that review.", BY_REVIEW
     if post.is_approver and not (post.position or post.is_approval):
-        return f"{names} may say yes, but not by a review if they may not push.", BY_COMMENT
+        return f"{names} may approve, but not by a review if they may not push.", BY_COMMENT
     if post.is_approver:
-        return f"{names} may say yes.", BY_COMMENT
-    who = f"Only {names} may comment `approve`." if names else "No comment can say yes."
+        return f"{names} may approve.", BY_COMMENT
+    who = f"Only {names} may comment `approve`." if names else "No comment can approve."
     if row.has_pull and not head_of(row).waiver:  # a review waives no CI
         if post.position or post.is_approval:
             return who, BY_REVIEW
