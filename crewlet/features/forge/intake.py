@@ -14,7 +14,7 @@ from typing import Any, Final
 import structlog
 from msgspec.structs import replace
 
-from crewlet.features.forge import hand_over, issues, missing_roles
+from crewlet.features.forge import edits, hand_over, issues, missing_roles
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.client import Forge, if_allowed
 from crewlet.features.forge.copying import MAX_COUNTED, Copying, number_of, post_of, sender_of
@@ -65,6 +65,7 @@ class Intake:
             self._take,
             "items",
             self._take_edit,
+            self._take_edited_posts,
         )
 
     async def poll(self) -> None:
@@ -274,6 +275,22 @@ class Intake:
             await copying.of_writer(self._op_id(one))
         else:
             await self._links.change(item.id, lambda link: _counting(link, one))
+
+    async def _take_edited_posts(self, thread: Sequence[Delivery]) -> None:
+        number = number_of(thread[0])
+        item = await self._board.item(await self._links.key_of(self._address, number))
+        if item is None:
+            return
+        posts = [one for one in thread if post_of(one)]
+        skew = self._forge.api.skew
+        await edits.take_edits(
+            self._host.store,
+            f"{place_of(self._address)}.{number}",
+            [one for one in posts if not await self._forge.is_own(post_of(one))],
+            self._take,
+            since=(datetime.fromisoformat(item.opened_at) + skew).timestamp(),
+            now=(self._host.clock.now() + skew).timestamp(),
+        )
 
     async def _is_writers(self, one: Delivery) -> bool:
         standing = await self._people.standing(sender_of(one))

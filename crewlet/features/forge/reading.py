@@ -30,6 +30,8 @@ from crewlet.sources.fields import Payload
 MAX_LOGS: Final = 3
 LOG_CHARS: Final = 4000
 
+_AWAITS_CI: Final = ("submitted", "waiting", "declined")
+
 
 async def read(
     host: Host,
@@ -58,7 +60,7 @@ async def read(
     base_jobs = await forge.base_jobs(base) if red or not jobs else []
     is_new = {job.name for job in red} - {job.name for job in base_jobs if job.state == "red"}
     has_ended = all(job.state != "running" for job in jobs)
-    goes_back = is_new and has_ended and row.state != "failed" and not found.is_draft
+    goes_back = is_new and has_ended and row.state in _AWAITS_CI and not found.is_draft
     logs = [await _log(forge, job, found.head) for job in red[:MAX_LOGS] if goes_back]
     names = own_names(host.company(), row.seat, await forge.me()) if exact else ()
     holds = Holds(host, row.seat, exact=exact)

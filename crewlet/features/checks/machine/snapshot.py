@@ -48,10 +48,7 @@ SLOW_AFTER: Final = timedelta(hours=2)
 
 
 def after_reading(row: Landing, seen: Seen) -> Landing:
-    used = pull_of(row).used_reviews
     row = with_reviews(_noted(row, seen), seen, (row.head, *head_of(row).earlier))
-    if row.state == "declined" and row.approved_by and pull_of(row).used_reviews != used:
-        row = submitted(row)  # so that a trouble with CI leads to a new request
     # Or each move of the base would request the review anew.
     has_base_moved = seen.found.head == row.head and seen.base != pull_of(row).compared.base
     lacks_approval = pull_of(row).lacks_approval and has_base_moved and not seen.found.is_draft

@@ -1,0 +1,114 @@
+"""Replies and edits on Gitea. The entries have the form that Gitea 1.25.5 gives after its pages'
+forms; tests/real/test_objections.py uses those pages."""
+
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+
+import pytest
+
+from actors.system import run_virtual
+from crewlet.features.forge.client import Forge
+from crewlet.features.forge.edits import take_edits
+from crewlet.features.polling.poller import RepositoryPoller
+
+pytestmark = [pytest.mark.quick, pytest.mark.certifies(1534)]
+
+NOW = 9000
+
+
+def at(seconds):
+    return datetime.fromtimestamp(seconds, UTC).isoformat()
+
+
+def post(id, by, body, seconds, **more):
+    times = dict.fromkeys(("created_at", "updated_at"), at(seconds))
+    return {"id": id, "user": {"login": by}, "body": body, **times, **more}
+
+
+class Store(dict):
+    async def get(self, bucket, key):
+        return super().get(key)
+
+    async def put(self, bucket, key, value):
+        self[key] = SimpleNamespace(value=value)
+
+
+class Gitea:
+    """One pull request, which ada has approved with a comment on a line."""
+
+    url, skew = "https://git.invalid/api/v1", timedelta(0)
+
+    def __init__(self):
+        self.lines = [post(4, "ada", "Fine", 100, pull_request_review_id=2)]
+        self.timeline = [post(5, "ada", "LGTM", 200, type="review", review_id=2)]
+        self.store = Store()
+
+    async def get(self, path, **query):
+        reviews = [{"id": 2, "state": "APPROVED", "comments_count": len(self.lines)}]
+        lists = {"timeline": self.timeline, "reviews": reviews, "comments": self.lines}
+        return lists.get(path.rpartition("/")[2], {"number": 1})
+
+    def news(self):
+        """Return what the read before a merge finds, with a cursor at 300 s."""
+        found = {}
+
+        async def take(one):
+            comment = one.payload["comment"]
+            assert not any(map(comment.get, ("state", "review_id", "pull_request_review_id")))
+            found[one.id] = (one.payload["sender"]["login"], comment["body"], one.at)
+
+        async def on_thread(history):
+            await take_edits(self.store, "1", history[1:], take, since=0, now=NOW)
+
+        async def main():
+            poller = RepositoryPoller(self, "acme/app", self.store, None, take, on_thread=on_thread)
+            await poller.begin(datetime.fromtimestamp(300, UTC))
+            await poller.peek({"number": 1, "pull_request": {"merged": False}})
+
+        run_virtual(main)
+        return list(found.values())
+
+
+@pytest.fixture(params=["read before", "first read"])
+def gitea(request):
+    gitea = Gitea()
+    if request.param == "read before":
+        assert gitea.news() == []
+    return gitea
+
+
+def test_a_reply_on_gitea_is_its_authors_word():
+    for seconds in (200, 400):
+        gitea = Gitea()
+        gitea.lines.append(post(6, "bob", "Stop", seconds, pull_request_review_id=2))
+        assert gitea.news() == [("bob", "Stop", seconds)]
+
+
+@pytest.mark.parametrize("posts", ["lines", "timeline"])
+def test_an_edit_is_read_once_with_its_own_time(gitea, posts):
+    getattr(gitea, posts)[0] |= {"body": "Stop", "updated_at": at(250)}
+    assert gitea.news() == [("ada", "Stop", 250)]
+    assert gitea.news() == []
+
+
+def test_a_push_edits_no_line_and_gives_no_reason_for_a_dismissal(gitea):
+    why = "New commits pushed, approval review dismissed automatically according to repository"
+    gitea.timeline.append(post(7, "fixer", "{}", 400, type="pull_push"))
+    gitea.timeline.append(post(8, "fixer", why, 400, type="dismiss_review", review_id=2))
+    gitea.lines[0]["updated_at"] = at(401)
+    assert gitea.news() == []
+
+
+def test_a_read_from_before_an_edit_is_no_further_edit():
+    gitea = Gitea()
+    before = gitea.lines
+    gitea.lines = [before[0] | {"body": "Stop", "updated_at": at(250)}]
+    assert gitea.news()
+    gitea.lines = before
+    assert gitea.news() == []
+
+
+@pytest.mark.parametrize(("verdict", "stands"), [("APPROVED", False), ("REQUEST_CHANGES", True)])
+def test_a_new_request_for_a_review_replaces_only_an_approval(verdict, stands):
+    listed = [post(1, "ada", "", 0, state=state) for state in (verdict, "REQUEST_REVIEW")]
+    assert bool(Forge.verdicts_in(listed)) == stands

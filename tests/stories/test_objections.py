@@ -1,0 +1,78 @@
+"""After an approval, a writer objects in each place that GitHub's REST reference has."""
+
+# ruff: noqa: F401, F811 - a fixture of another file
+import pytest
+
+from crewlet.features.polling import poller
+from tests.checks.shop import claim
+from tests.forge.team import working
+from tests.stories.test_latest_word import hide_from_polls, next_second, opened
+from tests.stories.test_pull_requests import forge
+
+pytestmark = pytest.mark.real
+
+STOP = "Do not merge"
+WAYS = {
+    "reply": ("POST", "pulls/{pull}/comments/{line}/replies", "body"),
+    "commit": ("POST", "commits/{head}/comments", "body"),
+    "edited line": ("PATCH", "pulls/comments/{line}", "body"),
+    "edited review": ("PUT", "pulls/{pull}/reviews/{review}", "body"),
+    "edited approval": ("PUT", "pulls/{pull}/reviews/{approval}", "body"),
+    "dismissal": ("PUT", "pulls/{pull}/reviews/{approval}/dismissals", "message"),
+}
+
+
+def is_stopped(team, key, pull, head):
+    team.forge.status(head, "success")
+    team.wait(lambda: team.waiting(key) or team.forge.pull(pull)["merged"])
+    return not team.forge.pull(pull)["merged"]
+
+
+def review_a_line(forge, pull):
+    line = {"path": "a.txt", "line": 1, "body": "Is this the price?"}
+    review = {"event": "COMMENT", "body": "One question", "comments": [line]}
+    forge.api("reviewer", "POST", f"pulls/{pull}/reviews", review)
+
+
+def object_by(way, forge, pull, head):
+    first, *_, last = forge.server.reviews[pull]
+    ids = {"review": first["id"], "approval": last["id"], "line": forge.server.lines[pull][0]["id"]}
+    method, path, field = WAYS[way]
+    forge.api("reviewer", method, path.format(pull=pull, head=head, **ids), {field: STOP})
+
+
+@pytest.mark.certifies(1534)
+@pytest.mark.parametrize(
+    "way", [pytest.param(way, marks=[pytest.mark.quick] * (way == "edited line")) for way in WAYS]
+)
+def test_words_in_each_place_end_an_approval_and_the_next_merges(forge, way):
+    with working(forge) as team:
+        key, _, pull, head = opened(team, *[claim(), "It is right."] * 3)
+        review_a_line(forge, pull)
+        team.after(key, 2)
+        next_second(team)
+        forge.approve("reviewer", pull, "LGTM")
+        team.after_reads(pull, 1)
+        object_by(way, forge, pull, head)
+        assert is_stopped(team, key, pull, head)
+        team.wait(lambda: STOP in team.requests[key][-1])
+
+        next_second(team)
+        forge.approve("reviewer", pull)
+        team.until_state(key, "done")
+
+
+@pytest.mark.certifies(1534)
+def test_an_edit_that_no_poll_has_listed_counts_however_long_ci_takes(forge, monkeypatch):
+    with working(forge, merge="ask") as team:
+        key, _, pull, head = opened(team, *[claim(), "It is right."] * 2)
+        said = forge.api("reviewer", "POST", f"issues/{pull}/comments", {"body": "Why one?"})
+        team.after(key, 2)
+        next_second(team)
+        forge.approve("reviewer", pull)
+        forge.fault = hide_from_polls
+        monkeypatch.setattr(poller, "OVERLAP_S", 0.0)
+        next_second(team)
+        forge.api("reviewer", "PATCH", f"issues/comments/{said['id']}", {"body": STOP})
+        team.after_reads(pull)
+        assert is_stopped(team, key, pull, head)
