@@ -111,10 +111,15 @@ class Seen(Input, frozen=True, kw_only=True):
     demands: tuple[str, ...] = ()
     """What else may keep the forge from merging, by the base's rules."""
     is_rebased: bool = False
-    waits_in_queue: bool = False
-    """Another pull request goes first in the node's queue."""
+    is_behind: bool = False
+    """The released name of `waits_in_queue`. It says nothing about the base."""
     left_queue: str = ""
     """Why it is no longer in the forge's own merge queue."""
+
+    @property
+    def waits_in_queue(self) -> bool:
+        """Whether another pull request goes first in the node's queue."""
+        return self.is_behind
 
     @property
     def lacks_approval(self) -> bool:
