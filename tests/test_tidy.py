@@ -45,6 +45,7 @@ VERBS = {"dlq.list", "dlq.show", "dlq.replay", "dlq.drop"}
 
 PURE = (
     "actors/machines/",
+    "crewlet/features/checks/machine/",
     "crewlet/features/a2a/channel.py",
     "crewlet/features/a2a/maintenance_rules.py",
     "crewlet/turns/outage.",

@@ -17,8 +17,8 @@ from crewlet.broker.coordination.store import LEASES, Conflict, lease_key
 from crewlet.errors import StoreUnavailable
 from crewlet.features.checks.bases import Base, Bases
 from crewlet.features.checks.effects import carry_out
+from crewlet.features.checks.item_work import save_work
 from crewlet.features.checks.machine import rules
-from crewlet.features.checks.machine.evidence import save_work
 from crewlet.features.checks.machine.inputs import Input, Moved, Stale
 from crewlet.features.checks.machine.row import NEVER, Landing, new_landing
 from crewlet.features.checks.machine.transitions import stamped

@@ -31,8 +31,8 @@ from crewlet.features.checks.machine import inputs, pull_inputs, retries
 from crewlet.features.checks.machine.row import ENDED, PAUSED, Landing, Mender
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.features.checks.merge import Merger
+from crewlet.features.checks.moves import take_moves
 from crewlet.features.checks.people.holds import Holds
-from crewlet.features.checks.people.moves import take_moves
 from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.checks.turn import reviewer
 from crewlet.features.checks.turn.claims import can_mend

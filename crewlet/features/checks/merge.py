@@ -19,14 +19,15 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks.git.landing import land
 from crewlet.features.checks.git.own_work import own_work
 from crewlet.features.checks.git.trial import Ran, Tips, Trials, named
+from crewlet.features.checks.git.work import work_on
 from crewlet.features.checks.judging.judge import Judge
 from crewlet.features.checks.keeper import Apply, Keeper
 from crewlet.features.checks.machine import inputs, retries, sentences
-from crewlet.features.checks.machine.evidence import Work, work_on
+from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.verdict import Finding, one_line
+from crewlet.features.checks.moves import moves_of
 from crewlet.features.checks.people.holds import Holds
-from crewlet.features.checks.people.moves import moves_of
 from crewlet.features.checks.repositories import is_same_repo, place_of
 from crewlet.features.tracker.lookup import read_item
 from crewlet.turns.contract.branch import Branch

@@ -12,9 +12,10 @@ from msgspec.structs import replace
 
 from crewlet.agents.origins import log_of_event, saved_origin
 from crewlet.events.bodies import WorkItem
+from crewlet.features.checks.item_work import read_work
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import sentences
-from crewlet.features.checks.machine.evidence import Work, read_work
+from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.inputs import Adopted, Stale
 from crewlet.features.checks.machine.row import Item, Landing, Source, State
 from crewlet.features.checks.machine.verdict import Finding

@@ -12,8 +12,9 @@ from crewlet.agents.workspaces.branch import changes_between
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.merged import MergedWork
 from crewlet.agents.workspaces.repository import Repository
+from crewlet.features.checks.git.work import work_on
 from crewlet.features.checks.machine import sentences
-from crewlet.features.checks.machine.evidence import Work, work_on
+from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.pull import PullRequest
 from crewlet.features.checks.machine.pull_inputs import Ended
 from crewlet.features.checks.machine.row import Landing

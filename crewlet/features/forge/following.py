@@ -15,7 +15,7 @@ from crewlet.features.checks.machine.pull_rules import is_read
 from crewlet.features.checks.machine.snapshot import head_of, pull_of
 from crewlet.features.checks.machine.verdict import one_line
 from crewlet.features.checks.merge import Merger
-from crewlet.features.checks.people.moves import take_moves
+from crewlet.features.checks.moves import take_moves
 from crewlet.features.forge import description, presenting, queueing, reading, reviewers
 from crewlet.features.forge.comparison import compare
 from crewlet.features.forge.ending import ending_of

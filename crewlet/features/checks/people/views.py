@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine.evidence import Work, read_work
+from crewlet.features.checks.item_work import read_work
+from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host

@@ -22,9 +22,9 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import CrewletError, SeatBlocked
 from crewlet.features.checks import upgrade
 from crewlet.features.checks.git.trial import Trials, require_sandbox, workspaces_of
+from crewlet.features.checks.git.work import work_on
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import inputs
-from crewlet.features.checks.machine.evidence import work_on
 from crewlet.features.checks.machine.row import Item, Landing
 from crewlet.features.checks.turn.reading import note_reading
 from crewlet.features.checks.turn.review import AnswerReview

@@ -13,9 +13,9 @@ from crewlet.agents.log_store import digest_of
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks.git.trial import workspaces_of
+from crewlet.features.checks.item_work import read_work
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import inputs
-from crewlet.features.checks.machine.evidence import read_work
 from crewlet.features.checks.machine.row import Landing, new_landing
 from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.tracker.results import Detail

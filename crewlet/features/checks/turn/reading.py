@@ -10,8 +10,8 @@ from crewlet.agents.workspaces.service import conversation_of
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine.inputs import Read, Stale
 from crewlet.features.checks.machine.row import Item
+from crewlet.features.checks.moves import take_moves
 from crewlet.features.checks.people.holds import Holds
-from crewlet.features.checks.people.moves import take_moves
 from crewlet.features.coding.report import was_sent_back
 from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import item_of, read_item
