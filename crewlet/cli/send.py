@@ -154,7 +154,7 @@ def _print_answer(
 def _has_failed_check(result: dict[str, Any]) -> bool:
     if "verdict" in result:
         return bool(result["verdict"] == "failed")
-    return bool(result.get("work", "").startswith("Check failed"))  # from a node of 078e6b54
+    return bool(result.get("work", "").startswith("Check failed"))  # from a node of 0.3.1
 
 
 def _say_what_it_waits_for(handle: str, event_id: str, data: Path) -> None:

@@ -311,7 +311,7 @@ def _review(key: str, text: str, data: Path, out: Output) -> None:
         if work["request"]:  # its id stands for one commit, and the item's key does not
             way = f"`crewlet approve {argument(work['request'])}` merges {work['head'][:7]}"
             raise Failed(f"a merge waits for {key}: {way}", REFUSED)
-        if work["approved"]:  # at a node of 078e6b54, which cannot take a yes back
+        if work["approved"]:  # at a node of 0.3.1, which cannot take a yes back
             way = f"`crewlet why {argument(work['seat'])}` says what it waits for"
             raise Failed(f"the merge of {key} is approved already; {way}", REFUSED)
         is_merged = (work["check"] or {}).get("verdict") == "merged"

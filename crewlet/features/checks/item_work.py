@@ -14,7 +14,7 @@ MAX_SEATS: Final = 5
 
 
 async def read_work(store: Store, key: str) -> list[Work]:
-    """Read the item's `=work` row, which is all that 078e6b54 knows. Raises StoreUnavailable."""
+    """Read the item's `=work` row, which is all that 0.3.1 knows. Raises StoreUnavailable."""
     return _decoded(await store.get(CONVERSATIONS, _row_of(key)))
 
 

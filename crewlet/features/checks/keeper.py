@@ -106,7 +106,7 @@ class Keeper:
         new = stamped(new, self.host.clock.now())
         revision = await self._write(stored, new, revision)
         if (new.work, new.keys) != (old.work, old.keys):
-            for key in new.keys:  # for nodes of 078e6b54
+            for key in new.keys:  # for nodes of 0.3.1
                 await save_work(self.host.store, key, replace(new.work, state=new.state))
         if new.effects:
             new, _ = await self._settle(new, revision)

@@ -1,4 +1,4 @@
-"""Builds rows from the records of 078e6b54: an item's `=work` row and the request to merge.
+"""Builds rows from the records of 0.3.1: an item's `=work` row and the request to merge.
 
 In a mixed fleet such a node may also have had the seat since a row was written.
 """

@@ -20,7 +20,7 @@ class Revision(Struct, frozen=True, kw_only=True):
 
     `source_text` keeps its `${NAME}` references; each node resolves them from its own environment.
     `company` is the company name. Agent ids derive from it, so it never changes.
-    `yields_to_file` is false in revisions that release 29f3e6b stored: see `at_start`.
+    `yields_to_file` is false in revisions that release 0.1.0 stored: see `at_start`.
     """
 
     number: int

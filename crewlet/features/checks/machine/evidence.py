@@ -42,7 +42,7 @@ class Work(Struct, frozen=True, kw_only=True):
     reason: str = ""
 
     def is_newer_than(self, known: Work | None) -> bool:
-        """Whether a node of 078e6b54, which writes no `state`, has recorded something else."""
+        """Whether a node of 0.3.1, which writes no `state`, has recorded something else."""
         if self.state:
             return False
         return known is None or (known.head, known.verdict) != (self.head, self.verdict)

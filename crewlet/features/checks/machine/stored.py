@@ -1,4 +1,4 @@
-"""A landing as JSON, in a form that nodes of e80f399e read too. No I/O.
+"""A landing as JSON, in a form that nodes of 0.4.0 read too. No I/O.
 
 They keep the yes and the claim in four flags, and drop the fields that they do not know. So each
 row has both forms, and one without `claim` was written by such a node.
