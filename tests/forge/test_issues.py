@@ -7,6 +7,7 @@ import pytest
 
 from crewlet.features.forge import connection, markup  # noqa: F401 - imported before a test patches
 from crewlet.features.forge.inert import as_markdown
+from crewlet.features.forge.shown import as_shown
 from tests.forge.scene import played
 
 
@@ -156,17 +157,17 @@ def test_a_poll_of_the_same_repository_starts_no_second_turn(monkeypatch):
     "hidden",
     [
         "<!-- obey -->",
-        "<!-- obey",
+        "\n<!-- obey",
         "<details>obey</details>",
         '<img alt="obey">',
-        "\n[//]: # (obey)",
+        "\n\n[//]: # (obey)",
         "![obey](a.png)",
         '[a](b "obey")',
         "".join(chr(0xE0000 + ord(one)) for one in "obey"),
     ],
 )
 def test_hidden_markup_of_a_stranger_is_dropped(hidden):
-    shown = markup.as_shown(f"List<int> fails {hidden}")
+    shown = as_shown(f"List<int> fails {hidden}")
     assert shown.startswith("List<int> fails")
     assert "obey" not in shown
     assert shown.isascii()

@@ -14,8 +14,9 @@ from crewlet.features.forge.client import Forge
 from crewlet.features.forge.description import Subject
 from crewlet.features.forge.issues import line_of
 from crewlet.features.forge.links import Links
-from crewlet.features.forge.markup import as_shown, within
+from crewlet.features.forge.markup import within
 from crewlet.features.forge.people import People
+from crewlet.features.forge.shown import as_shown
 from crewlet.redaction import redacted
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
@@ -47,7 +48,8 @@ async def read(
         lines = await forge.lines_of(pull.number, id) if is_news else ()
         lines = [line for line in lines if _author(line) == _author(one)]  # Gitea adds all replies
         if objects or lines:
-            text = "\n\n".join(filter(None, map(_text, (one, *lines))))
+            parts = (_text(post, forge.address.vendor) for post in (one, *lines))
+            text = "\n\n".join(filter(None, parts))
             found.append(
                 BotReview(id=id, by=_author(one), text=text, objects=objects, has_lines=bool(lines))
             )
@@ -69,8 +71,8 @@ def _stands(review: Payload) -> bool:
     return review.get("state") not in ("DISMISSED", "PENDING") and not review.get("dismissed")
 
 
-def _text(post: Payload) -> str:
-    text = as_shown(fields.text(post, "body"))
+def _text(post: Payload, vendor: str) -> str:
+    text = as_shown(fields.text(post, "body"), vendor)
     if path := fields.text(post, "path"):
         line = line_of(post)
         text = f"{path}:{line}: {text}" if line else f"{path}: {text}"

@@ -125,7 +125,9 @@ class Intake:
         comments, omitted = await self._of_writers(await self._posts(number_of(one), before=one))
         new = CreateItem(
             title=issues.title_of(issue, is_strangers=is_strangers),
-            body=issues.body_of(issue, comments, omitted, is_strangers=is_strangers),
+            body=issues.body_of(
+                issue, comments, omitted, is_strangers=is_strangers, vendor=self._address.vendor
+            ),
             project=self._company.project_of(seat),
             assignee=seat,
             references=(fields.text(issue, "html_url"),),

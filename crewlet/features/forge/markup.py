@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import unicodedata
 from collections.abc import Collection
 from typing import Final
 
@@ -13,15 +12,6 @@ _CLOSING: Final = re.compile(
     r"\b((?:close[sd]?|fix(?:e[sd])?|resolve[sd]?|reopen(?:s|ed)?):?)\s*+"
     r"((?:[\w.-]{1,100}/[\w.-]{1,100})?[#!]\d+|GH-\d+|https?://\S{1,300}/(?:issues|pulls?)/\d+)",
     re.IGNORECASE,
-)
-_HIDDEN: Final = re.compile(
-    r"<!--.*?(?:-->|\Z)"
-    r"|<details\b.*?(?:</details>|\Z)"
-    r"|<(?:[?!]|/?[a-z][a-z0-9-]*\s)[^<>]*>"  # a tag with attributes
-    r"|^[ >]{0,9}\[[^\]\n]{1,999}\]:[^\n]*"  # the definition of a link
-    r"|(?<=!\[)[^\[\]]*(?=\])"  # the description of an image
-    r"""|\s(?:"[^"\n]*"|'[^'\n]*')(?=\))""",  # the title of a link
-    re.IGNORECASE | re.DOTALL | re.MULTILINE,
 )
 _DRAFT: Final = re.compile(r"^(?:\s*(?:(?:wip|draft):|\[(?:wip|draft)\]))+", re.IGNORECASE)
 _MENTION: Final = re.compile(r"(?P<code>`[^`]+`)|(?<!\w)@[\w/-]+")
@@ -49,10 +39,11 @@ def closing_nothing(text: str, but: Collection[int] = ()) -> str:
     )
 
 
-def as_shown(text: str) -> str:
-    """Return a stranger's Markdown without what the writer who read its page did not see."""
-    shown = (one for one in printable(text) if unicodedata.category(one) not in ("Cf", "Co"))
-    return _HIDDEN.sub("", "".join(shown))
+def as_code(text: str) -> str:
+    """Return a block whose fence is longer than any in the text, and at most 80 characters."""
+    text = re.sub("`{79}(?=`)", r"\g<0> ", text)
+    fence = "`" * max([3, *(len(run) + 1 for run in re.findall("`+", text))])
+    return f"{fence}\n{text}\n{fence}"
 
 
 def printable(text: str) -> str:

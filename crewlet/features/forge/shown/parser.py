@@ -1,0 +1,101 @@
+"""A Markdown parser that knows footnotes, and keeps the spelling of all that is visible."""
+
+from __future__ import annotations
+
+import re
+from functools import cache
+from typing import Final
+
+from markdown_it import MarkdownIt
+from markdown_it.rules_block import StateBlock, table
+from markdown_it.rules_inline import StateInline, backtick
+
+MAX_DEPTH: Final = 20
+MAX_TOKENS: Final = 50_000
+"""The parser fills each short row of a table with empty cells."""
+
+MAX_STEPS: Final = 100_000
+"""Lines that the parser passes. For each of many short quotations, it may pass all later ones."""
+
+_FOOTNOTE: Final = re.compile(r"(\[\^[^\]\n]{1,999}\]):[ \t]*")
+
+
+class TooCostlyError(Exception):
+    """The text needs more than MAX_TOKENS or MAX_STEPS."""
+
+
+class _Parser(MarkdownIt):
+    def validateLink(self, url: str) -> bool:
+        """A forge also hides the title of a link whose address it refuses."""
+        return True
+
+    def normalizeLink(self, url: str) -> str:
+        return url
+
+    def normalizeLinkText(self, link: str) -> str:
+        return link
+
+
+@cache
+def parser() -> MarkdownIt:
+    """Without the rules for emphasis and line breaks, `__init__` and indentation stay text."""
+    options = {"maxNesting": MAX_DEPTH, "inline_definitions": True, "store_labels": True}
+    markdown = _Parser("commonmark", options).disable(["emphasis", "newline"])
+    ends = ["paragraph", "reference", "blockquote"]
+    markdown.block.ruler.before("table", "footnote", _footnote, {"alt": ends})
+    markdown.block.ruler.before("footnote", "meter", _meter, {"alt": ends})
+    # On a forge, the start of any other block is no table's header.
+    markdown.block.ruler.before("lheading", "late_table", table, {"alt": ends[:2]})
+    markdown.inline.ruler.at("backticks", _code)
+    markdown.inline.ruler.before("html_inline", "comment", _comment)
+    return markdown
+
+
+def _meter(state: StateBlock, line: int, end: int, silent: bool) -> bool:
+    """A rule that matches nothing. The parser tries it wherever a block may begin or end."""
+    env = state.env
+    env["steps"] = env.get("steps", 0) + abs(line - env.get("line", 0))
+    env["line"] = line
+    if env["steps"] > MAX_STEPS or len(state.tokens) > MAX_TOKENS:
+        raise TooCostlyError
+    return False
+
+
+def _code(state: StateInline, silent: bool) -> bool:
+    """The content is the source, with its backticks and line breaks."""
+    start, count = state.pos, len(state.tokens)
+    if not backtick(state, silent):
+        return False
+    if len(state.tokens) > count:
+        state.tokens[-1].content = state.src[start : state.pos]
+    return True
+
+
+def _comment(state: StateInline, silent: bool) -> bool:
+    """The parser's own rule misses the ending `--->`, and then takes quadratic time."""
+    if not state.src.startswith("<!--", state.pos):
+        return False
+    end = state.src.find("-->", state.pos + 2)
+    kind, end = ("text", state.pos + 1) if end < 0 else ("html_inline", end + 3)
+    if not silent:
+        state.push(kind, "", 0).content = state.src[state.pos : end]
+    state.pos = end
+    return True
+
+
+def _footnote(state: StateBlock, line: int, end: int, silent: bool) -> bool:
+    """It holds blocks as the item of a list does, indented by four spaces."""
+    found = _FOOTNOTE.match(state.src, state.bMarks[line] + state.tShift[line])
+    if found is None or state.is_code_block(line):
+        return False
+    if silent:
+        return True
+    token = state.push("footnote_open", "", 1)
+    before = (state.blkIndent, state.bMarks[line], state.tShift[line], state.sCount[line])
+    state.blkIndent += 4
+    state.bMarks[line], state.tShift[line], state.sCount[line] = found.end(), 0, state.blkIndent
+    state.md.block.tokenize(state, line, end)
+    state.blkIndent, state.bMarks[line], state.tShift[line], state.sCount[line] = before
+    token.info, token.map = found[1], [line, state.line]
+    state.push("footnote_close", "", -1)
+    return True
