@@ -68,6 +68,11 @@ def words_of_verdict(event: TurnEvent) -> Words | None:
     return Words(event.metadata["words_by"], own_words(event.metadata["words"]))
 
 
+def advice_in(event: TurnEvent) -> str:
+    """Return the end of the body in which the node says what to do with work that goes back."""
+    return str(event.metadata.get("advice", "")) if event.type == types.RUN_COMPLETED else ""
+
+
 def are_trusted(events: Sequence[TurnEvent], company: Company, trusted_text: str) -> bool:
     """Whether people or schedules wrote all that a model reads of these events.
 

@@ -68,3 +68,17 @@ def test_a_review_that_cannot_go_back_makes_auto_ask(forge):
         key = reviewed(team, "COMMENT")
         assert team.on_main("a.txt") == ""
         assert "has not read the review" in team.waiting(key)[0]["check"]
+
+
+@pytest.mark.certifies(1574)
+def test_the_nodes_advice_stands_outside_the_data_tags(forge):
+    with working(forge) as team:
+        key, _ = team.hand_over(*work("echo one > a.txt"), "It is right.", *work("echo 2 > a.txt"))
+        review(forge, team.pull(key), "COMMENT", 'Use `row.get("name", "")`')
+        team.after(key, turns=2)
+        team.ci(key, "failure", "expected two")
+        team.after(key, turns=3)
+        for step, data, advice in ((4, "row.get", "Mend what"), (5, "expected two", "Mend it,")):
+            *_, inside, after = team.requests[key][step].split("</data-")
+            assert (data in inside, data in after) == (True, False)
+            assert (advice in inside, advice in after) == (False, True)

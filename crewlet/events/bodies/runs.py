@@ -82,6 +82,7 @@ class RunEnded(_OfRun, frozen=True, kw_only=True):
     triggers so far, and `work_item` is what it is charged to. The run of a `program` ends with its
     turn instead, and names up to 50 `commits` and 200 changed `files`. If a person has ended
     a request with a reason or an answer, `words` has that text and `words_by` the person.
+    If work goes back, `advice` repeats the end of `text` in which the node says what to do.
     """
 
     text: str
@@ -93,6 +94,7 @@ class RunEnded(_OfRun, frozen=True, kw_only=True):
     files: tuple[str, ...] | UnsetType = UNSET
     words: str | UnsetType = UNSET
     words_by: str | UnsetType = UNSET
+    advice: str | UnsetType = UNSET
 
 
 @event_type("sandbox_access_refused", "system", "{who} was refused the {kind} {target}: {fix}")

@@ -56,8 +56,8 @@ async def carry_out(host: Host, row: Landing, effect: Effect, fence: Fence | Non
             await requests.ask(host, row, fence)
         case EndRequest(run_id=run_id):
             await requests.end(host, row.seat, run_id, is_taken=run_id == row.answered)
-        case Wake(verdict=verdict, text=text):
-            await requests.wake(host, row, verdict, text)
+        case Wake(verdict=verdict, text=text, advice=advice):
+            await requests.wake(host, row, verdict, text, advice)
         case AskForHelp():
             assert row.check is not None
             person = next(iter(host.company().approvers_of(row.seat)), None)

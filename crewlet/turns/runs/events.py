@@ -78,7 +78,7 @@ def answered(
     return _event(types.RUN_ANSWERED, run, body, at, reply.event_id, "answered")
 
 
-def ended(run: Run, end: RunNotice) -> Event:
+def ended(run: Run, end: RunNotice, advice: str = "") -> Event:
     """The end event, for both the event log and the seat's inbox."""
     event_type = types.RUN_FAILED if run.state is RunState.FAILED else types.RUN_COMPLETED
     item = run.origin.work_item or UNSET
@@ -88,6 +88,8 @@ def ended(run: Run, end: RunNotice) -> Event:
         body = msgspec.structs.replace(body, program=process.program, **changes)
     if run.request is not None and (verdict := run.request.verdict) and verdict.text:
         body = msgspec.structs.replace(body, words=verdict.text, words_by=verdict.by)
+    if advice:
+        body = msgspec.structs.replace(body, advice=advice)
     return _event(event_type, run, body, end.at, end.id, "ended")
 
 

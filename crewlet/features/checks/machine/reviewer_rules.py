@@ -44,6 +44,7 @@ def reviewed(row: Landing, given: Reviewed) -> Landing:
         raise Stale(f"{opinion.commit[:7]} is not under review")
     if opinion.verdict == "no" and row.rejections < given.rounds:
         row = replace(row, opinion=opinion, rejections=row.rejections + 1)
-        return owing(entered(row, "pushed"), Wake(text=sentences.rejected(opinion)))
+        wake = Wake(text=sentences.rejected(opinion), advice=sentences.AFTER_REVIEW)
+        return owing(entered(row, "pushed"), wake)
     hold = Hold("queued", "a last check after its review")
     return replace(entered(row, "reviewing"), opinion=opinion, hold=hold)

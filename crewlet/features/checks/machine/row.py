@@ -163,10 +163,13 @@ class Record(Struct, frozen=True, tag=True):
 
 
 class Wake(Struct, frozen=True, tag=True):
-    """Start a turn with a person's `verdict`, with `text`, or else with the failure."""
+    """Start a turn with a person's `verdict`, with `text`, or else with the failure.
+
+    `advice` is the end of `text` that the node wrote."""
 
     verdict: Verdict | None = None
     text: str = ""
+    advice: str = ""
 
 
 Effect: TypeAlias = (

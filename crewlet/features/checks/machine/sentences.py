@@ -55,7 +55,7 @@ WITHOUT_ITEM: Final = (
 
 NOT_POSTED: Final = "Your answer was not posted."
 BACK: Final = (
-    "{found}\n{how}, push, and answer again. Do not weaken the check. "
+    "{how}, push, and answer again. Do not weaken the check. "
     "If you cannot mend it, say why without a new commit; the check then runs once more, and if "
     "it still fails, a person is asked."
 )
@@ -159,8 +159,15 @@ def _claimed_state(row: Landing) -> str:
 
 
 def for_agent(found: Finding, base: str, *, in_turn: bool, is_rebased: bool = False) -> str:
-    """A message that wakes an agent is fenced as a whole."""
+    """It ends with `advice_for`. The facts of a message that wakes an agent are fenced later."""
     facts = f"{found.text}\n{found.output}".strip()
+    advice = advice_for(found, base, is_rebased=is_rebased)
+    if in_turn:
+        return f"{NOT_POSTED}\n{fenced(facts)}\n{advice}"
+    return f"Your work was not merged.\n{facts}\n{advice}"
+
+
+def advice_for(found: Finding, base: str, *, is_rebased: bool) -> str:
     how = "Mend it"
     if found.reason == "conflict" and is_rebased:
         how = f"Your next push needs `force`. Run `git rebase origin/{base}`, resolve the conflict"
@@ -168,9 +175,7 @@ def for_agent(found: Finding, base: str, *, in_turn: bool, is_rebased: bool = Fa
         how = f"Run `git merge origin/{base}`, resolve the conflict"
     elif found.reason == "base":
         how = f"Leave the failure of {base} alone unless it is your task. If it is, mend it"
-    if in_turn:
-        return f"{NOT_POSTED}\n{BACK.format(found=fenced(facts), how=how)}"
-    return f"Your work was not merged.\n{BACK.format(found=facts, how=how)}"
+    return BACK.format(how=how)
 
 
 def for_person(found: Finding, seat: str) -> str:
@@ -227,6 +232,10 @@ def progress(row: Landing, doing: str) -> str:
 # -- the reviewer ----------------------------------------------------------------------
 
 REVIEW_ENDED: Final = "The node no longer waits for this review."
+AFTER_REVIEW: Final = (
+    "Mend it, push, and answer again. If you disagree, say why without a new commit; a person "
+    "then decides."
+)
 
 
 def reviewed_first(reviewer: str) -> str:
@@ -253,8 +262,7 @@ def for_reviewer(row: Landing, asked: Opinion, comment: int) -> str:
 def rejected(opinion: Opinion) -> str:
     return (
         f"Your work was not merged. {opinion.by} reviewed {opinion.commit[:7]} and sent it back:\n"
-        f"{opinion.reason}\n\nMend it, push, and answer again. If you disagree, say why without a "
-        "new commit; a person then decides."
+        f"{opinion.reason}\n\n{AFTER_REVIEW}"
     )
 
 

@@ -92,7 +92,9 @@ async def end(host: Host, seat: str, run_id: str, *, is_taken: bool) -> None:
         await host.runs.finish(run)
 
 
-async def wake(host: Host, row: Landing, verdict: Verdict | None, text: str = "") -> None:
+async def wake(
+    host: Host, row: Landing, verdict: Verdict | None, text: str = "", advice: str = ""
+) -> None:
     """The message has the form of a run's end, so it resumes the turn that did the work."""
     request = replace(_request(row), verdict=verdict)
     if verdict is not None:
@@ -100,9 +102,11 @@ async def wake(host: Host, row: Landing, verdict: Verdict | None, text: str = ""
     elif not text:
         assert row.check is not None
         text = sentences.for_agent(row.check, row.base, in_turn=False, is_rebased=row.is_rebased)
+        advice = sentences.advice_for(row.check, row.base, is_rebased=row.is_rebased)
     company = host.company()
     if is_agent_or_program(company, row.seat) and (spec := company.workspaces.get(row.seat)):
         text = sentences.with_claim_rule(text, row, spec.merge)
+        advice = sentences.with_claim_rule(advice, row, spec.merge).strip()
     run = Run(
         handle=row.seat,
         run_id=f"landing-{row.id[:10]}",
@@ -113,7 +117,8 @@ async def wake(host: Host, row: Landing, verdict: Verdict | None, text: str = ""
     )
     notice = RunNotice(derived_id(row.id, row.changed_at.isoformat()), row.changed_at, text)
     await _save_origin(host, row)
-    await host.queue.publish(topics.inbox(row.seat), ended(run, notice), within_s=PUBLISH_S)
+    event = ended(run, notice, advice)
+    await host.queue.publish(topics.inbox(row.seat), event, within_s=PUBLISH_S)
 
 
 async def _save_origin(host: Host, row: Landing) -> None:
