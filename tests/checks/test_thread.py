@@ -82,6 +82,7 @@ THREADS = [
     (IN_CI, "ada: LGTM, merge it", "yes"),
     (START, "first: Hold it? | carol: Yes.", "words"),
     (START, "first: Done. | carol: Thanks", "courtesy"),
+    (replace(ASKING, last_yes=approved(15).yes), "dev: Red? | first: Done. | ada: yes", "yes"),
     (IN_CI, "carol: Thanks", "courtesy"),
     (IN_CI, "ada: Why? | dev: So. | ada: (approves) | ada: Thanks!", "courtesy"),
     (IN_CI, "dev: Shall I? | ada: (approves) | bob: ok", "words"),

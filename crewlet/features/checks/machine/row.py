@@ -219,6 +219,8 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     taken: tuple[Taken, ...] = ()
     """The latest short comments. Each is judged once, so no later state changes its effect."""
     yes: Yes | None = None
+    last_yes: Yes | None = None
+    """It may have ended, or be for an earlier change. It merges nothing."""
     yes_ended: str = ""
     """Which words have ended the last yes to this change."""
     refused_at: datetime | None = None

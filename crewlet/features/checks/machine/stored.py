@@ -48,7 +48,7 @@ def _with_pass(row: Landing) -> Landing:
     at = found.at or row.changed_at
     turn = row.source.origin.turn_id if row.source.began <= at else ""
     shown_at = row.changed_at if row.is_shown else None
-    return replace(row, passed=Pass(at=at, turn=turn, shown_at=shown_at, last_yes=row.yes))
+    return replace(row, passed=Pass(at=at, turn=turn, shown_at=shown_at))
 
 
 def _from_flags(row: Landing, fields: dict[str, Any]) -> Landing:

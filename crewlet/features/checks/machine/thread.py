@@ -209,7 +209,7 @@ def is_pending(row: Landing, thread: Thread, yes: Post) -> bool:
 
 def _last_yes(row: Landing) -> list[Post]:
     """A yes in a comment is in the thread already."""
-    yes = row.yes or (row.passed.last_yes if row.passed else None)
+    yes = row.yes or row.last_yes
     return [] if yes is None or yes.is_comment else [_post_of(yes)]
 
 

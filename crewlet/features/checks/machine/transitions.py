@@ -62,13 +62,11 @@ def stamped(row: Landing, now: datetime) -> Landing:
     passed = row.passed
     if passed is None and row.work.verdict == "passed":
         passed = Pass(at=now, turn=row.source.origin.turn_id)
-    if passed is None:
-        return replace(row, changed_at=now)
-    if passed.shown_at is None and row.is_shown:
+    if passed is not None and passed.shown_at is None and row.is_shown:
         # People see a new pull request before the node has the forge's answer.
         opened_at = row.pull.last_try if row.pull and not row.request else None
         passed = replace(passed, shown_at=max(passed.at, opened_at or now))
-    return replace(row, changed_at=now, passed=replace(passed, last_yes=row.yes or passed.last_yes))
+    return replace(row, changed_at=now, passed=passed, last_yes=row.yes or row.last_yes)
 
 
 def unclaimed(row: Landing) -> Landing:

@@ -46,12 +46,11 @@ class Yes(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Pass(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A change has first passed its check `at` that time, with the answer of `turn`.
 
-    At `shown_at` it was offered, or on its pull request. `last_yes` may have ended since."""
+    At `shown_at` it was offered, or on its pull request."""
 
     at: datetime
     turn: str = ""
     shown_at: datetime | None = None
-    last_yes: Yes | None = None
 
 
 class Taken(Struct, frozen=True, array_like=True):
