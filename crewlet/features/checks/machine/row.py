@@ -283,9 +283,10 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def merge(self) -> MergeRecord | None:
         """None unless the work is merged. Of a squash by hand, only the base after it is known."""
-        if self.state != "merged" or self.check is None:
+        if self.state != "merged":
             return None
-        return MergeRecord(self.head, self.check.merge or self.check.base)
+        commit = "" if self.check is None else self.check.merge or self.check.base
+        return MergeRecord(self.head, commit)
 
     @property
     def keys(self) -> tuple[str, ...]:
