@@ -2,6 +2,7 @@
 
 # ruff: noqa: F401, F811 - fixtures
 import subprocess
+import time
 
 import pytest
 
@@ -11,6 +12,7 @@ from tests.checks.test_own_work import AUTO, go_on
 from tests.forge.team import working
 from tests.real import parts
 from tests.real.forges import forge, gitea, gitea_server, github
+from tests.real.test_queue import POLL_S
 
 pytestmark = pytest.mark.certifies(1554)
 
@@ -31,6 +33,7 @@ def test_the_queue_updates_and_merges_three_pull_requests(forge):
     linted = set()
 
     def run_ci():
+        time.sleep(POLL_S)
         pulls = forge.pulls()
         for head in {one["head"]["sha"] for one in pulls} - linted:
             forge.git("true")
@@ -42,7 +45,7 @@ def test_the_queue_updates_and_merges_three_pull_requests(forge):
     with working(forge, protection={"statuses": ["ci/test"], "strict": True}) as team:
         for key in [team.file("dev", *feature(name)) for name in "abc"]:
             team.pull(key)
-        team.wait(run_ci)
+        team.wait(run_ci, 300)
         assert len(linted) >= 5
         forge.git("true")
         assert not complaints(forge.checkout, "origin/main~3", "origin/main")
