@@ -200,7 +200,8 @@ def test_a_name_that_a_released_module_only_imported_is_still_there(module, name
     assert getattr(import_module(module), name) is getattr(import_module(home), name)
 
 
-@pytest.mark.long
+@pytest.mark.quick
+@pytest.mark.real
 def test_the_lists_of_such_names_are_current(tmp_path: Path, monkeypatch):
     for table in TABLES.values():
         monkeypatch.setattr(table, "imported", {})
