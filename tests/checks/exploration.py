@@ -20,6 +20,7 @@ from crewlet.features.checks.machine.row import (
     Hold,
     Item,
     Landing,
+    Move,
     Source,
     State,
     new_landing,
@@ -106,6 +107,7 @@ def inputs_for(row):
     yield from _checks(row)
     yield from _reviews(row)
     yield "a later comment", inputs.Remarked((Remark(by="ada", position=1, at=NEVER),))
+    yield "the item is moved back", inputs.MovedBack(Move(ITEM.key, "ada", NEVER))
     yield "a hold", inputs.Held(HOLD)
     yield "yes", decided(row, "yes")
     yield "an outdated yes", decided(row, "yes", head="other")
@@ -164,7 +166,7 @@ class Step(NamedTuple):
 
 
 _ENDS_YES = {"a new commit", "another's commit", "another base", "no, or expiry", "a reason"}
-_ENDS_YES |= {"a later comment"}
+_ENDS_YES |= {"a later comment", "the item is moved back"}
 _ENDS_YES |= {"the item is closed or taken away", "a new assignee", "the repository refuses"}
 
 

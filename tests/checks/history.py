@@ -1,136 +1,224 @@
 """Plays what an agent, people, CI and the base do against the rules of a landing. No git.
 
-`Play` feeds the rules as the turn, the lander and the follower do. Its `history` has one word for
-each thing that a person could have watched.
+`Play` feeds the rules as the mailbox, the turn, the lander and the follower do. Its `history` has
+one event for each thing that a person could have watched.
 """
 
-from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import inputs, pull_inputs, rules, stored
+from crewlet.features.approvals.grammar import has_question, read_comment
+from crewlet.features.checks.machine import hint, inputs, pull_inputs, rules, stored, thread
 from crewlet.features.checks.machine.pull import Comparison, Job, PullRequest, Review
 from crewlet.features.checks.machine.pull_rules import is_read
-from crewlet.features.checks.machine.row import Ask
-from crewlet.features.checks.machine.yes import Remark
+from crewlet.features.checks.machine.row import Ask, Move, Record
+from crewlet.features.checks.machine.thread import Asked, Post, Thread
+from crewlet.features.checks.machine.transitions import stamped
+from crewlet.features.checks.machine.yes import Remark, Taken
 from crewlet.turns.runs.request import Verdict
-from tests.checks.exploration import HOLD, ITEM, START, answered, finding, work
+from tests.checks.exploration import HOLD, ITEM, SOURCE, START, answered, finding, work
+from tests.checks.oracle import APPROVER, MEANINGS, UNKNOWN, WRITER, Event
 
-ACTS = {
-    "commit claim": 5,
-    "commit claim pause": 1,
-    "commit": 2,
-    "commit bug claim": 1,
-    "commit doubtful claim": 1,
-    "claim": 4,
-    "answer": 2,
-    "yes": 4,
-    "no": 1,
-    "reason": 1,
-    "comment": 3,
-    "pause": 1,
-    "resume": 3,
-    "base-red": 2,
-    "base-green": 4,
-    "rest": 6,
-}
-ON_FORGE = {
-    "review": 4,
-    "wordy-review": 1,
-    "wordy-review, claim": 2,
-    "dismiss": 1,
-    "issue-comment": 2,
-    "ci-green": 6,
-    "ci-red": 1,
-}
+PLACES = ("item", "pull", "issue")
+TURNS = ("commit", "claim", "answer", "ask", "doing")
+ON_FORGE = ("review", "wordy-review", "dismiss", "ci-green", "ci-red")
 
 
 class Play:
-    def __init__(self, merge, *, has_forge):
+    """With `is_late`, the node reads the forge's posts only before a turn and at a rest."""
+
+    def __init__(self, merge, *, has_forge, is_late=False):
         self.merge = merge
         self.has_forge = has_forge
+        self.is_late = is_late
         self.history = []
         self.row = START
         self.now = datetime(2027, 1, 1, tzinfo=UTC)
         self.commit = []
         self.base = "base-green"
         self.ci = "running"
-        self.is_paused = False
-        self.remarks = []
+        self.is_paused = self.is_merged = False
+        self.posts = []
         self.uncopied = []
         self.read = 0
         self.reviews = ()
+        self.requests = ()
+        self.past_approvals = []
 
     def do(self, act):
-        """An act that is impossible or refused leaves no word in the history."""
-        self.now += timedelta(minutes=1)
-        if act.split()[0] in ("commit", "claim", "answer"):
+        """An act that is impossible or refused leaves no event in the history."""
+        self.now += timedelta(seconds=10)
+        event = Event(*act.split(":"))
+        needs_pull = act in ON_FORGE or event.place in ("pull", "issue")
+        if act.split()[0] in TURNS:
             self._turn(act.split())
         elif act == "rest":
             self._rest()
-        elif act not in ON_FORGE or (self.row.pull and self.row.pull.state == "open"):
-            with suppress(inputs.Stale):
-                self._outside(act)
-                self.history.append(act)
+        elif self._is_open or not needs_pull:
+            self.history.append(event)
+            try:
+                self._outside(event)
+            except inputs.Stale:
+                self.history.pop()
+        if not self.is_late:
+            self._poll()
 
-    def _outside(self, act):
-        number = len(self.history)
-        remark = Remark(by="ada", position=len(self.remarks) + 1, at=self.now)
-        match act:
-            case "yes" | "no" | "reason":
-                text = "Add VAT" if act == "reason" else ""
-                verdict = Verdict(answer="no" if text else act, by="ada", at=self.now, text=text)
-                self._give(inputs.Decided(self.row.head, "main", verdict, heard=len(self.remarks)))
-            case "comment":
-                self.remarks.append(remark)
-            case "issue-comment":
-                self.uncopied.append(remark)
+    def _note(self, *words):
+        self.history += map(Event, words)
+
+    @property
+    def _is_open(self):
+        return self.row.pull is not None and self.row.pull.state == "open"
+
+    def _outside(self, event):
+        match what := event.what:
+            case "approve" | "refuse" | "reason":
+                answer = "yes" if what == "approve" else "no"
+                text = "Add VAT" if what == "reason" else ""
+                verdict = Verdict(answer=answer, by=APPROVER, at=self.now, text=text)
+                self._give(inputs.Decided(self.row.head, "main", verdict, heard=len(self.posts)))
             case "review" | "wordy-review":
-                commit = self.row.head
-                self.reviews = (
-                    Review(by="bob", commit=commit, approves=True, id=number, at=self.now),
-                )
-                if act == "wordy-review":
-                    self.uncopied.append(replace(remark, review=number))
+                self._review(has_words=what != "review")
             case "dismiss":
+                self.past_approvals += self.reviews
                 self.reviews = ()
+            case "moved":
+                if self.row.is_stopped_by(ITEM.key):
+                    self._give(inputs.MovedBack(Move(ITEM.key, APPROVER, self.now)))
+            case "colleague-asks":
+                self._add(Post(by="qa", at=self.now, turn="qa", asks=True))
             case "pause" | "resume":
-                self.is_paused = act == "pause"
+                self.is_paused = what == "pause"
             case "base-red" | "base-green":
-                self.base = f"{act}-{number}"
+                self.base = f"{what}-{len(self.history)}"
             case "ci-green" | "ci-red":
-                self.ci = act.removeprefix("ci-")
+                self.ci = what.removeprefix("ci-")
+            case _:
+                self._comment(event)
 
     def _give(self, given):
-        row = rules.step(self.row, given)
-        self.history += ["asked"] * row.effects.count(Ask())
+        row = stamped(rules.step(self.row, given), self.now)
+        if self.requests and row.state != "waiting":
+            self.requests = ()
+            self._note("withdrawn")
+        if any(isinstance(one, Record) and one.found.verdict == "failed" for one in row.effects):
+            self._note("failed")
+        if Ask() in row.effects:
+            self.requests = (Asked(run_id=row.request, of=(APPROVER,), since=self.now),)
+            self._note("asked")
         self.row = stored.decode(stored.encode(replace(row, effects=())))
 
+    # -- the thread ---------------------------------------------------------------------
+
+    def _comment(self, event):
+        text = MEANINGS[event.what]
+        post = Post(
+            by=event.by,
+            at=self.now,
+            place=PLACES.index(event.place),
+            meaning=read_comment(text).meaning,
+            asks=has_question(text),
+            is_approver=event.by == APPROVER,
+        )
+        (self.uncopied.append if post.place else self._add)(post)
+
+    def _review(self, *, has_words):
+        id = len(self.history)
+        self.reviews = (Review(by=WRITER, commit=self.row.head, approves=True, id=id, at=self.now),)
+        post = Post(by=WRITER, at=self.now, place=PLACES.index("pull"), review=id)
+        self.uncopied += [replace(post, meaning="courtesy", is_approval=True), *[post] * has_words]
+
     def _poll(self):
-        for one in self.uncopied:
-            self.remarks.append(replace(one, position=len(self.remarks) + 1, is_copied=True))
-        self.uncopied = []
+        self._note(*["polled"] * bool(self.uncopied))
+        while self.uncopied:
+            self._add(replace(self.uncopied.pop(0), read_at=self.now))
+
+    def _add(self, post):
+        if not (post.is_approval or post.by == UNKNOWN):
+            post = replace(post, position=len(self.posts) + 1)
+        self.posts.append(post)
+        if post.position and post.meaning != "words" and self.row.passed:
+            self._take(post)
+
+    def _take(self, post):
+        row = self.row
+        taken = Taken(post.position, dict(self._effects)[post], f"event-{post.position}")
+        decided = None
+        if taken.effect in ("yes", "no"):
+            verdict = Verdict(answer=taken.effect, at=post.at, by=post.by, event_id=taken.event_id)
+            run_id = row.request if thread.request_for(row, self._thread, post) else ""
+            decided = inputs.Decided(row.head, row.base, verdict, run_id, post.position)
+        try:
+            self._give(inputs.Heard(taken, decided))
+        except inputs.Stale:
+            self._give(inputs.Heard(replace(taken, effect="words")))
+
+    @property
+    def _thread(self):
+        posts = tuple(self.posts)
+        return Thread(posts=posts, now=self.now, requests=self.requests, merge=self.merge)
+
+    @property
+    def _effects(self):
+        found = thread.effects(self.row, self._thread)
+        return [(post, does) for post, does in found if not (post.turn or post.is_approval)]
+
+    @property
+    def _remarks(self):
+        return tuple(
+            Remark(
+                by=post.by,
+                position=post.position,
+                at=post.at,
+                is_yes=does == "yes",
+                is_bare=post.meaning == "yes",
+                is_copied=bool(post.place),
+                read_at=None if post.position else post.read_at,
+                review=post.review,
+            )
+            for post, does in self._effects
+            if does != "courtesy"
+        )
+
+    @property
+    def _has_unread(self):
+        return any(post.position > self.read for post, does in self._effects if does == "words")
 
     @property
     def _hold(self):
-        return HOLD if self.read < len(self.remarks) and self.row.claims else None
+        return HOLD if self.row.claims and self._has_unread else None
+
+    @property
+    def _doubt(self):
+        found = self._effects
+        of_unknown = any(post.by == UNKNOWN for post, does in found if does == "words")
+        return "It is discussed." * (of_unknown or hint.is_discussed(self.row, found))
+
+    # -- the node -----------------------------------------------------------------------
 
     def _turn(self, words):
         if self.is_paused or not (self.commit or "commit" in words):
             return
         self._poll()
-        self.history += ["turn", *words]
-        self._give(inputs.Read(ITEM.key, len(self.remarks), self.read < len(self.remarks)))
-        self.read = len(self.remarks)
+        turn = f"turn-{len(self.history)}"
+        self._note("turn", *["moved"] * ("doing" in words and "claim" not in words))
+        self._note(*(one for one in words if one not in ("answer", "ask")))
+        if "doing" in words:
+            self._give(inputs.TakingBack(Move(ITEM.key, "dev", self.now, turn)))
+        self._give(inputs.Read(ITEM.key, len(self.posts), self._has_unread))
+        self.read = len(self.posts)
         self.is_paused = "pause" in words  # during the check
         if "commit" in words:
             self.commit = words
             self.ci = "running"
             self._give(inputs.Pushed(work(f"c{len(self.history)}"), (ITEM,)))
-        if "claim" in words or self.row.state in ("pushed", "failed", "held"):
-            self._give(answered("done" if "claim" in words else None))
+        if {"claim", "doing"} & {*words} or self.row.state in ("pushed", "failed", "held"):
+            source = replace(SOURCE, step=turn, origin=replace(SOURCE.origin, turn_id=turn))
+            self._give(replace(answered("done" if "claim" in words else None), source=source))
             self._check(in_turn=True)
+        self._note("ask" if "ask" in words else "answer")
+        self._add(Post(by="dev", at=self.now, turn=turn, asks="ask" in words))
 
     def _check(self, *, in_turn):
         head = self.row.head
@@ -138,10 +226,11 @@ class Play:
             reason = "base" if "red" in self.base else "check"
             self._give(inputs.Failed(finding("failed", head, reason=reason), "person", in_turn))
             return
-        if not (self.row.pull and self.row.pull.state == "open"):
-            self._give(inputs.Remarked(tuple(self.remarks)))
+        if not self._is_open:
+            self._give(inputs.Remarked(self._remarks))
         found = finding("passed", head, base=self.base, doubt="Odd." * ("doubtful" in self.commit))
         passed = inputs.Passed(found, self.merge, in_turn, self._hold, submits=self.has_forge)
+        self._note("passed")
         self._give(replace(passed, is_paused=self.is_paused))
         if self.row.state == "approved" and self.row.in_turn == in_turn:
             self._merged()
@@ -149,12 +238,13 @@ class Play:
     def _merged(self):
         assert self.row.check.base == self.base
         assert self.row.reason
-        self.history.append("merged")
+        self.is_merged = True
+        self._note("merged")
 
     def _rest(self):
         """The node does all that it can do without a turn."""
         self._poll()
-        for _ in range(7):
+        for _ in range(8):
             row = self.row
             self.now += timedelta(seconds=31)
             if row.state == "waiting" and self._hold:
@@ -163,9 +253,13 @@ class Play:
                 self._check(in_turn=False)
             elif row.has_pull and is_read(row):
                 self._follow()
-            if "merged" in self.history:
+            if self.is_merged:
                 return
-        self.history.append("rest")
+            if replace(self.row, changed_at=row.changed_at) == row:
+                break
+        hints = hint.hints(self.row, self._thread, [APPROVER])
+        self.history += [Event("told", place=PLACES[one.post.place]) for one in hints]
+        self._note("rest")
 
     def _is_for_lander(self):
         row = self.row
@@ -175,8 +269,11 @@ class Play:
 
     def _follow(self):
         row = self.row
-        found = PullRequest(number=1, head=row.head, base="main")
+        found = PullRequest(number=PLACES.index("pull"), head=row.head, base="main")
         if row.pull.state == "wanted":
+            if row.state != "submitted":
+                return
+            self._note("opened")
             self._give(pull_inputs.Opened(found))
         seen = pull_inputs.Seen(
             at=self.now,
@@ -184,11 +281,12 @@ class Play:
             base=self.base,
             jobs=(Job(name="test", state=self.ci),),
             reviews=self.reviews,
-            remarks=tuple(self.remarks),
+            past_approvals=tuple(self.past_approvals),
+            remarks=self._remarks,
             is_checked=row.work.verdict == "passed" and row.check.base == self.base,
             is_paused=self.is_paused,
             hold=self._hold,
-            doubt="It is discussed." * any(one.review for one in self.remarks),
+            doubt=self._doubt,
         )
         self._give(seen)
         match self.row.pull.due:

@@ -1,130 +1,116 @@
-"""Each merge has a reason, and work with a reason is merged. The oracle reads only the history."""
+"""Each merge was meant, meant work is merged, and a person who has left work waiting is told."""
 
 from collections import Counter
 from random import Random
 
 import pytest
 
-from tests.checks.history import ACTS, ON_FORGE, Play
+from tests.checks.history import PLACES, Play
+from tests.checks.oracle import APPROVER, MEANINGS, UNKNOWN, WRITER, Oracle
 
-pytestmark = pytest.mark.quick
-
-HISTORIES = 300
-ALWAYS = ("commit claim", "commit claim pause", "resume", "base-green", "ci-green", "rest")
-COMMENTS = ("comment", "issue-comment", "wordy-review")
-
-
-class Oracle:
-    """The rule as docs/reference/checks.md states it."""
-
-    def __init__(self, history, merge, *, has_forge):
-        self.history = history
-        self.merge = merge
-        self.has_forge = has_forge
-
-    def last(self, *words):
-        return max((at for at, word in enumerate(self.history) if word in words), default=-1)
-
-    def stands(self, word, *ends):
-        """Whether it has happened, and none of `ends` since."""
-        return self.last(word) >= max(self.last(*ends), 0)
-
-    @property
-    def passes(self):
-        if self.stands("bug", "commit") or self.stands("base-red", "base-green"):
-            return False
-        return not self.has_forge or self.stands("ci-green", "ci-red", "commit")
-
-    @property
-    def is_read(self):
-        return self.stands("turn", *COMMENTS)
-
-    @property
-    def reason(self):
-        ends = ("commit", "no", "reason", *COMMENTS)
-        is_claimed = self.stands("claim", "commit", *COMMENTS)
-        if self.stands("yes", *ends):
-            return "yes"
-        if self.stands("review", "dismiss", *ends) and self.is_read:
-            return "review"
-        if self.stands("wordy-review", "review", "dismiss", *ends) and is_claimed:
-            return "review and claim"
-        if self.merge != "auto" or not is_claimed or self.stands("doubtful", "commit"):
-            return ""
-        was_taken_back = self.stands("review", "commit", "dismiss")
-        was_decided = self.last("asked", "yes", "no", "reason", "wordy-review") >= 0
-        return "" if was_decided or was_taken_back else "claim"
-
-    @property
-    def may_merge(self):
-        is_paused = self.reason == "claim" and self.stands("pause", "resume")
-        return self.passes and bool(self.reason) and not is_paused
-
-    @property
-    def needs_no_person(self):
-        """Whether the node saw a review before a comment ended it depends on its reads."""
-        if self.reason == "claim":
-            return "review" not in self.history[: self.last(*COMMENTS) + 1]
-        if self.reason == "review and claim":
-            return self.stands("wordy-review", "asked")
-        return bool(self.reason)
-
-    @property
-    def must_merge(self):
-        """On a forge, the agent first answers each comment and each reason."""
-        waits_for_agent = self.has_forge and not self.stands("turn", "reason", *COMMENTS)
-        return self.may_merge and self.needs_no_person and not waits_for_agent
+ALWAYS = {"commit claim": 3, "resume": 3, "base-green": 3, "ci-green": 6, "rest": 9}
+SOMETIMES = {
+    "commit claim pause": 2,
+    "commit claim ask": 2,
+    "commit": 2,
+    "commit bug claim": 1,
+    "commit doubtful claim": 1,
+    "claim": 4,
+    "answer": 2,
+    "ask": 2,
+    "doing": 2,
+    "doing claim": 2,
+    "colleague-asks": 1,
+    "moved": 2,
+    "approve": 4,
+    "refuse": 1,
+    "reason": 1,
+    "pause": 1,
+    "base-red": 2,
+    "review": 4,
+    "wordy-review": 1,
+    "wordy-review, claim": 2,
+    "dismiss": 1,
+    "ci-red": 1,
+    **dict.fromkeys(MEANINGS, 2),
+    "yes": 5,
+    "go-ahead": 4,
+}
 
 
-def played(seed, merge, has_forge):
-    """Return the reason of the history's merge, or ''."""
-    acts = ACTS | (ON_FORGE if has_forge else {})
+def acts_of(seed, has_forge):
     random = Random(seed)
     # With all kinds of act in each history, few would stay undisturbed until their merge.
     share = random.random()
-    acts = {act: acts[act] for act in acts if act in ALWAYS or random.random() < share}
-    chosen = random.choices(list(acts), list(acts.values()), k=40)
-    return judged(chosen, merge, has_forge, f"seed {seed}")
+    acts = ALWAYS | {act: weight for act, weight in SOMETIMES.items() if random.random() < share}
+    if random.random() < 0.5:  # a long talk about one commit, while CI runs
+        yield "commit claim, rest"
+        acts = {act: acts[act] for act in acts if not act.startswith(("commit", "ci-", "base-"))}
+    chosen = random.choices(list(acts), list(acts.values()), k=random.randint(3, 30))
+    for act in [*chosen, "ci-green, rest", *random.choices(list(acts), list(acts.values()), k=6)]:
+        place = random.choice(PLACES) if has_forge else "item"
+        by = random.choice([APPROVER, APPROVER, WRITER, *[UNKNOWN] * (place != "item")])
+        yield f"{act}:{by}:{place}" if act in MEANINGS else act
 
 
-def judged(acts, merge, has_forge, name="fixed"):
-    play = Play(merge, has_forge=has_forge)
-    for act in [*acts, "rest"]:
-        for part in act.split(", "):
-            if "merged" not in play.history:
-                play.do(part)
-    for at, word in enumerate(play.history):
-        oracle = Oracle(play.history[:at], merge, has_forge=has_forge)
-        story = f"{name}: {' '.join(oracle.history)} -> {word}"
-        if word == "asked":
-            assert not oracle.needs_no_person, story
-        elif word == "rest":
-            assert not oracle.must_merge, story
-        elif word == "merged":
-            assert oracle.may_merge, story
-            was_paused = oracle.reason == "claim" and oracle.stands("pause", "claim")
-            return "claim before a pause" if was_paused else oracle.reason
+def judged(acts, merge, has_forge, *, is_late=False):
+    """Return the reason of the history's merge, or ''."""
+    play = Play(merge, has_forge=has_forge, is_late=is_late)
+    for act in ", ".join([*acts, "rest"]).split(", "):
+        if not play.is_merged:
+            play.do(act)
+    oracle = Oracle(merge, has_forge=has_forge)
+    story = ""
+    told = set()
+    for event in play.history:
+        story += f" {event}"
+        match event.what:
+            case "merged":
+                assert oracle.may_merge, f"not meant:{story}"
+                return oracle.reason
+            case _ if oracle.is_out_of_order:
+                pass
+            case "asked":
+                assert not oracle.needs_no_person, f"needless request:{story}"
+            case "told":
+                assert not oracle.needs_no_person, f"false hint:{story}"
+                told.add(event.place)
+            case "rest":
+                assert not oracle.must_merge, f"not merged:{story}"
+                assert oracle.must_be_told <= told, f"not told:{story}"
+                told.clear()
+        oracle.read(event)
     return ""
 
 
-@pytest.mark.certifies(1310, 1311, 1313, 1314, 1315, 1316)
+def reasons_in(seeds, merge, has_forge):
+    return Counter(
+        judged(acts_of(seed, has_forge), merge, has_forge, is_late=seed % 2) for seed in seeds
+    )
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("has_forge", [False, True], ids=["push", "forge"])
+@pytest.mark.parametrize("merge", ["ask", "auto"])
+def test_many_more_histories(merge, has_forge):
+    assert reasons_in(range(300, 2000), merge, has_forge)["yes"]
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(1310, 1311, 1313, 1314, 1315, 1316, 1530, 1532)
 @pytest.mark.parametrize("has_forge", [False, True], ids=["push", "forge"])
 @pytest.mark.parametrize("merge", ["ask", "auto"])
 def test_work_is_merged_if_and_only_if_it_has_a_reason(merge, has_forge):
-    reasons = Counter(played(seed, merge, has_forge) for seed in range(HISTORIES))
-    expected = [
-        "",
-        "yes",
-        *["claim", "claim before a pause"] * (merge == "auto"),
-        *["review", "review and claim"] * has_forge,
-    ]
-    assert all(reasons[one] for one in expected), reasons
+    reasons = reasons_in(range(300), merge, has_forge)
+    expected = ["", "command", "go-ahead", "claim" if merge == "auto" else "yes"]
+    assert all(reasons[one] for one in expected + ["review", "wordy-review"] * has_forge), reasons
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(1313, 1315)
 @pytest.mark.parametrize(
     "acts",
-    ["yes, comment, claim", "wordy-review, rest, answer"],
+    ["approve, words:ada:item, claim", "wordy-review, rest, answer"],
     ids=["comment", "condition"],
 )
 def test_a_yes_that_words_have_put_in_doubt_merges_nothing_once_they_are_read(acts):
