@@ -76,7 +76,7 @@ class Pages:
     def edit(self, old, new):
         """Edit the comment, review, reply or description that has these words."""
         self._open()
-        text = self.page.locator(".raw-content", has_text=old).first
+        text = self.page.locator(".raw-content", has_text=old).last
         post = text.locator("xpath=ancestor::*[.//*[contains(@class, 'context-dropdown')]][1]")
         post.locator(".context-menu").click()
         post.locator(".edit-content").click()

@@ -18,7 +18,7 @@ from tests.stories.test_objections import STOP, WAYS, object_by, review_a_line
 
 pytestmark = [
     pytest.mark.skipif(not chromium_path(), reason="needs chromium"),
-    pytest.mark.timeout(900),
+    pytest.mark.timeout(1800),
 ]
 
 IN_WORDS = {
@@ -71,8 +71,13 @@ class Reviewing:
         self.team.after_reads(self.pull, 2)
 
     def is_stopped(self, until):
-        self.team.forge.status(self.head, "success")
+        """An earlier request may still be open, so the node also gets the reads for a merge."""
+        forge = self.team.forge
+        forge.status(self.head, "success")
         self.team.wait(lambda: self.is_merged or until())
+        path = f"commits/{self.head}/status"
+        end = forge.reads[path] + 10
+        self.team.wait(lambda: forge.reads[path] >= end or forge.pull(self.pull)["state"] != "open")
         return not self.is_merged
 
     def is_stopped_by(self, text):

@@ -149,7 +149,7 @@ def test_the_request_after_a_persons_commit_names_that_commit(shop):
 
 
 @pytest.mark.certifies(1532)
-@pytest.mark.parametrize("then", [pytest.param("nothing", marks=quick), "agent", "person"])
+@pytest.mark.parametrize("then", ["nothing", "agent", "person"])
 def test_a_review_merges_work_that_was_put_on_hold(forge, then):
     """`then` is who adds a commit, which no claim follows."""
     with working(forge, merge="ask") as team:

@@ -5,15 +5,19 @@ from __future__ import annotations
 import asyncio
 
 from crewlet.agents.workspaces import merged
-from crewlet.features.checks import by_hand, repositories
+from crewlet.features.checks import by_hand, moves, repositories
 from crewlet.features.checks.git import own_work
 from crewlet.features.checks.judging import undoing
-from crewlet.features.checks.machine import sentences
+from crewlet.features.checks.machine import pull_rules, sentences, stops
+from crewlet.features.checks.turn import claims
+from crewlet.features.forge import edits
+from crewlet.features.polling import other_posts
 from crewlet.features.tracker import lineage, standing
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("wanted_work")
 STORIES = "tests/stories/test_wanted_work.py"
+STOPS = "tests/stories/test_stops.py"
 REOPENED = "tests/stories/test_reopened.py"
 SQUASH = "tests/checks/test_after_a_squash.py"
 
@@ -48,6 +52,7 @@ def a_new_item_sheds_the_strangers_mark(patch: Patches) -> None:
 def a_deleted_branch_is_merged(patch: Patches) -> None:
     """The node merges a deleted branch from its own clone."""
     patch.set(sentences, "BRANCH_DELETED", "")
+    patch.set(stops, "with_branch", lambda row, is_deleted: row)
 
 
 @TIER.fault(f"{STORIES}::test_another_spelling_of_the_repository_changes_nothing", lines=(1343,))
@@ -93,3 +98,48 @@ def later_commits_are_dropped(patch: Patches) -> None:
 def half_a_correction_needs_no_person(patch: Patches) -> None:
     """`git merge` has restored a line that the agent took back, and `auto` merges the rest."""
     patch.set(own_work, "MAY_LACK_A_PART", "")
+
+
+@TIER.fault(f"{STOPS}::test_a_move_during_the_last_check_ends_a_yes[person]", lines=(1530,))
+def a_persons_move_stops_nothing(patch: Patches) -> None:
+    """An item that a person has set back to doing is merged."""
+    patch.set(moves, "_is_back", lambda act, row: False)
+
+
+@TIER.fault(
+    f"{STOPS}::test_a_move_ends_a_claim_that_waits_for_a_red_base[dev-doing-doing]", lines=(1530,)
+)
+def an_agents_move_stays_in_its_conversation(patch: Patches) -> None:
+    """An agent says in a chat that the work will not be merged, and it is."""
+    patch.set(claims.Claims, "moved_back", claims.StateGate.moved_back)
+
+
+@TIER.fault(f"{STOPS}::test_a_deleted_branch_ends_a_yes_but_not_the_next", lines=(1531,))
+def a_yes_outlasts_its_branch(patch: Patches) -> None:
+    """A person deletes the branch to stop its merge, and it lands in their name."""
+    patch.set(stops, "with_branch", lambda row, is_deleted: row)
+
+
+@TIER.fault(
+    "tests/checks/test_histories.py::test_work_is_merged_if_and_only_if_it_has_a_reason[ask-forge]",
+    lines=(1532,),
+)
+def a_review_of_unclaimed_work_does_nothing(patch: Patches) -> None:
+    """After "please hold this", an approval merges nothing."""
+    patch.set(pull_rules, "_only_reviews", lambda row, seen: row)
+
+
+@TIER.fault(
+    "tests/stories/test_objections.py"
+    "::test_words_in_each_place_end_an_approval_and_the_next_merges[edited line]",
+    lines=(1534,),
+)
+def an_edited_line_goes_unread(patch: Patches) -> None:
+    """A reviewer changes a comment on a line to "do not merge", and the work is merged."""
+    patch.set(edits, "_news", lambda text, last, now: None)
+
+
+@TIER.fault("tests/forge/test_edits.py::test_a_reply_on_gitea_is_its_authors_word", lines=(1534,))
+def a_reply_is_a_part_of_its_review(patch: Patches) -> None:
+    """An objection below a comment on a line is never read on Gitea."""
+    patch.set(other_posts, "is_reply", lambda line, entry: False)
