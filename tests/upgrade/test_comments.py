@@ -1,0 +1,89 @@
+"""Work that waits in the data of 0.5.0 goes on, and its comments are not read anew as a yes."""
+
+# ruff: noqa: F401, F811 - a fixture of another file
+import re
+
+import httpx
+import pytest
+
+from tests.checks.shop import claim, running, work
+from tests.checks.test_upgrade import ASK, assert_merged_once, offered
+from tests.forge.rig import HURRIED, on_github
+from tests.forge.team import working
+from tests.stories.test_latest_word import is_asked
+from tests.upgrade.test_landings import upgrade
+from tests.upgrade.test_latest_formats import old
+
+pytestmark = [
+    pytest.mark.real,
+    pytest.mark.long,
+    pytest.mark.timeout(600),
+    pytest.mark.certifies(1317),
+]
+
+AGAIN = (claim(), "It is ready.")
+
+
+def test_comments_on_items(old):
+    def ada_says(key, text):
+        *_, site = re.findall(r"(?m)^dashboard +(\S+)", shop.log.read_text())
+        url = f"{site}/work/{key}/comments"
+        headers = {"Authorization": f"Bearer {token['token']}"}
+        sent = httpx.post(url, json={"text": text}, headers=headers, trust_env=False, timeout=60)
+        assert sent.is_success, sent.text
+
+    with running({"dev": ASK}, code=old) as shop:
+        [token] = shop.call("token.create", name="ada", role="operator")
+        handled, waiting, approved = (offered(shop, name, *AGAIN) for name in "abc")
+        ada_says(handled, "LGTM, merge it")
+        shop.after(handled, 2)
+        shop.commit("dev", "touch gained")
+        with shop.holding():
+            ada_says(approved, "yes")
+            shop.landing(approved, "approved")
+            before = {key: len(asked) for key, asked in shop.requests.items()}
+            upgrade(shop)
+            ada_says(approved, "Thanks!")
+
+        assert_merged_once(shop, approved)
+        ada_says(waiting, "yes")
+        assert_merged_once(shop, waiting)
+        assert shop.branch(handled)["state"] == "waiting"
+
+        ada_says(handled, "approve")
+        assert_merged_once(shop, handled)
+        assert {key: len(asked) for key, asked in shop.requests.items()} == before
+
+
+def test_comments_on_pull_requests(old, tmp_path):
+    hurried_old = {"PYTHONPATH": f"{old / 'tests/forge/hurried'}:{old}"}
+    with on_github(tmp_path) as forge, working(forge, env=hurried_old, **ASK) as team:
+        keys = [team.hand_over(*work(f"touch {name}"), *AGAIN)[0] for name in "abcd"]
+        early, asked, thanked, approved = keys
+        heads = {key: team.ci(key, "success" if key == asked else "pending") for key in keys}
+        team.wait(lambda: team.waiting(asked))
+        for key in (thanked, approved):
+            forge.approve("ada", team.pull(key))
+            team.wait(lambda key=key: team.work(key)["approved"])
+        handled = {early: "LGTM, merge it", asked: "Yes, please merge.", thanked: "Thanks!"}
+        for key, text in handled.items():
+            forge.comment("ada", team.pull(key), text)
+        for key in handled:
+            team.after(key, 2)
+            team.wait(lambda key=key: not team.work(key)["approved"])
+        before = {key: len(team.requests[key]) for key in keys}
+
+        team.use(HURRIED)
+        team.restart()
+
+        for head in heads.values():
+            forge.status(head, "success")
+        team.until_state(approved, "done")
+        for key in handled:
+            assert is_asked(team, key, team.pull(key)), handled[key]
+            forge.comment("ada", team.pull(key), "approve")
+        for key in keys:
+            team.until_state(key, "done")
+            assert forge.writes.count(f"PUT pulls/{team.pull(key)}/merge") == 1
+        assert len(forge.pulls()) == len(keys)
+        assert {key: len(team.requests[key]) for key in keys} == before
