@@ -107,11 +107,11 @@ def test_work_is_merged_if_and_only_if_it_has_a_reason(merge, has_forge):
 
 
 @pytest.mark.quick
-@pytest.mark.certifies(1313, 1315)
+@pytest.mark.certifies(1313, 1314, 1315)
 @pytest.mark.parametrize(
     "acts",
-    ["approve, words:ada:item, claim", "wordy-review, rest, answer"],
-    ids=["comment", "condition"],
+    ["approve, words:ada:item, claim", "wordy-review, rest, answer", "review, refuse"],
+    ids=["comment", "condition", "refusal"],
 )
 def test_a_yes_that_words_have_put_in_doubt_merges_nothing_once_they_are_read(acts):
     """Random histories seldom get this far."""

@@ -265,7 +265,7 @@ def a_yes_outlasts_a_comment(patch: Patches) -> None:
     patch.set(transitions, "objection", lambda yes, remarks: None)
 
 
-@TIER.fault(f"{HISTORY}[ask-forge]", lines=(1314,))
+@TIER.fault(f"{IN_DOUBT}[refusal]", lines=(1314,))
 def a_review_outlasts_a_refusal(patch: Patches) -> None:
     """An approval that the node reads only after a no merges the refused commit."""
     after(patch, inputs.Decided, lambda old, new: replace(new, refused_at=None))
