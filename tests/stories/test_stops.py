@@ -165,3 +165,15 @@ def test_a_review_merges_work_that_was_put_on_hold(forge, then):
         forge.approve("reviewer", pull)
         team.wait(lambda: team.item(key)["state"] == "done", 60)
         assert team.work(key)["reason"] == "reviewer said yes"
+
+
+def test_a_comment_just_before_a_closing_holds_nothing_after_the_reopening(shop):
+    shop.after(key := shop.file("asks", *work(A), claim(), "It is right."))
+    shop.call("seat.pause", handle="asks")
+    shop.write("work.comment", key=key, text="Wrong price")
+    shop.write("work.set", key=key, state="dropped")
+    shop.landing(key, "withdrawn")
+    shop.write("work.set", key=key, state="todo")
+    shop.call("seat.resume", handle="asks")
+    assert shop.after(key, 2)["state"] == "review"
+    assert "Wrong price" in shop.requests[key][-1]

@@ -122,6 +122,9 @@ def _read(row: Landing, given: inputs.Read) -> Landing:
 
 def _answered(row: Landing, given: inputs.Answered) -> Landing:
     row = stops.after_answer(row, given)
+    if row.state == "withdrawn":  # only an open row is told what a turn reads
+        for item in given.items:
+            row = _read(row, inputs.Read(item.key, item.read, had_words=False))
     is_decided = row.state not in ENDED and row.yes is not None and not row.yes.has_words
     claims = {item.id: item.claim for item in given.items if item.claim or not is_decided}
     items = _with_items(row, given.items).items
