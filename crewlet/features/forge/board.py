@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any, Final
 
 from crewlet.errors import StoreUnavailable
+from crewlet.features.approvals.grammar import has_question
 from crewlet.features.feature import Host
-from crewlet.features.tracker.commands import CREATE, CreateItem
+from crewlet.features.tracker.commands import ADD_COMMENT, CREATE, AddComment, CreateItem
 from crewlet.features.tracker.fields import MAX_TITLE
 from crewlet.features.tracker.lookup import read_item
-from crewlet.features.tracker.queries import Filter, start_of
-from crewlet.features.tracker.questions import LIST
+from crewlet.features.tracker.queries import Filter, Show, start_of
+from crewlet.features.tracker.questions import LIST, SHOW
 from crewlet.features.tracker.results import Detail
 from crewlet.sources.native import NODE
-from crewlet.storage.statelog.domain import Command
+from crewlet.storage.statelog.domain import Command, Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.storage.statelog.refusals import LogRefusal
@@ -47,6 +50,28 @@ class Board:
         if written.outcome == "unknown":
             raise StoreUnavailable("the broker did not confirm a change of the tracker")
         return start_of(str(written.position)) if written.position else 0
+
+    async def comment(
+        self, item: Detail, text: str, by: Author, op_id: str, people: Collection[str] | None = None
+    ) -> int:
+        """A forge has no buttons for options, so any words answer the agent's latest question.
+
+        That is a question to one of `people`, by default to the author."""
+        if people is None:
+            people = () if by.guest else (by.seat,)
+        asked = [one for one in item.questions if one.by == item.assignee and one.ask in people]
+        if asked:
+            answer = AddComment(key=item.key, text=text, answers=asked[-1].comment)
+            with suppress(Rejected):  # it has just been answered
+                return await self.write(ADD_COMMENT, answer, by, op_id)
+        comment = AddComment(key=item.key, text=text, replies=not by.guest and by.seat in people)
+        return await self.write(ADD_COMMENT, comment, by, op_id)
+
+    async def ends_with_question(self, item: Detail) -> bool:
+        """Whether the agent's last comment asks something. Kept for programs of 0.5.0."""
+        shown = await self._host.state_logs.read(SHOW, Show(key=item.key), surface="seat")
+        said = [one.text for one in shown.value.comments if one.by == item.assignee]
+        return bool(said) and has_question(said[-1])
 
     async def file(self, new: CreateItem, by: Author, op_id: str) -> Detail | None:
         """File an item that has a reference. Return it, unless it is purged already."""

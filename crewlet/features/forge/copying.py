@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
 
@@ -24,15 +23,12 @@ from crewlet.features.forge.links import Copy, Link
 from crewlet.features.forge.ordering import most_ahead
 from crewlet.features.forge.people import People
 from crewlet.features.polling.deliveries import Delivery
-from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.features.tracker.queries import start_of
 from crewlet.features.tracker.results import Detail
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 from crewlet.sources.mentions import mentions
 from crewlet.sources.native import TRACKER
-from crewlet.storage.statelog.domain import Rejected
-from crewlet.storage.statelog.envelope import Author
 from crewlet.turns.runs.state_machine import Run
 
 MAX_COUNTED: Final = 100
@@ -87,7 +83,9 @@ class Copying:
         is_void = self._is_edit or (bool(later) and not await self._was_shown())
         await self._announce(is_words=meaning in ("words", "no"))
         by = replace(self._by, guest=self._by.guest or is_void)
-        copy = replace(self._copy, position=await self._comment(text, by, op_id))
+        people = await self._answers_for(text)
+        position = await Board(self._host).comment(self._item, text, by, op_id, people)
+        copy = replace(self._copy, position=position)
         await self._links.change(self._item.id, lambda link: _with_copy(link, copy))
 
     async def _text(self) -> str:
@@ -130,19 +128,6 @@ class Copying:
             )
 
         await self._links.change(self._item.id, announced)
-
-    async def _comment(self, text: str, by: Author, op_id: str) -> int:
-        """A forge has no buttons for options, so any words answer the agent's latest question."""
-        board = Board(self._host)
-        item = self._item
-        people = await self._answers_for(text)
-        asked = [one for one in item.questions if one.by == item.assignee and one.ask in people]
-        if asked:
-            answer = AddComment(key=item.key, text=text, answers=asked[-1].comment)
-            with suppress(Rejected):  # it has just been answered
-                return await board.write(ADD_COMMENT, answer, by, op_id)
-        comment = AddComment(key=item.key, text=text, replies=not by.guest and by.seat in people)
-        return await board.write(ADD_COMMENT, comment, by, op_id)
 
     async def _answers_for(self, text: str) -> set[str]:
         """Return those whose questions from the agent this comment answers."""
