@@ -46,7 +46,10 @@ def test_a_move_during_the_last_check_ends_a_yes(shop, by):
     assert rests(shop, key)
     assert shop.item(key)["state"] == "doing"
 
-    shop.text("approve", key)
+    # The move starts a turn, during which an embedded node refuses its host's child processes.
+    shop.call(
+        "workspace.decide", handle="asks", of=key, commit=shop.branch(key)["head"], text="yes"
+    )
     shop.reaches(key, "done")
 
 
