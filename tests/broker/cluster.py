@@ -113,12 +113,15 @@ def leader_in(info: dict) -> int:
     return int(info["cluster"]["leader"].removeprefix("node-")) - 1
 
 
-def client_of(server: EmbeddedServer, name: str, *, patience_s: float = FORMS_S) -> JetStreamBroker:
+def client_of(
+    server: EmbeddedServer, name: str, *, patience_s: float = FORMS_S, staged: Path | None = None
+) -> JetStreamBroker:
     address = server.address
     return JetStreamBroker(
         Address(address.servers, name=name, user=address.user, password=address.password),
         replicas=3,
         patience_s=patience_s,
+        staged=staged,
     )
 
 

@@ -21,6 +21,8 @@ from crewlet.broker.jetstream.snapshot_file import Chunk
 from crewlet.broker.settings import StreamSettings
 from crewlet.broker.snapshots import PLAN, STAGED, Plan
 from crewlet.errors import BrokerRefused
+from tests.broker.cluster import Cluster, answered, client_of
+from tests.broker.real import started
 
 pytestmark = [pytest.mark.real, pytest.mark.certifies(276)]
 
@@ -241,3 +243,20 @@ async def test_a_stream_that_cannot_be_copied_is_named_and_the_rest_restored(tmp
         assert (await broker.store.get(PAUSES, "dev")).value == b"kept"
         assert await broker.store.get(RUNS, "dev") is None
         await broker.ensure(INBOX)
+
+
+@in_loop
+async def test_the_member_that_restores_a_cluster_starts(tmp_path):
+    async with running(tmp_path / "old") as broker:
+        await broker.ensure(INBOX)
+        await broker.publish(INBOX.topic, b"waits", message_id="1")
+        await stage(broker, tmp_path)
+    cluster = Cluster(tmp_path)
+    try:
+        await cluster.start()
+        restoring = client_of(cluster.servers[0], "node-1", staged=tmp_path / STAGED)
+        async with started(restoring) as broker:
+            waiting = await answered(lambda: broker.peek(INBOX, 10))
+    finally:
+        await cluster.stop()
+    assert [one.body for one in waiting] == [b"waits"]
