@@ -9,6 +9,7 @@ import pytest
 from tests.checks.shop import PUSH, call, claim, finished, mend, run, work
 from tests.forge.team import working
 from tests.real.forges import forge, gitea, gitea_server, github  # noqa: F401 - fixtures
+from tests.stories.test_objections import objects_before_the_link
 
 # ruff: noqa: F811
 
@@ -296,3 +297,9 @@ def test_a_colleague_directs_the_agent_or_the_report_names_the_line_to_add(forge
         else:
             team.ci("ENG-1")
             team.until_state("ENG-1", "done")
+
+
+@pytest.mark.certifies(1314)
+def test_a_comment_counts_before_the_node_knows_its_pull_request(forge):
+    with working(forge) as team:
+        objects_before_the_link(team)

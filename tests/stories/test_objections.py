@@ -1,10 +1,12 @@
 """After an approval, a writer objects in each place that GitHub's REST reference has."""
 
 # ruff: noqa: F401, F811 - a fixture of another file
+import threading
+
 import pytest
 
 from crewlet.features.polling import poller
-from tests.checks.shop import claim
+from tests.checks.shop import claim, work
 from tests.forge.team import working
 from tests.stories.test_latest_word import hide_from_polls, next_second, opened
 from tests.stories.test_pull_requests import forge
@@ -76,3 +78,33 @@ def test_an_edit_that_no_poll_has_listed_counts_however_long_ci_takes(forge, mon
         forge.api("reviewer", "PATCH", f"issues/comments/{said['id']}", {"body": STOP})
         team.after_reads(pull)
         assert is_stopped(team, key, pull, head)
+
+
+def objects_before_the_link(team):
+    """A poll reads the comment while the node still waits for the number of its pull request."""
+    forge = team.forge
+    was_polled = threading.Event()
+
+    def answer_late(request, send):
+        response = send(request)
+        if request.method == "POST" and request.url.path.endswith("/pulls"):
+            was_polled.wait(60)
+        return response
+
+    forge.fault = answer_late
+    key, _ = team.hand_over(*work("echo one > a.txt"), claim(), "It is right.")
+    pull = team.pull(key)
+    forge.comment("ada", pull, STOP)
+    polls = forge.reads["issues"]
+    team.wait(lambda: forge.reads["issues"] >= polls + 2)
+    was_polled.set()
+    assert is_stopped(team, key, pull, team.ci(key, "pending"))
+    assert STOP in team.requests[key][-1]
+    assert team.comments(key).count(STOP) == 1
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(1314)
+def test_a_comment_counts_before_the_node_knows_its_pull_request(forge):
+    with working(forge) as team:
+        objects_before_the_link(team)

@@ -79,6 +79,12 @@ class Intake:
                 await self._poller.peek(issue)
                 await self._take_edit(issue)
 
+    async def take_earlier_posts(self, number: int) -> None:
+        """A poll has passed over those that it read before the pull request had an item."""
+        if issue := await self._forge.issue(number):
+            for one in filter(post_of, await self._poller.history(issue)):
+                await self._take(one)
+
     async def _take(self, one: Delivery) -> None:
         key = await self._links.key_of(self._address, number_of(one))
         item = await self._board.item(key)

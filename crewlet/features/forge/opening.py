@@ -17,6 +17,7 @@ from crewlet.features.checks.machine.row import ENDED, Item
 from crewlet.features.forge import description, times
 from crewlet.features.forge.bot_reviews import is_bot
 from crewlet.features.forge.client import unless_refused
+from crewlet.features.forge.intake import Intake
 from crewlet.features.forge.links import Link, place_of
 from crewlet.features.forge.markup import printable
 from crewlet.features.forge.visit import Visit
@@ -42,6 +43,8 @@ async def open_once(visit: Visit) -> None:
     if found is not None:
         await _link(visit, found)
         await _describe_adopted(visit, found)
+        if found.state == "open" and found.number != visit.pull.number:
+            await Intake(visit.forges, visit.forge).take_earlier_posts(found.number)
         await visit.apply(pull_inputs.Opened(found))
     elif visit.row.state in ENDED:
         await visit.apply(pull_inputs.Left())
