@@ -108,3 +108,16 @@ def objects_before_the_link(team):
 def test_a_comment_counts_before_the_node_knows_its_pull_request(forge):
     with working(forge) as team:
         objects_before_the_link(team)
+
+
+@pytest.mark.certifies(1534)
+def test_a_comment_on_a_commit_counts_if_no_poll_has_listed_it(forge, monkeypatch):
+    with working(forge) as team:
+        key, _, pull, head = opened(team, claim(), "It is right.")
+        forge.fault = hide_from_polls
+        monkeypatch.setattr(poller, "OVERLAP_S", 0.0)
+        next_second(team)
+        forge.api("reviewer", "POST", f"commits/{head}/comments", {"body": STOP})
+        next_second(team)
+        team.after_reads(pull)
+        assert is_stopped(team, key, pull, head)

@@ -16,7 +16,7 @@ from crewlet.agents.log_store import digest_of
 from crewlet.broker.coordination.store import Store
 from crewlet.features.forge.links import LINKS
 from crewlet.features.polling.deliveries import AT_ONCE_S, EDITED_AT, Delivery, seconds
-from crewlet.features.polling.other_posts import REPLY
+from crewlet.features.polling.other_posts import OTHER_POSTS
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
@@ -93,7 +93,7 @@ def _news(text: _Text, last: Wording | None, now: float) -> Delivery | None:
     if last is None:
         if text.looks_edited:  # a yes may have come between the post and its edit
             return text.as_edit(wording.changed_at)
-        return text.delivery if text.delivery.event == REPLY else None  # 0.5.0 has read no replies
+        return text.delivery if text.delivery.event in OTHER_POSTS else None
     is_older_read = wording.changed_at < last.changed_at
     if wording.digest == last.digest or is_older_read:
         return None

@@ -10,6 +10,11 @@ from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
 REPLY: Final = "reply"
+ON_COMMIT: Final = "commit"
+DISMISSAL: Final = "dismissal"
+
+OTHER_POSTS: Final = (REPLY, ON_COMMIT, DISMISSAL)
+"""A forge need not list the pull request as changed after these, and 0.5.0 has read none."""
 
 _BY_PROTECTION: Final = "New commits pushed, approval review dismissed automatically"
 """Gitea writes this in the name of the person who has pushed. No field marks it."""
@@ -21,7 +26,7 @@ def of_github(pull: Payload, timeline: Sequence[Payload]) -> Iterator[Delivery]:
     """Yield the comments on its commits, and the reason for each dismissal of an approval."""
     for entry in timeline:
         if entry.get("event") == "commit-commented":
-            yield from (_post("commit", one, pull) for one in fields.items(entry, "comments"))
+            yield from (_post(ON_COMMIT, one, pull) for one in fields.items(entry, "comments"))
         dismissed = fields.obj(entry, "dismissed_review")
         if dismissed.get("state") == "approved" and not dismissed.get("dismissal_commit_id"):
             yield from _dismissal(entry, fields.text(dismissed, "dismissal_message"), pull)
@@ -65,7 +70,7 @@ def _dismissal(entry: Payload, reason: str, pull: Payload) -> Iterator[Delivery]
     if reason.strip():
         post = {"id": entry.get("id"), "created_at": entry.get("created_at")}
         post |= {"user": entry.get("actor"), "body": f"An approval was dismissed:\n\n{reason}"}
-        yield _post("dismissal", post, pull)
+        yield _post(DISMISSAL, post, pull)
 
 
 def _post(kind: str, post: Payload, pull: Payload) -> Delivery:
