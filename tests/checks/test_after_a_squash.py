@@ -81,6 +81,16 @@ def test_a_persons_later_commit_keeps_its_author(shop, how):
     assert "came after the merge" in shop.requests[KEY][-1]
 
 
+def test_an_amended_commit_that_takes_back_a_part_keeps_a_branch(shop):
+    squash(shop)
+    on_branch(shop, f"{BACK}; git commit -qam Less --amend")
+    amended = shop.git("dev", f"git rev-parse {BRANCH}")
+    go_on(shop, KEY, "You are welcome.")
+    copy = f"{BRANCH}-at-{amended[:7]}"
+    assert shop.git("dev", f"git branch --contains {amended}").split() == [copy]
+    assert copy in shop.requests[KEY][-1]
+
+
 def test_the_item_names_a_commit_that_the_squash_lacks(shop):
     on_branch(shop, f"{DEBUG}; git commit -qam Debug")
     shop.commit("dev", f"git merge -q --squash {BRANCH}~")

@@ -65,6 +65,11 @@ class MergedWork(Struct, frozen=True):
         has_merge = await self._contains(self.base, self.merge.commit)
         return has_merge and not await self._contains(tip, self.merge.commit)
 
+    async def was_rewritten(self, tip: str) -> bool:
+        """Whether `tip` has replaced merged commits. `rebased` loses what that has taken back."""
+        has_head = await self._contains(tip, self.merge.head)
+        return not has_head and bool(await self.later_commits(tip))
+
     async def later_commits(self, tip: str, *known: str) -> list[str]:
         """Return those that were not merged and are not `known`, oldest first."""
         return await self._commits(tip, self.merge.head, *known)
@@ -129,11 +134,17 @@ async def restart_branch(
     if not await work.outdates(tip) or not (new := await work.rebased(tip, work.base)):
         return refs, []
     notes = []
+    copy = f"{branch}-at-{tip[:7]}"
     try:
         if not await work.is_on_base():
-            copy = f"{branch}-at-{tip[:7]}"
             await repository.push(copy, "", tip)
             notes.append(f"The base may lack some of the merged work. origin/{copy} keeps it.")
+        elif await work.was_rewritten(tip):
+            await repository.push(copy, "", tip)
+            notes.append(
+                f"The merged commits were rewritten later, and origin/{copy} keeps that version. "
+                "If it takes back a part of them, your checkout lacks that change."
+            )
         await _replace(repository, branch, tip, new, is_empty=new == work.base)
     except GitFailed as error:
         log.warning("merged_branch_not_replaced", branch=branch, error=str(error))
