@@ -58,3 +58,9 @@ def test_a_login_that_a_person_shares_is_not_the_nodes_name():
     roles = "[{name: Ada, kind: human, contact: {github_login: Lovelace}}, {name: Dev}]"
     company = parse_company(f"{{name: A, roles: {roles}}}")
     assert own_names(company, "dev", "lovelace", "Fixer") == {"crewlet", "dev", "fixer"}
+
+
+def test_a_short_reply_to_a_quoted_question_is_words_also_above_the_nodes_sentence():
+    quote = f"> It breaks the app. Shall I fix that?\n>\n> {OWN}\n\n"
+    read = [read_comment(quote + one, (), (OWN,)) for one in ("yes please", "ok", "approve")]
+    assert [one.meaning for one in read] == ["words", "words", "go-ahead"]

@@ -92,6 +92,8 @@ def read_comment(
         meaning = "go-ahead" if "approve" in _unstyled(own).lower() else "yes"
     else:
         meaning = _by_phrases(own, for_tool=for_tool)
+        if meaning != "go-ahead" and not plain.run_id and has_question(quoted):
+            meaning = "words"  # an agent's question can end with a sentence of the node
     if meaning in ("go-ahead", "yes"):
         return Reading(meaning, "", plain.run_id)
     return Reading(meaning, plain.text if plain.answer == "text" else said, plain.run_id)
