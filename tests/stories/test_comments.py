@@ -14,6 +14,7 @@ from tests.checks.shop import call, claim, work
 from tests.forge.team import working
 from tests.stories.test_latest_word import hide_from_polls, is_asked, next_second, opened
 from tests.stories.test_pull_requests import forge, stays_open
+from tests.workspaces.conftest import sh
 
 pytestmark = pytest.mark.real
 
@@ -77,6 +78,32 @@ def test_courtesy_wakes_no_agent_and_is_told_once_what_merges(shop):
     assert shop.waiting(key)
     ada_says(shop, key, "yes")
     shop.reaches(key, "done")
+
+
+async def adds_a_file(turn):
+    if not (turn.workspace / "a.txt").exists():
+        commit = "git -c user.name=Dev -c user.email=dev@example.org commit -qm One"
+        sh(turn.workspace, f"echo one > a.txt; git add .; {commit}; git push origin HEAD")
+        await turn.work.update("ENG-1", state="done")
+
+
+@pytest.mark.certifies(1502)
+def test_courtesy_still_wakes_python_and_command_handlers(tmp_path):
+    heard = tmp_path / "heard"
+    heard.touch()
+    python = {"handler": {"python": f"{__name__}:adds_a_file"}}
+    command = {"handler": {"command": ["sh", "-c", f"cat >> {heard}"]}}
+    dev = {**ASK, "push": ["refs/*"], "role": python}
+    seats = {"dev": dev, "lead": {"sandbox": "off", "role": command}}
+    with embedded(seats) as shop:
+        key = offered(shop)
+        ada_says(shop, key, "Nice work")
+        shop.after(key, 2)
+        shop.write("work.set", key=key, followers={"add": ["lead"]})
+        ada_says(shop, key, "Thanks!")
+        shop.wait(lambda: "Thanks!" in heard.read_text())
+        ada_says(shop, key, "yes")  # it counts only if both comments were courtesy
+        shop.reaches(key, "done")
 
 
 @pytest.mark.certifies(1502, 1505)
