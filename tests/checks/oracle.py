@@ -49,7 +49,6 @@ class Oracle:
         self.has_bug = self.is_doubtful = self.is_ci_green = False
         self.has_new_words = self.has_words_since_yes = self.is_first_answer = False
         self.left_waiting = set()
-        self.was_dismissed = False
 
     def _note_order(self, event):
         """A short comment depends on its neighbours. If the node gets them in another order, it
@@ -123,7 +122,6 @@ class Oracle:
                 self.has_words_since_yes = True
             case "dismiss" if "review" in self.yes:
                 self.yes = ""
-                self.was_dismissed = True
             case "moved":
                 self.auto_may_ask |= self.was_reviewed
                 self.yes = ""
@@ -231,7 +229,5 @@ class Oracle:
     @property
     def must_be_told(self):
         """The places where a person has written, if the work now lacks a yes."""
-        if self.was_dismissed:  # a known limit: the hint may then come ten minutes late
-            return set()
         lacks_yes = not self.yes and (self.merge == "ask" or self.auto_asks or not self.is_offered)
         return self.left_waiting if self.waits and self.is_shown and lacks_yes else set()

@@ -116,3 +116,11 @@ def test_work_is_merged_if_and_only_if_it_has_a_reason(merge, has_forge):
 def test_a_yes_that_words_have_put_in_doubt_merges_nothing_once_they_are_read(acts):
     """Random histories seldom get this far."""
     assert judged(["commit claim, rest, ci-green, rest", acts], "ask", has_forge=True) == ""
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(1505)
+@pytest.mark.parametrize("reviews", ["review", "review, review", "review, rest"])
+def test_a_person_is_told_at_once_after_a_dismissal(reviews):
+    acts = ["commit claim, rest", reviews, "dismiss, courtesy:ada:pull"]
+    assert judged(acts, "ask", has_forge=True) == ""

@@ -204,7 +204,12 @@ def is_pending(row: Landing, thread: Thread, yes: Post) -> bool:
         return False
     if not yes.is_approval:
         return all(one.position != yes.position for one in row.taken)
-    return row.pull is not None and yes.review not in (None, *row.pull.used_reviews)
+    if row.pull is None or yes.review is None:
+        return False
+    # A later approval of the same person replaces it.
+    own = (one for one in thread.posts if one.is_approval and one.by == yes.by)
+    reviews = {yes.review, *(one.review for one in own if one.at > yes.at)}
+    return reviews.isdisjoint(row.pull.used_reviews)
 
 
 def _last_yes(row: Landing) -> list[Post]:
