@@ -34,6 +34,8 @@ _ESCAPED_BY_GITHUB: Final = re.compile(
 _OPEN: Final = re.compile(r"""(?ai) open(?:=(?:"(?:open|true)?"|open|true))? *""")
 _HUGE_ENTITY: Final = re.compile(r"&(?=#[0-9]{100})")
 _TYPE: Final = re.compile(r"(?<=\w)<[A-Za-z][A-Za-z0-9]{0,19}>")
+MAX_TYPES: Final = 2
+"""Different words that stay as in `List<int>`. More could spell a hidden sentence."""
 
 _HIDING: Final = frozenset(
     {"details", "video", "audio", "rp", "template", "svg", "math", "noscript"}
@@ -76,6 +78,7 @@ class _Page:
         self.parts = [""]
         self._hiding = hiding
         self._open: list[str] = []
+        self._types: set[str] = set()
         self._expects_summary = False
 
     @property
@@ -124,4 +127,8 @@ class _Page:
             return f"<{tag['end']}{name}>"
         if name in _GAPS:
             return "" if self.parts[-1].endswith(_GAPS[name]) else _GAPS[name]
-        return tag[0] if _TYPE.match(tag.string, tag.start()) else ""
+        if not _TYPE.match(tag.string, tag.start()):
+            return ""
+        if len(self._types) < MAX_TYPES:
+            self._types.add(tag[0])
+        return tag[0] if tag[0] in self._types else LEFT_OUT
