@@ -18,7 +18,7 @@ from crewlet.events import Event, decode, types
 from crewlet.events.bodies import NotificationSkipped
 from crewlet.events.ids import derived_id
 from crewlet.features.approvals import grammar, wording
-from crewlet.features.approvals.names import own_names
+from crewlet.features.approvals.names import own_names_in
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.feature import Host
 from crewlet.inbound.acts import Act, act_of
@@ -139,10 +139,7 @@ class TakeVerdicts:
         assert run.request is not None
         if run.request.kind != "approval":
             return grammar.read_answer(act.said)
-        # The company file need not have the account by which a message addresses the seat.
-        mentioned = grammar.names_in(act.said)
-        is_seats = len(mentioned) == 1 and event.value("why", str, "") == "addressed"
-        names = own_names(self._company(), run.handle, *(mentioned if is_seats else ()))
+        names = own_names_in(event, act.said, self._company(), run.handle)
         read = grammar.read_comment(act.said, names, for_tool=run.request.tool != MERGE)
         is_bare = read.meaning == "yes" and not read.run_id
         if is_bare and await self._host.ledger.worked(run.handle, [_question_id(run, act.person)]):

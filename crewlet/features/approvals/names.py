@@ -5,6 +5,10 @@ from __future__ import annotations
 from msgspec.structs import astuple
 
 from crewlet.company import Company, Seat
+from crewlet.events import Event
+from crewlet.features.approvals.grammar import names_in
+from crewlet.inbound.recipients import seat_of
+from crewlet.sources import Notification
 from crewlet.sources.native import NODE
 
 
@@ -14,6 +18,20 @@ def own_names(company: Company, handle: str, *logins: str) -> set[str]:
     if seat := company.seat(handle):
         names |= _names_of(seat)
     return names.difference(*(_names_of(one) for one in company.seats if not one.is_agent))
+
+
+def own_names_in(event: Event, said: str, company: Company, handle: str) -> set[str]:
+    """Add the one name by which a message addresses the seat, which the company file may lack.
+
+    A direct message addresses the seat without a name, so its mention may be another account."""
+    mentioned = names_in(said)
+    if len(mentioned) != 1 or event.value("why", str, "") != "addressed":
+        return own_names(company, handle)
+    if found := event.value("notification", Notification, None):
+        seat = company.seat(handle)
+        others = (one for one in found.addressed if seat_of(found, company, one) != seat)
+        mentioned -= {one.casefold() for one in others}
+    return own_names(company, handle, *mentioned)
 
 
 def _names_of(seat: Seat) -> set[str]:
