@@ -105,6 +105,19 @@ def _seeded_random(request: pytest.FixtureRequest) -> None:
     random.seed(request.node.nodeid)
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _no_cached_loggers() -> Iterator[None]:
+    """A cached logger keeps one test's setup for good, and later tests cannot capture its logs."""
+    configure = structlog.configure
+
+    def uncached(*args, **options):
+        configure(*args, **{**options, "cache_logger_on_first_use": False})
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(structlog, "configure", uncached)
+        yield
+
+
 @pytest.fixture(autouse=True)
 def _logging_of_an_unconfigured_program() -> Iterator[None]:
     """Undo a test's logging setup, which would send the logs of later tests to their stdout."""
