@@ -223,6 +223,24 @@ def test_of_your_own_checkout_a_command_sees_only_git_tools_and_what_is_listed(
 
 @needs_bwrap
 @pytest.mark.certifies(365)
+@pytest.mark.parametrize(
+    "layout",
+    [
+        "git -C seed worktree add -q ../own",
+        "git clone -q --separate-git-dir=elsewhere seed own",
+        "git clone -q --bare seed own/.bare; echo 'gitdir: ./.bare' > own/.git",
+        "git clone -q seed own; mv own/.git own/.data; ln -s .data own/.git",
+    ],
+)
+def test_git_finds_the_data_of_your_checkout_wherever_it_is(tmp_path, origin, layout) -> None:
+    sh(tmp_path, f"{layout}; echo key > own/.env.local; echo key > seed/.env.local")
+    script = "git fetch -q && git push -q origin HEAD:refs/heads/new && echo pushed"
+    script += f"; cat {tmp_path}/*/.env.local 2>&-"
+    assert Turns(tmp_path, script, repo="own", read=[]).said.split() == ["pushed"]
+
+
+@needs_bwrap
+@pytest.mark.certifies(365)
 def test_a_command_is_ended_at_its_limits(tmp_path, origin) -> None:
     hungry = f"{sys.executable} -Sc 'import signal; x = b\"x\" * 2**26; signal.pause()'"
     many = "for n in $(seq 30); do sleep 99 & done; wait"

@@ -30,6 +30,7 @@ from crewlet.agents.workspaces.caches import Caches
 from crewlet.agents.workspaces.checkout import LOST, SAVED, Checkout, Conflicts, Fetched, Origin
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials
+from crewlet.agents.workspaces.durable import common_dir
 from crewlet.agents.workspaces.follow import OwnNote
 from crewlet.agents.workspaces.git import GitFailed, folder_of
 from crewlet.agents.workspaces.merged import MergedWork, restart_branch
@@ -605,5 +606,5 @@ def _local(url: str) -> tuple[Path, ...]:
 
 def _written_by_a_push(url: str) -> list[Path]:
     """The parts of a repository on this machine that a push writes: not its hooks or config."""
-    folders = [path / ".git" if (path / ".git").is_dir() else path for path in _local(url)]
+    folders = map(common_dir, _local(url))
     return [folder / name for folder in folders for name in ("objects", "refs", "logs")]
