@@ -91,6 +91,26 @@ def test_an_amended_commit_that_takes_back_a_part_keeps_a_branch(shop):
     assert copy in shop.requests[KEY][-1]
 
 
+def test_an_amendment_that_was_not_pushed_keeps_a_branch_in_the_checkout(shop):
+    amended = in_checkout(shop, f"{BACK}; git commit -qam Less --amend; git rev-parse HEAD").strip()
+    squash(shop)
+    go_on(shop, KEY, "You are welcome.")
+    copy = f"{BRANCH}-at-{amended[:7]}"
+    assert in_checkout(shop, f"git branch --contains {amended}").split() == [copy]
+    assert copy in shop.requests[KEY][-1]
+
+
+def test_nobody_is_told_to_delete_a_branch_that_could_not_be_copied(shop):
+    squash(shop)
+    on_branch(shop, f"{BACK}; git commit -qam Less --amend")
+    amended = shop.git("dev", f"git rev-parse {BRANCH}")
+    shop.git("dev", f"git branch {BRANCH}-at-{amended[:7]}/in-the-way")
+    go_on(shop, KEY, "You are welcome.")
+    assert shop.git("dev", f"git rev-parse {BRANCH}") == amended
+    assert "could not be copied" in shop.requests[KEY][-1]
+    assert "Force your push" not in shop.requests[KEY][-1]
+
+
 def test_the_item_names_a_commit_that_the_squash_lacks(shop):
     on_branch(shop, f"{DEBUG}; git commit -qam Debug")
     shop.commit("dev", f"git merge -q --squash {BRANCH}~")

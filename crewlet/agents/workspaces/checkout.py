@@ -36,7 +36,7 @@ from crewlet.agents.workspaces.index import Index
 from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.lost import Split
 from crewlet.agents.workspaces.markers import added_markers
-from crewlet.agents.workspaces.merged import MergedWork
+from crewlet.agents.workspaces.merged import MergedWork, copy_name, rewritten_note
 from crewlet.agents.workspaces.replay import replay
 from crewlet.agents.workspaces.snapshot import SNAPSHOT, Snapshot
 from crewlet.agents.workspaces.tree import (
@@ -193,7 +193,11 @@ class Checkout:
         await asyncio.to_thread(refs.lend, tree.git_dir, _lent(fetched, upstream), **names)
         found = Found(head="", on=branch) if is_empty else await self._found(upstream, seen)
         work = self._merged_work(fetched)
+        copy = ""
         if work and found.on == branch and await work.outdates(found.head):
+            if await work.was_rewritten(found.head, f"--glob={PUSHED}*"):
+                copy = copy_name(branch, found.head)
+                await tree.git("update-ref", HEADS + copy, found.head)
             whole = await tree.fetch_lfs(upstream.target)
             moved = await self._leave_merged(work, upstream)
             head = await self._head()
@@ -209,6 +213,8 @@ class Checkout:
         lacks = await self._lacks(head, upstream)
         self.has_base = not lacks.base
         notes = list(notes_on(found, upstream, lacks, moved=moved))
+        if copy and moved:
+            notes.append(rewritten_note(f"the local branch {copy}"))
         if work and await work.outdates(head):
             notes.append(outdated_note(fetched.base, work.merge.head))
         if not whole:

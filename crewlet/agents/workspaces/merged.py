@@ -65,10 +65,10 @@ class MergedWork(Struct, frozen=True):
         has_merge = await self._contains(self.base, self.merge.commit)
         return has_merge and not await self._contains(tip, self.merge.commit)
 
-    async def was_rewritten(self, tip: str) -> bool:
+    async def was_rewritten(self, tip: str, *known: str) -> bool:
         """Whether `tip` has replaced merged commits. `rebased` loses what that has taken back."""
         has_head = await self._contains(tip, self.merge.head)
-        return not has_head and bool(await self.later_commits(tip))
+        return not has_head and bool(await self.later_commits(tip, *known))
 
     async def later_commits(self, tip: str, *known: str) -> list[str]:
         """Return those that were not merged and are not `known`, oldest first."""
@@ -133,18 +133,15 @@ async def restart_branch(
     tip = refs.get(HEADS + branch, "")
     if not await work.outdates(tip) or not (new := await work.rebased(tip, work.base)):
         return refs, []
-    notes = []
-    copy = f"{branch}-at-{tip[:7]}"
     try:
-        if not await work.is_on_base():
-            await repository.push(copy, "", tip)
-            notes.append(f"The base may lack some of the merged work. origin/{copy} keeps it.")
-        elif await work.was_rewritten(tip):
-            await repository.push(copy, "", tip)
-            notes.append(
-                f"The merged commits were rewritten later, and origin/{copy} keeps that version. "
-                "If it takes back a part of them, your checkout lacks that change."
-            )
+        notes = await _keep_copy(repository, branch, tip, work)
+    except GitFailed as error:
+        log.warning("merged_branch_not_copied", branch=branch, error=str(error))
+        return refs, [
+            f"origin/{branch} was merged, may have work that the base lacks, and could not be "
+            f"copied ({error}). Do not merge or overwrite it. Ask a person to rename that branch."
+        ]
+    try:
         await _replace(repository, branch, tip, new, is_empty=new == work.base)
     except GitFailed as error:
         log.warning("merged_branch_not_replaced", branch=branch, error=str(error))
@@ -160,6 +157,30 @@ async def restart_branch(
                 "on the current base, as the start of your new work."
             )
     return {**_without(refs, HEADS + branch), **await repository.fetch(branch)}, notes
+
+
+async def _keep_copy(repository: Repository, branch: str, tip: str, work: MergedWork) -> list[str]:
+    """Push a copy of the branch if its restart may lose something. Return notes."""
+    copy = copy_name(branch, tip)
+    if not await work.is_on_base():
+        note = f"The base may lack some of the merged work. origin/{copy} keeps it."
+    elif await work.was_rewritten(tip):
+        note = rewritten_note(f"origin/{copy}")
+    else:
+        return []
+    await repository.push(copy, "", tip)
+    return [note]
+
+
+def copy_name(branch: str, tip: str) -> str:
+    return f"{branch}-at-{tip[:7]}"
+
+
+def rewritten_note(copy: str) -> str:
+    return (
+        f"The merged commits were rewritten later, and {copy} keeps that version. "
+        "If it takes back a part of them, your checkout lacks that change."
+    )
 
 
 async def _replace(
