@@ -105,3 +105,8 @@ def test_a_merge_keeps_the_text_and_the_trailers_of_the_commits():
     assert message_of(row, "fix: add it", messages, [1]) == (
         f"Fixes #1, and fixes issue #2.\n\n* docs: say it\n\n{signed}\nBranch: b\nApproved-by: ada"
     )
+
+
+def test_an_agents_text_that_costs_more_than_its_length_becomes_code():
+    text = "> # a\nb\n" * 500 + "```\n@ada"
+    assert as_markdown(text) == f"````\n{text}\n````"

@@ -149,3 +149,17 @@ def test_no_word_is_lost(text) -> None:
         assert fitted(vendor, text).count("Z") == text.count("Z")
     parts = split_markdown(text, 24, len)
     assert "".join(parts).count("Z") >= text.count("Z") and all(len(one) <= 24 for one in parts)
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["> # a\nb\n" * 500, "a|" * 300 + "\n" + "-|" * 300 + "\nb" * 200],
+    ids=["quotations", "table"],
+)
+def test_a_text_that_costs_more_than_its_length_is_posted_as_code(text):
+    assert fitted("github", text) == f"```\n{text}\n```"
+
+
+def test_a_long_list_is_not_too_costly():
+    text = "\n".join(["- an entry"] * 11_000)
+    assert fitted("github", text) == text

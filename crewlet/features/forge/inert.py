@@ -13,7 +13,7 @@ from typing import Final
 from markdown_it.token import Token
 
 from crewlet.features.forge.markup import closed_by, closing_nothing
-from crewlet.features.outbound.markdown import MAX_DEPTH, parser, structure
+from crewlet.features.outbound.markdown import MAX_DEPTH, fenced_if_costly, parser, structure
 from crewlet.features.outbound.markdown import ZERO_WIDTH_SPACE as BREAK
 
 _ACTIVE: Final = re.compile(
@@ -44,7 +44,7 @@ def as_markdown(text: str) -> str:
 
     It must not start a post, where a forge may read front matter."""
     text = closing_nothing(text.replace(BREAK, "")).replace("<!-- crewlet:", "<!-- crewlet ")
-    text = _DRAWING.sub("text ", text.strip())
+    text = fenced_if_costly(_DRAWING.sub("text ", text.strip()))
     numbered = _ACTIVE.sub(lambda found: f"{found[0]}{BREAK}{found.start()}{BREAK}", text)
     tokens = parser(html=False).parse(numbered)
     is_too_deep = any(token.level >= MAX_DEPTH - 1 for token in tokens)

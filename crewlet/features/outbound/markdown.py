@@ -13,6 +13,7 @@ from markdown_it import MarkdownIt
 from markdown_it.rules_inline import StateInline
 from markdown_it.token import Token
 
+from crewlet.features.outbound.meter import TooCostlyError, add_meter
 from crewlet.features.outbound.splitting import Block
 
 MAX_DEPTH: Final = 40
@@ -29,11 +30,30 @@ ZERO_WIDTH_SPACE: Final = "\u200b"
 
 
 @cache
-def parser(*, html: bool) -> MarkdownIt:
+def parser(*, html: bool, metered: bool = False) -> MarkdownIt:
     options = {"html": html, "maxNesting": MAX_DEPTH, "inline_definitions": True}
     markdown = MarkdownIt("commonmark", options).enable(["table", "strikethrough"])
     markdown.inline.ruler.after("text", "address", _address)
+    if metered:
+        add_meter(markdown)
     return markdown
+
+
+def fenced_if_costly(text: str) -> str:
+    """Make code of a text that would hold the node for minutes. No word of it is lost."""
+    source = re.sub(r"\r\n?", "\n", text)
+    try:
+        for html in (False, True) if "<" in text else (False,):
+            markdown = parser(html=html, metered=True)
+            markdown.block.parse(source, markdown, {"allowance": len(source)}, [])
+    except TooCostlyError:
+        fence = _fence_for(text)
+        return f"{fence}\n{text}\n{fence}"
+    return text
+
+
+def _fence_for(body: str) -> str:
+    return "`" * max([3, *(len(run) + 1 for run in re.findall("`+", body))])
 
 
 def _address(state: StateInline, silent: bool) -> bool:
@@ -83,7 +103,7 @@ def _code(token: Token, lines: Sequence[str], gap: str) -> Block:
     """The parts of long code are fenced, and stand outside of any list or quote."""
     body = token.content.removesuffix("\n")
     source = "\n".join(lines)
-    fence = token.markup or "`" * max([3, *(len(run) + 1 for run in re.findall("`+", body))])
+    fence = token.markup or _fence_for(body)
     inside = body.count("\n") + 1 if token.content else 0
     if token.type == "fence" and not token.level and len(lines) < inside + 2:
         source += f"\n{fence}"

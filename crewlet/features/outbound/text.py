@@ -82,7 +82,7 @@ def _blocks(vendor: str, text: str, mentions: str) -> list[Block]:
 
 def _cleaned(text: str) -> str:
     text = re.sub("[\ud800-\udfff]", "?", text).replace("\x00", "")
-    return re.sub(r"\r\n?", "\n", text)
+    return markdown.fenced_if_costly(re.sub(r"\r\n?", "\n", text))
 
 
 def _inert(vendor: str, text: str) -> str:

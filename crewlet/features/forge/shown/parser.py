@@ -10,18 +10,11 @@ from markdown_it import MarkdownIt
 from markdown_it.rules_block import StateBlock, table
 from markdown_it.rules_inline import StateInline, backtick
 
-MAX_DEPTH: Final = 20
-MAX_TOKENS: Final = 50_000
-"""The parser fills each short row of a table with empty cells."""
+from crewlet.features.outbound.meter import add_meter
 
-MAX_STEPS: Final = 100_000
-"""Lines that the parser passes. For each of many short quotations, it may pass all later ones."""
+MAX_DEPTH: Final = 20
 
 _FOOTNOTE: Final = re.compile(r"(\[\^[^\]\n]{1,999}\]):[ \t]*")
-
-
-class TooCostlyError(Exception):
-    """The text needs more than MAX_TOKENS or MAX_STEPS."""
 
 
 class _Parser(MarkdownIt):
@@ -43,22 +36,12 @@ def parser() -> MarkdownIt:
     markdown = _Parser("commonmark", options).disable(["emphasis", "newline"])
     ends = ["paragraph", "reference", "blockquote"]
     markdown.block.ruler.before("table", "footnote", _footnote, {"alt": ends})
-    markdown.block.ruler.before("footnote", "meter", _meter, {"alt": ends})
+    add_meter(markdown)
     # On a forge, the start of any other block is no table's header.
     markdown.block.ruler.before("lheading", "late_table", table, {"alt": ends[:2]})
     markdown.inline.ruler.at("backticks", _code)
     markdown.inline.ruler.before("html_inline", "comment", _comment)
     return markdown
-
-
-def _meter(state: StateBlock, line: int, end: int, silent: bool) -> bool:
-    """A rule that matches nothing. The parser tries it wherever a block may begin or end."""
-    env = state.env
-    env["steps"] = env.get("steps", 0) + abs(line - env.get("line", 0))
-    env["line"] = line
-    if env["steps"] > MAX_STEPS or len(state.tokens) > MAX_TOKENS:
-        raise TooCostlyError
-    return False
 
 
 def _code(state: StateInline, silent: bool) -> bool:

@@ -12,7 +12,8 @@ from markdown_it.token import Token
 
 from crewlet.features.forge.shown import doubts
 from crewlet.features.forge.shown.page import BLOCK, LEFT_OUT
-from crewlet.features.forge.shown.parser import MAX_DEPTH, TooCostlyError, parser
+from crewlet.features.forge.shown.parser import MAX_DEPTH, parser
+from crewlet.features.outbound.meter import TooCostlyError
 
 _LABEL: Final = re.compile(r"\[([^\[\]]{1,999})\]:")
 _FOOTNOTE: Final = re.compile(r"\[\^[^\[\]\s]{1,999}\]")

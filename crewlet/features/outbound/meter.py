@@ -1,0 +1,36 @@
+"""Stops the Markdown parser on a text whose cost grows faster than its length. No I/O."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from markdown_it import MarkdownIt
+from markdown_it.rules_block import StateBlock
+
+MAX_TOKENS: Final = 50_000
+"""The parser fills each short row of a table with empty cells."""
+
+MAX_STEPS: Final = 100_000
+"""Lines that the parser passes. For each of many short quotations, it may pass all later ones."""
+
+
+class TooCostlyError(Exception):
+    """The text needs more than MAX_TOKENS or MAX_STEPS."""
+
+
+def add_meter(markdown: MarkdownIt) -> None:
+    """A number under `allowance` in the environment of a parse raises both limits."""
+    ruler = markdown.block.ruler
+    ends = ["paragraph", "reference", "blockquote"]
+    ruler.before(ruler.get_all_rules()[0], "meter", _meter, {"alt": ends})
+
+
+def _meter(state: StateBlock, line: int, end: int, silent: bool) -> bool:
+    """A rule that matches nothing. The parser tries it wherever a block may begin or end."""
+    env = state.env
+    env["steps"] = env.get("steps", 0) + abs(line - env.get("line", 0))
+    env["line"] = line
+    allowance = env.get("allowance", 0)
+    if env["steps"] > MAX_STEPS + allowance or len(state.tokens) > MAX_TOKENS + allowance:
+        raise TooCostlyError
+    return False
