@@ -64,3 +64,9 @@ def test_a_short_reply_to_a_quoted_question_is_words_also_above_the_nodes_senten
     quote = f"> It breaks the app. Shall I fix that?\n>\n> {OWN}\n\n"
     read = [read_comment(quote + one, (), (OWN,)) for one in ("yes please", "ok", "approve")]
     assert [one.meaning for one in read] == ["words", "words", "go-ahead"]
+
+
+def test_an_id_in_a_quoted_question_does_not_make_the_reply_a_yes():
+    quote = "> Shall I fix that first? If not, answer approval-0123456789.\n\n"
+    read = [read_comment(quote + one) for one in ("yes", "yes please", "yes approval-0123456789")]
+    assert [one.meaning for one in read] == ["words", "words", "yes"]

@@ -145,3 +145,10 @@ def test_the_state_decides_whether_a_person_is_told():
     for row, merge, lines, part in HINTS:
         told = "".join(one.text for one in hint.hints(row, thread(lines, merge=merge), ["ada"]))
         assert part in told if part else not told, lines
+
+
+def test_a_quoted_reply_with_a_hint_does_not_pass_for_the_request():
+    row = replace(ASKING, pull=None)
+    [told] = hint.hints(row, thread("bob: It breaks", REQUEST), ["ada"])
+    reply = f"> Say so if I should fix that.\n>\n> {told.text}\n\nyes"
+    assert last_effect(row, f"bob: It breaks | ada: {reply}") == "words"

@@ -35,6 +35,7 @@ _STYLED: Final = re.compile(
 _PLAIN_YES: Final = re.compile(r"(?:yes|approved?)[\s.!]*", re.IGNORECASE)
 _NO: Final = re.compile(r"no[ \t]*(?:$|[.!,:;\n]\s*(.*))", re.IGNORECASE | re.DOTALL)
 
+_COMMAND: Final = re.compile(r"crewlet[\s>]+approve[\s>]+[\w-]+")
 _ELLIPSIS: Final = re.compile(r"\. ?\.|\u2026")
 _IGNORED: Final = re.compile(r"[\s.,!:\ufe0f\U0001f3fb-\U0001f3ff]+")
 _PHRASE: Final = re.compile(
@@ -92,7 +93,7 @@ def read_comment(
         meaning = "go-ahead" if "approve" in _unstyled(own).lower() else "yes"
     else:
         meaning = _by_phrases(own, for_tool=for_tool)
-        if meaning != "go-ahead" and not plain.run_id and has_question(quoted):
+        if meaning != "go-ahead" and not RUN_ID.search(own) and has_question(quoted):
             meaning = "words"  # an agent's question can end with a sentence of the node
     if meaning in ("go-ahead", "yes"):
         return Reading(meaning, "", plain.run_id)
@@ -112,7 +113,8 @@ def _is_for_others(
 def _is_nodes(quoted: str, own_posts: Collection[str]) -> bool:
     """A quotation has a part of the post. An e-mail has all of it, and a footer."""
     if requests := set(RUN_ID.findall(quoted)):
-        return len(requests) == 1
+        # An agent's reply can end with that command. A request also says how to refuse.
+        return len(requests) == 1 and bool(RUN_ID.search(_COMMAND.sub("", quoted)))
     quote = _letters(quoted)
     posts = filter(None, map(_letters, own_posts))
     is_part = bool(quote) and "?" not in quoted
