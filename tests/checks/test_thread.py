@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.features.approvals.grammar import has_question, read_comment
-from crewlet.features.checks.machine import hint, inputs, rules, stored
-from crewlet.features.checks.machine.pull import Head, Pull
+from crewlet.features.checks.machine import hint, inputs, pull_inputs, rules, stored
+from crewlet.features.checks.machine.pull import Head, Pull, PullRequest
 from crewlet.features.checks.machine.row import NEVER
 from crewlet.features.checks.machine.thread import Asked, Post, Thread, effects
 from crewlet.features.checks.machine.verdict import Finding
@@ -152,3 +152,10 @@ def test_a_quoted_reply_with_a_hint_does_not_pass_for_the_request():
     [told] = hint.hints(row, thread("bob: It breaks", REQUEST), ["ada"])
     reply = f"> Say so if I should fix that.\n>\n> {told.text}\n\nyes"
     assert last_effect(row, f"bob: It breaks | ada: {reply}") == "words"
+
+
+def test_work_that_was_set_back_no_longer_needs_a_review_that_was_dismissed():
+    row = replace(IN_CI, state="passed", claim="", pull=PROTECTED.pull)
+    found = PullRequest(number=2, head=row.head, base=row.base)
+    seen = pull_inputs.Seen(at=at(20), found=found, base="base")
+    assert not rules.step(row, seen).pull.needs_review

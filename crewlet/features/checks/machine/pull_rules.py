@@ -33,6 +33,7 @@ from crewlet.features.checks.machine.snapshot import (
     head_of,
     pull_of,
     with_head,
+    with_needs,
     with_pull,
 )
 from crewlet.features.checks.machine.transitions import (
@@ -204,6 +205,7 @@ def _seen(row: Landing, given: pull_inputs.Seen) -> Landing:
 def _only_reviews(row: Landing, seen: pull_inputs.Seen) -> Landing:
     """The work has passed, but is not left to its pull request. Only an approval moves it on."""
     if seen.found.head == row.head:
+        row = with_needs(row, seen)
         return with_pull(with_reviews(row, seen, (row.head, *head_of(row).earlier)), due="")
     approved = (one.commit for one in seen.reviews if one.approves and not one.is_agents)
     return with_pull(row, due="fetch" if seen.found.head in approved else "")

@@ -55,7 +55,7 @@ def after_reading(row: Landing, seen: Seen) -> Landing:
     row = with_pull(row, due="", lacks_approval=lacks_approval, is_rebased=seen.is_rebased)
     if head_of(row).queued_since is None:
         row = replace(row, reason="")
-    row = _with_needs(row, seen)
+    row = with_needs(row, seen)
     for line in LINES:
         if (decided := line(row, seen)) is not None:
             return decided
@@ -75,7 +75,7 @@ def _as_ruled(row: Landing, seen: Seen) -> Landing:
             return for_person(row, "a person to merge it")
 
 
-def _with_needs(row: Landing, seen: Seen) -> Landing:
+def with_needs(row: Landing, seen: Seen) -> Landing:
     why = ""
     if people := [one.by for one in seen.reviews if not one.approves and not one.is_agents]:
         why = f"`{people[0]}` has requested changes, and must review it again"
