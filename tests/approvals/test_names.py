@@ -10,7 +10,17 @@ from crewlet.features.approvals.names import own_names_in
 from crewlet.sources import registry
 from tests.approvals.test_acts import NOW
 
-COMPANY = parse_company("{name: O, roles: [{name: dev, contact: {slack_user_id: U0DEV}}]}")
+pytestmark = pytest.mark.quick
+
+COMPANY = parse_company(
+    "{name: O, roles: [{name: dev, contact: {slack_user_id: U0DEV, mattermost_user_id: d1}}]}"
+)
+
+
+def meaning_of(found):
+    body = {"notification": msgspec.to_builtins(found), "why": "addressed"}
+    event = Event.new(types.EXTERNAL_NOTIFICATION, at=NOW, trace=Trace.root(), body=body)
+    return read_comment(found.body, own_names_in(event, found.body, COMPANY, "dev")).meaning
 
 
 @pytest.mark.parametrize(("user", "meaning"), [("U0DEV", "go-ahead"), ("U0BOB", "words")])
@@ -21,6 +31,26 @@ def test_a_mention_in_a_direct_message(user, meaning):
     payload = {"type": "event_callback", "event": message, "authorizations": [receiver]}
     (found,) = registry.find("slack").parse({}, payload)
     assert "U0DEV" in found.addressed
-    body = {"notification": msgspec.to_builtins(found), "why": "addressed"}
-    event = Event.new(types.EXTERNAL_NOTIFICATION, at=NOW, trace=Trace.root(), body=body)
-    assert read_comment(text, own_names_in(event, text, COMPANY, "dev")).meaning == meaning
+    assert meaning_of(found) == meaning
+
+
+@pytest.mark.parametrize("kind", ["D", "G"], ids=["pair", "group"])
+@pytest.mark.parametrize(
+    ("mention", "ids", "meaning"),
+    [
+        ("@Robot", {"robot": "d1"}, "go-ahead"),
+        ("@dev", {}, "go-ahead"),
+        ("", {}, "go-ahead"),
+        ("@bob", {"bob": "b1"}, "words"),
+        ("@bob", {}, "words"),
+        ("`@bob`", {}, "words"),
+        ("@here", {}, "words"),
+    ],
+)
+def test_a_mention_in_a_direct_message_on_mattermost(kind, mention, ids, meaning):
+    post = {"id": "p1", "channel_id": "c1", "user_id": "a1", "message": f"{mention} merge it"}
+    data = {"post": post, "channel_type": kind, "channel_name": "a1__d1", "mentions": '["d1"]'}
+    frame = {"event": "posted", "data": data, "crewlet": {"user_ids": ids}}
+    (found,) = registry.find("mattermost").parse({}, frame)
+    assert "d1" in found.addressed
+    assert meaning_of(found) == meaning

@@ -8,7 +8,7 @@ from crewlet.company import Company, Seat
 from crewlet.events import Event
 from crewlet.features.approvals.grammar import names_in
 from crewlet.inbound.recipients import seat_of
-from crewlet.sources import Notification
+from crewlet.sources import Notification, mattermost_posts
 from crewlet.sources.native import NODE
 
 
@@ -29,7 +29,10 @@ def own_names_in(event: Event, said: str, company: Company, handle: str) -> set[
         return own_names(company, handle)
     if found := event.value("notification", Notification, None):
         seat = company.seat(handle)
-        others = (one for one in found.addressed if seat_of(found, company, one) != seat)
+        others = [one for one in found.addressed if seat_of(found, company, one) != seat]
+        # Mattermost's text has names where `addressed` has ids, so any other may be the one named.
+        if found.source == "mattermost" and (others or not mattermost_posts.mentioned(said)):
+            return own_names(company, handle)
         mentioned -= {one.casefold() for one in others}
     return own_names(company, handle, *mentioned)
 
