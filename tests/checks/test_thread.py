@@ -102,6 +102,16 @@ def test_a_short_comment_is_for_the_node_only_in_a_quiet_thread():
 
 
 @pytest.mark.certifies(1501)
+@pytest.mark.parametrize("row", [ASKING, IN_CI], ids=["asking", "in-ci"])
+@pytest.mark.parametrize("words", ["dev: I can fix that.", "first: Done. Shall I fix that?"])
+def test_a_bare_yes_does_not_rest_on_a_review_that_has_not_counted(row, words):
+    lines = f"{words} | ada: (approves) | ada: yes"
+    assert last_effect(row, lines) == "words"
+    (told,) = hint.hints(row, thread(lines), ["ada"])
+    assert told.step == hint.BY_COMMENT
+
+
+@pytest.mark.certifies(1501)
 def test_a_comment_answers_neither_a_later_request_nor_past_another():
     assert last_effect(ASKING, "ada: yes", replace(REQUEST, since=at(11))) == "courtesy"
     assert last_effect(ASKING, "ada: approve", REQUEST, replace(REQUEST, run_id="x")) == "answer"

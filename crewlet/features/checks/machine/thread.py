@@ -111,6 +111,8 @@ def _effect(row: Landing, thread: Thread, earlier: Effects, post: Post) -> Comme
         return "courtesy" if is_courtesy else "words"
     if post.meaning == "go-ahead" and post.is_approver:
         return "yes" if was_shown(row, post.at) else "words"
+    if post.meaning == "yes":
+        earlier = _without_unused_reviews(row, earlier)
     if not _is_quiet(row, thread, earlier, post.by):
         return "words"
     if is_answer:
@@ -155,6 +157,12 @@ def was_shown(row: Landing, at: datetime) -> bool:
 
 def _is_quiet(row: Landing, thread: Thread, earlier: Effects, person: str) -> bool:
     return not _has_new_words(row, thread, earlier) and not _has_new_question(earlier, person)
+
+
+def _without_unused_reviews(row: Landing, earlier: Effects) -> Effects:
+    """Such an approval may never count, as for an earlier commit, so no bare yes rests on it."""
+    used = (None, *(row.pull.used_reviews if row.pull else ()))
+    return [(post, does) for post, does in earlier if not post.is_approval or post.review in used]
 
 
 def _was_always_quiet(earlier: Effects) -> bool:
