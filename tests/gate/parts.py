@@ -80,7 +80,11 @@ PARTS = (
         "outside",
         minutes=127,
         lane=2,
-        commands=('python -m tests.real -rfEs --certified="$RESULTS/outside.certified"',),
+        # Each file stays with one worker, because some have fixed ports.
+        commands=(
+            "python -m tests.real -n 2 --dist loadfile -rfEs "
+            '--certified="$RESULTS/outside.certified"',
+        ),
         needs=(SANDBOX, "tinyproxy -v", "python -m tests.real.parts"),
     ),
     Part(
