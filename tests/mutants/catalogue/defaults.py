@@ -152,7 +152,7 @@ def a_home_below_programs_is_shown(patch: Patches) -> None:
 @TIER.fault(f"{REACH}[False]", lines=(365, 1651))
 def a_persons_whole_checkout_is_shown(patch: Patches) -> None:
     """A command reads the keys in the ignored files of `repo`."""
-    patch.set(turn_workspace, "_git_folder", lambda repository: repository)
+    patch.set(turn_workspace, "_git_data", lambda repositories: repositories)
 
 
 @TIER.fault(f"{REACH}[False]", lines=(1651,))
