@@ -58,7 +58,7 @@ JUDGED: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed"
 
 MAX_EARLIER: Final = 100
 
-FOREIGN: Final = "It has commits of a person, so a person decides."
+FOREIGN: Final = sentences.FOREIGN
 
 
 def passed(row: Landing, given: Passed) -> Landing:

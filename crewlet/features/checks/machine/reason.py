@@ -80,7 +80,8 @@ def _need_for_a_yes(row: Landing, facts: Facts) -> Offer | None:
     if row.yes_ended:
         doubt = "" if facts.doubt == sentences.DISCUSSED else facts.doubt
         return Offer(f"{row.yes_ended} {doubt}".strip())
-    if row.foreign == row.head and not (facts.doubt or row.is_claimed):
+    is_about_the_push = facts.doubt == sentences.FOREIGN if facts.doubt else not row.is_claimed
+    if row.foreign == row.head and is_about_the_push:
         return Offer(sentences.pushed_by_person(row.head))
     if why := facts.doubt or (row.needs_person if facts.merge == "auto" else ""):
         return Offer(why)

@@ -30,6 +30,7 @@ OPENED_EARLY: Final = (
     "Its pull request was opened before the agent called it finished, so a person decides."
 )
 HAS_WITHDRAWN_WORK: Final = "It has the work of an item that was closed, so a person decides."
+FOREIGN: Final = "It has commits of a person, so a person decides."
 DISCUSSED: Final = "A person has commented on the pull request, and decides."
 BRANCH_DELETED: Final = "Its branch was deleted, so a person decides."
 
