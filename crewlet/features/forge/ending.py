@@ -50,10 +50,18 @@ async def ending_of(visit: Visit, found: PullRequest) -> Ended:
 
 
 async def _work_of(repository: Repository, row: Landing, merge: MergeRecord) -> Work:
-    is_fast_forward = merge.commit == merge.head
-    base = row.work.start if is_fast_forward and row.work.start else f"{merge.commit}^"
+    base = await _base_before(repository, row, merge)
     files = await changes_between(repository.clone.path, base, merge.head)
     branch = Branch(
         name=row.branch, head=merge.head, base=base, files=files, unpushed=row.work.unpushed
     )
     return await work_on(branch, row.seat, repository)
+
+
+async def _base_before(repository: Repository, row: Landing, merge: MergeRecord) -> str:
+    """A fast-forward leaves no trace of it, and later work starts at the merged commits."""
+    if merge.commit == merge.head:
+        for base in filter(None, (row.work.start, row.pull.compared.base if row.pull else "")):
+            if await repository.has(base) and not await repository.contains(base, merge.head):
+                return base
+    return f"{merge.commit}^"
