@@ -83,6 +83,10 @@ def merged_during_a_turn(team, *, turn_ends):
     def hide_the_merge(request, send):
         return httpx.Response(502) if "/api/" in request.url.path else send(request)
 
+    def delay_the_reply(request, send):
+        is_reply = request.method == "POST" and b"Added." in request.content
+        return httpx.Response(502) if is_reply else send(request)
+
     def merge_first(key):
         forge.fault = hide_the_merge
         forge.merge(pull)
@@ -97,8 +101,11 @@ def merged_during_a_turn(team, *, turn_ends):
     team.wait(has_pushed.is_set)
     if turn_ends:
         team.after(key, 2)
-    forge.fault = None
+    forge.fault = delay_the_reply
     team.wait(lambda: "Merged into main" in str(team.comments(key)))
+    forge.fault = None
+    if turn_ends:
+        team.wait(lambda: "Added." in str(forge.comments(pull)))
     team.after(key, 2)
     return key, issue
 
@@ -112,5 +119,6 @@ def shows_a_late_commit_as_not_merged(team, key):
     assert shown["commit_count"] == 2
     assert sentence in shown["check"]["text"]
     assert str(team.comments(key)).count(sentence) == 1
-    assert str(team.forge.comments(team.pull(key))).count(sentence) == 1
+    posts = str(team.forge.comments(team.pull(key)))
+    assert posts.count(sentence) == 1, posts
     assert team.on_main("e.txt") == ""

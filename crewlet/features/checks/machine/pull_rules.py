@@ -270,6 +270,9 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
         row = replace(row, refused_at=_closed_at(row, given))
         return row if row.state in ENDED else withdrawn(row)
     check = row.check
+    if given.late and check is not None and not row.source.verdict:
+        # The turn's answer may not be on the forge yet, and is not about this merge.
+        row = replace(row, source=replace(row.source, verdict=check.text))
     if check is None or check.head != found.head:
         text = f"Not checked: the node has no verdict on {found.head[:7]}."
         if given.late and given.late == row.head:  # which has replaced any verdict on that commit

@@ -97,7 +97,7 @@ class Source(Struct, frozen=True, kw_only=True):
 
     `step` is equal in all attempts of that turn. `is_trusted`: only insiders woke it. `posts`: its
     answer is posted. `sent_back` counts the failures that it got. `verdict` is the text of its
-    verdict, if the row has kept that on earlier work."""
+    verdict, if the row has that on other work."""
 
     origin: Origin = Origin(turn_id="")
     conversation: str = ""
