@@ -40,6 +40,8 @@ BROWSER = "chromium --version"
 NAMESPACES = "ip netns add crewlet-gate && ip netns delete crewlet-gate"
 HISTORY = f"git cat-file -e {LAST_RELEASE}"
 FUZZING = "tests/api/test_real_node.py::test_schemathesis_finds_no_answer_that_breaks_the_document"
+ON_DEFAULT_PORT = "tests/real/test_deployment.py"
+"""It runs alone, because any other node takes that port if it is free."""
 LONG = "-m 'long and not campaign' --timeout=1200"
 FAULTS = (
     "--kills 200 --stops 100 --partitions 50 --broker-kills 20 --broker-stops 10 "
@@ -82,7 +84,8 @@ PARTS = (
         lane=2,
         # Each file stays with one worker, because some have fixed ports.
         commands=(
-            "python -m tests.real -n 2 --dist loadfile -rfEs "
+            f"python -m tests.real -rfEs {ON_DEFAULT_PORT}",
+            f"python -m tests.real -n 2 --dist loadfile -rfEs --deselect {ON_DEFAULT_PORT} "
             '--certified="$RESULTS/outside.certified"',
         ),
         needs=(SANDBOX, "tinyproxy -v", "python -m tests.real.parts"),
