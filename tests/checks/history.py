@@ -127,7 +127,8 @@ class Play:
         id = len(self.history)
         self.reviews = (Review(by=WRITER, commit=self.row.head, approves=True, id=id, at=self.now),)
         post = Post(by=WRITER, at=self.now, place=PLACES.index("pull"), review=id)
-        self.uncopied += [replace(post, meaning="courtesy", is_approval=True), *[post] * has_words]
+        approval = replace(post, meaning="courtesy", is_approval=True, commit=self.row.head)
+        self.uncopied += [approval, *[post] * has_words]
 
     def _poll(self):
         self._note(*["polled"] * bool(self.uncopied))

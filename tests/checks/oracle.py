@@ -40,7 +40,6 @@ class Oracle:
         self.auto_asks = self.auto_may_ask = False
         self.questioned = set()
         self.unpolled = []
-        self.quiet_by_review = set()
         self.is_out_of_order = False
         self._commit()
 
@@ -61,18 +60,7 @@ class Oracle:
         elif self.unpolled and (event.place or event.what in COMMANDS):
             self.is_out_of_order |= not SHORT.isdisjoint([event.what, *self.unpolled])
 
-    def _note_review(self, event):
-        """A review counts at the next rest, so a bare yes that relies on it can overtake it."""
-        if "review" in event.what:
-            people = (APPROVER, WRITER, UNKNOWN)
-            self.quiet_by_review |= {one for one in people if not self._is_quiet(one)}
-        elif event.what == "rest":
-            self.quiet_by_review.clear()
-        elif event.what == "yes" and event.by in self.quiet_by_review:
-            self.is_out_of_order |= self._is_quiet(event.by)
-
     def read(self, event):
-        self._note_review(event)
         if event.what != "told":
             self._note_order(event)
         if event.what in MEANINGS:

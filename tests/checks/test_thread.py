@@ -47,12 +47,12 @@ def thread(lines, *requests, merge="ask"):
     for number, line in enumerate(lines.split(" | "), 1):
         by, _, text = line.partition(": ")
         read = read_comment(text)
-        is_review = text == "(approves)"
+        commit = {"(approves)": "a", "(approves the commit before)": "z"}.get(text)
         post = Post(by=by, at=at(10 * number), meaning=read.meaning, run_id=read.run_id)
         post = replace(post, asks=has_question(text), is_approver=by == "ada")
         post = replace(post, turn=by) if by in ("first", "dev") else replace(post, place=2)
-        post = replace(post, is_approval=True, review=number) if is_review else post
-        posts.append(post if is_review or by == "carol" else replace(post, position=number))
+        post = replace(post, is_approval=True, review=number, commit=commit) if commit else post
+        posts.append(post if commit or by == "carol" else replace(post, position=number))
     return Thread(posts=tuple(posts), now=at(99), requests=requests, merge=merge)
 
 
@@ -104,8 +104,10 @@ def test_a_short_comment_is_for_the_node_only_in_a_quiet_thread():
 @pytest.mark.certifies(1501)
 @pytest.mark.parametrize("row", [ASKING, IN_CI], ids=["asking", "in-ci"])
 @pytest.mark.parametrize("words", ["dev: I can fix that.", "first: Done. Shall I fix that?"])
-def test_a_bare_yes_does_not_rest_on_a_review_that_has_not_counted(row, words):
-    lines = f"{words} | ada: (approves) | ada: yes"
+def test_a_bare_yes_rests_only_on_a_review_of_the_waiting_commit(row, words):
+    in_quiet_thread = last_effect(row, "ada: yes")
+    assert last_effect(row, f"{words} | ada: (approves) | ada: yes") == in_quiet_thread
+    lines = f"{words} | ada: (approves the commit before) | ada: yes"
     assert last_effect(row, lines) == "words"
     (told,) = hint.hints(row, thread(lines), ["ada"])
     assert told.step == hint.BY_COMMENT

@@ -3,12 +3,15 @@ forms; tests/real/test_objections.py uses those pages."""
 
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
 from actors.system import run_virtual
+from crewlet.features.checks.machine.pull import Pull
 from crewlet.features.forge.client import Forge
 from crewlet.features.forge.edits import take_edits
+from crewlet.features.forge.reading import _past_approvals
 from crewlet.features.polling.poller import RepositoryPoller
 
 pytestmark = [pytest.mark.quick, pytest.mark.certifies(1534)]
@@ -112,3 +115,13 @@ def test_a_read_from_before_an_edit_is_no_further_edit():
 def test_a_new_request_for_a_review_replaces_only_an_approval(verdict, stands):
     listed = [post(1, "ada", "", 0, state=state) for state in (verdict, "REQUEST_REVIEW")]
     assert bool(Forge.verdicts_in(listed)) == stands
+
+
+@pytest.mark.parametrize(
+    ("later", "ended"), [("REQUEST_REVIEW", [0]), ("REQUEST_CHANGES", [0]), ("COMMENT", [])]
+)
+def test_an_approval_that_ends_before_it_has_counted_is_past(later, ended):
+    listed = [post(id, "ada", "", id, state=state) for id, state in enumerate(["APPROVED", later])]
+    people = SimpleNamespace(standing=AsyncMock(return_value="writer"))
+    past = run_virtual(lambda: _past_approvals(people, SimpleNamespace(pull=Pull()), listed))
+    assert [one.id for one in past] == ended

@@ -122,12 +122,14 @@ async def _past_approvals(
     people: People, row: Landing, listed: Sequence[Payload]
 ) -> tuple[Review, ...]:
     """GitHub does not say whether a dismissed review has approved."""
+    approving = {one.by for one in Forge.verdicts_in(listed) if one.approves}
     found = []
     for one in listed:
         review = review_of(one)
-        was_dismissed = is_dismissed(one) and one.get("state") in ("APPROVED", "DISMISSED")
+        has_ended = is_dismissed(one) or review.by not in approving
+        was_approval = has_ended and one.get("state") in ("APPROVED", "DISMISSED")
         if review.id in pull_of(row).used_reviews or (
-            was_dismissed and await people.standing(review.by) == "writer"
+            was_approval and await people.standing(review.by) == "writer"
         ):
             found.append(review)
     return tuple(found)

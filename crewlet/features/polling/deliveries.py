@@ -72,6 +72,7 @@ def of_gitea(entry: Payload, reviews: Sequence[Payload]) -> Payload:
         review = next((one for one in reviews if one.get("id") == entry.get("review_id")), {})
         state = fields.text(review, "state").lower()
         new |= {"state": _VERDICTS.get(state, state), "submitted_at": entry.get("created_at")}
+        new["commit_id"] = review.get("commit_id")
     return new
 
 

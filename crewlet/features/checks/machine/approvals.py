@@ -27,9 +27,9 @@ def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
     pull = row.pull
     assert pull is not None
     approvals = {one.id: one for one in seen.reviews if one.approves and not one.is_agents}
-    # One that was dismissed before it counted is used too, or the thread would wait for it.
-    dismissed = (one.id for one in seen.past_approvals if one.id not in pull.used_reviews)
-    used = (*dismissed, *pull.used_reviews)[-MAX_USED:]
+    # One that has ended before it counted is used too, or the thread would wait for it.
+    ended = (one.id for one in seen.past_approvals if one.id not in pull.used_reviews)
+    used = (*ended, *pull.used_reviews)[-MAX_USED:]
     row = replace(row, pull=replace(pull, used_reviews=used))
     unused = [one for one in approvals.values() if one.id not in used and one.commit in commits]
     if row.yes is not None and row.yes.review is not None:

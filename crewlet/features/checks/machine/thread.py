@@ -15,6 +15,7 @@ from msgspec import Struct
 
 from crewlet.features.approvals.grammar import Meaning
 from crewlet.features.checks.machine.row import MERGEABLE, Landing
+from crewlet.features.checks.machine.snapshot import head_of
 from crewlet.features.checks.machine.yes import CommentEffect, Yes
 
 TAKEN_WITHIN: Final = timedelta(minutes=10)
@@ -43,6 +44,8 @@ class Post(Struct, frozen=True, kw_only=True):
     is_approval: bool = False
     """It is a yes that is no comment: a writer's approving `review`, a command or a button."""
     review: int | None = None
+    commit: str = ""
+    """The commit that such a review approves."""
 
 
 class Asked(Struct, frozen=True, kw_only=True):
@@ -112,7 +115,7 @@ def _effect(row: Landing, thread: Thread, earlier: Effects, post: Post) -> Comme
     if post.meaning == "go-ahead" and post.is_approver:
         return "yes" if was_shown(row, post.at) else "words"
     if post.meaning == "yes":
-        earlier = _without_unused_reviews(row, earlier)
+        earlier = [(one, does) for one, does in earlier if not _is_for_other_work(row, one)]
     if not _is_quiet(row, thread, earlier, post.by):
         return "words"
     if is_answer:
@@ -159,10 +162,11 @@ def _is_quiet(row: Landing, thread: Thread, earlier: Effects, person: str) -> bo
     return not _has_new_words(row, thread, earlier) and not _has_new_question(earlier, person)
 
 
-def _without_unused_reviews(row: Landing, earlier: Effects) -> Effects:
-    """Such an approval may never count, as for an earlier commit, so no bare yes rests on it."""
-    used = (None, *(row.pull.used_reviews if row.pull else ()))
-    return [(post, does) for post, does in earlier if not post.is_approval or post.review in used]
+def _is_for_other_work(row: Landing, post: Post) -> bool:
+    """Whether it approves another commit than the one that waited. No bare yes rests on that."""
+    if not post.is_approval or post.review is None or is_rows_yes(row, post):
+        return False
+    return _was_waiting(row, post) and post.commit not in (row.head, *head_of(row).earlier)
 
 
 def _was_always_quiet(earlier: Effects) -> bool:
