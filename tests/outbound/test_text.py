@@ -77,6 +77,7 @@ def test_each_vendor_gets_its_markup_and_code_stays_as_written(vendor, text, sen
         ("mattermost", "@Here _@all_ @allen a@all.io", "@\u200bHere _@\u200ball_ @allen a@all.io"),
         ("mattermost", "\\`@all`", "\\`@\u200ball`"),
         ("gitlab", "ok\r\n/merge\n /close now\n/usr/bin", "ok\n\\/merge\n \\/close now\n/usr/bin"),
+        ("gitlab", "a <!-- ` ---> @all `", "a <!-- ` ---> @\u200ball `"),
         ("gitlab", "- ```\n/merge", "- ```\n\\/merge"),
         ("gitlab", ">>>\n```\n>>>\n/merge\n```", ">>>\n```\n>>>\n\\/merge\n```"),
         ("jira", "[~ann] {html} \\\\[x] [a](~ann)", "\\[\\~ann] \\{html} &#92;\\[x] a (\\~ann)"),

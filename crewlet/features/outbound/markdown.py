@@ -34,6 +34,8 @@ def parser(*, html: bool, metered: bool = False) -> MarkdownIt:
     options = {"html": html, "maxNesting": MAX_DEPTH, "inline_definitions": True}
     markdown = MarkdownIt("commonmark", options).enable(["table", "strikethrough"])
     markdown.inline.ruler.after("text", "address", _address)
+    if html:
+        markdown.inline.ruler.before("html_inline", "comment", html_comment)
     if metered:
         add_meter(markdown)
     return markdown
@@ -63,6 +65,18 @@ def _address(state: StateInline, silent: bool) -> bool:
     if not silent:
         state.pending += found[0]
     state.pos = found.end()
+    return True
+
+
+def html_comment(state: StateInline, silent: bool) -> bool:
+    """The parser's own rule misses the ending `--->`, and then takes quadratic time."""
+    if not state.src.startswith("<!--", state.pos):
+        return False
+    end = state.src.find("-->", state.pos + 2)
+    kind, end = ("text", state.pos + 1) if end < 0 else ("html_inline", end + 3)
+    if not silent:
+        state.push(kind, "", 0).content = state.src[state.pos : end]
+    state.pos = end
     return True
 
 

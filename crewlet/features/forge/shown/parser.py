@@ -10,6 +10,7 @@ from markdown_it import MarkdownIt
 from markdown_it.rules_block import StateBlock, table
 from markdown_it.rules_inline import StateInline, backtick
 
+from crewlet.features.outbound.markdown import html_comment
 from crewlet.features.outbound.meter import add_meter
 
 MAX_DEPTH: Final = 20
@@ -40,7 +41,7 @@ def parser() -> MarkdownIt:
     # On a forge, the start of any other block is no table's header.
     markdown.block.ruler.before("lheading", "late_table", table, {"alt": ends[:2]})
     markdown.inline.ruler.at("backticks", _code)
-    markdown.inline.ruler.before("html_inline", "comment", _comment)
+    markdown.inline.ruler.before("html_inline", "comment", html_comment)
     return markdown
 
 
@@ -51,18 +52,6 @@ def _code(state: StateInline, silent: bool) -> bool:
         return False
     if len(state.tokens) > count:
         state.tokens[-1].content = state.src[start : state.pos]
-    return True
-
-
-def _comment(state: StateInline, silent: bool) -> bool:
-    """The parser's own rule misses the ending `--->`, and then takes quadratic time."""
-    if not state.src.startswith("<!--", state.pos):
-        return False
-    end = state.src.find("-->", state.pos + 2)
-    kind, end = ("text", state.pos + 1) if end < 0 else ("html_inline", end + 3)
-    if not silent:
-        state.push(kind, "", 0).content = state.src[state.pos : end]
-    state.pos = end
     return True
 
 
