@@ -7,7 +7,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import inputs, pull_inputs, rules, snapshot
+from crewlet.features.checks.machine import inputs, pull_inputs, rules, sentences, snapshot
 from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.pull import Comparison, Job, MergeResult, PullRequest, Review
 from crewlet.features.checks.machine.row import (
@@ -19,6 +19,7 @@ from crewlet.features.checks.machine.row import (
     Wake,
     new_landing,
 )
+from crewlet.features.checks.machine.transitions import with_check
 from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.machine.yes import Remark
 from crewlet.features.forge.description import END, body_of
@@ -379,3 +380,24 @@ def test_an_item_that_is_filed_for_the_work_makes_no_claim():
     story.give(pull_inputs.Filed(Item("E-2", "2", "done")))
     assert story.read() == ""
     assert story.count(Ask) == 1
+
+
+@pytest.mark.quick
+def test_a_request_names_the_commit_of_a_person():
+    story = Story()
+    story.fetch("1234567", doubt=sentences.FOREIGN)
+    story.passes()
+    story.read()
+    assert story.count(Ask) == 1
+    assert "A person has pushed 1234567" in story.row.check.text
+
+
+@pytest.mark.quick
+def test_a_turn_whose_commit_came_late_keeps_its_own_verdict():
+    story = Story()
+    story.push("b")
+    story.row = with_check(story.row, replace(story.row.check, text="It passed."))
+    merged = story.found(state="merged", head="a", merge="s")
+    story.give(pull_inputs.Ended(merged, late="b", note="It came late."))
+    assert "It came late." in story.row.check.text
+    assert story.row.source.verdict == "It passed."
