@@ -99,6 +99,12 @@ def test_an_amendment_that_was_not_pushed_keeps_a_branch_in_the_checkout(shop):
     assert in_checkout(shop, f"git branch --contains {amended}").split() == [copy]
     assert copy in shop.requests[KEY][-1]
 
+    go_on(shop, KEY, *work(DEBUG))
+    assert "level=debug" in settings(shop)
+    workspaces = shop.host.workspaces()
+    [(path, record)] = workspaces.records("dev").items()
+    assert shop.on_node(workspaces.unpushed(path, record)) == "1 commit"
+
 
 def test_nobody_is_told_to_delete_a_branch_that_could_not_be_copied(shop):
     squash(shop)

@@ -307,21 +307,24 @@ class Checkout:
     def _refusal_file(self) -> Path:
         return self.path.with_suffix(".refusal")
 
-    async def unpushed(self) -> str:
-        """Describe the work that exists only here; empty if there is none."""
+    async def unpushed(self, *, with_copies: bool = False) -> str:
+        """Describe the work that exists only here; empty if there is none.
+
+        The node's copies of amended commits must be kept, but no turn has to push them."""
         tree = await self._reclaimed()
         has_submodules = await self._index.has_submodules(tree)
         found = (
             (await tree.changed_files(), "changed file"),
-            (await self._unpushed_commits(tree), "commit"),
+            (await self._unpushed_commits(tree, with_copies=with_copies), "commit"),
             (await submodules.with_work(tree) if has_submodules else 0, "submodule"),
             (len(await self._ignored(tree)), "ignored file"),
         )
         return ", ".join(counted(number, noun) for number, noun in found if number)
 
-    async def _unpushed_commits(self, tree: Tree) -> int:
+    async def _unpushed_commits(self, tree: Tree, *, with_copies: bool) -> int:
         """Other branches rarely matter, and git would read the commit of each."""
-        local = ("--exclude=refs/remotes/*", "--all")
+        copies = () if with_copies else (f"--exclude={HEADS}{copy_name(self.origin.branch, '*')}",)
+        local = ("--exclude=refs/remotes/*", *copies, "--all")
         count = ("rev-list", "--count", *local, "--not", f"--glob={PUSHED}*")
         usual = (f"--glob={refs.ORIGIN}{name}*" for name in (self.origin.branch, self._base))
         if not int(await tree.git(*count, *usual)):

@@ -347,7 +347,7 @@ class Workspaces:
     async def _unpushed(self, path: Path, record: Record) -> str:
         checkout = self._checkout(path, record)
         try:
-            return await checkout.unpushed() if checkout.path.exists() else ""
+            return await checkout.unpushed(with_copies=True) if checkout.path.exists() else ""
         except (GitFailed, Damaged, SeatBlocked, OSError) as error:
             return f"unknown ({error})"
 
