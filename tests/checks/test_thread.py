@@ -104,11 +104,12 @@ def test_a_short_comment_is_for_the_node_only_in_a_quiet_thread():
 @pytest.mark.certifies(1501)
 @pytest.mark.parametrize("row", [ASKING, IN_CI], ids=["asking", "in-ci"])
 @pytest.mark.parametrize("words", ["dev: I can fix that.", "first: Done. Shall I fix that?"])
-def test_a_bare_yes_rests_only_on_a_review_of_the_waiting_commit(row, words):
+def test_a_short_comment_rests_only_on_a_review_of_the_waiting_commit(row, words):
     in_quiet_thread = last_effect(row, "ada: yes")
     assert last_effect(row, f"{words} | ada: (approves) | ada: yes") == in_quiet_thread
-    lines = f"{words} | ada: (approves the commit before) | ada: yes"
-    assert last_effect(row, lines) == "words"
+    for short in ("no", "ok", "thanks | ada: yes", "yes"):
+        lines = f"{words} | ada: (approves the commit before) | ada: {short}"
+        assert last_effect(row, lines) == "words"
     (told,) = hint.hints(row, thread(lines), ["ada"])
     assert told.step == hint.BY_COMMENT
 

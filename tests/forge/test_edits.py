@@ -12,6 +12,7 @@ from crewlet.features.checks.machine.pull import Pull
 from crewlet.features.forge.client import Forge
 from crewlet.features.forge.edits import take_edits
 from crewlet.features.forge.reading import _past_approvals
+from crewlet.features.polling.deliveries import of_gitea
 from crewlet.features.polling.poller import RepositoryPoller
 
 pytestmark = [pytest.mark.quick, pytest.mark.certifies(1534)]
@@ -125,3 +126,8 @@ def test_an_approval_that_ends_before_it_has_counted_is_past(later, ended):
     people = SimpleNamespace(standing=AsyncMock(return_value="writer"))
     past = run_virtual(lambda: _past_approvals(people, SimpleNamespace(pull=Pull()), listed))
     assert [one.id for one in past] == ended
+
+
+def test_a_review_in_giteas_timeline_gets_its_commit():
+    [entry] = Gitea().timeline
+    assert of_gitea(entry, [{"id": 2, "state": "APPROVED", "commit_id": "a"}])["commit_id"] == "a"

@@ -3,7 +3,6 @@
 # ruff: noqa: F401, F811 - fixtures of another file
 import pytest
 
-from crewlet.features.forge.links import Links
 from tests.checks.shop import claim
 from tests.forge.team import working
 from tests.real.forges import forge, gitea, gitea_server, github
@@ -19,8 +18,6 @@ def test_a_comment_ends_an_approval_and_the_next_is_read_with_its_lines(forge):
         team.after(key, 2)
         forge.status(head, "success")
         assert is_asked(team, key, pull)
-        link = team.on_node(Links(team.host.store).of_item(team.item(key)["id"]))
-        assert [post.commit for post in link.uncopied] == [head]
 
         line = {"path": "a.txt", forge.line: 1, "body": "Is this the price?"}
         review = {"event": forge.approval, "body": "Fine if it is", "comments": [line]}

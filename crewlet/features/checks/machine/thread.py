@@ -114,8 +114,6 @@ def _effect(row: Landing, thread: Thread, earlier: Effects, post: Post) -> Comme
         return "courtesy" if is_courtesy else "words"
     if post.meaning == "go-ahead" and post.is_approver:
         return "yes" if was_shown(row, post.at) else "words"
-    if post.meaning == "yes":
-        earlier = [(one, does) for one, does in earlier if not _is_for_other_work(row, one)]
     if not _is_quiet(row, thread, earlier, post.by):
         return "words"
     if is_answer:
@@ -159,11 +157,12 @@ def was_shown(row: Landing, at: datetime) -> bool:
 
 
 def _is_quiet(row: Landing, thread: Thread, earlier: Effects, person: str) -> bool:
+    earlier = [(post, does) for post, does in earlier if not _is_for_other_work(row, post)]
     return not _has_new_words(row, thread, earlier) and not _has_new_question(earlier, person)
 
 
 def _is_for_other_work(row: Landing, post: Post) -> bool:
-    """Whether it approves another commit than the one that waited. No bare yes rests on that."""
+    """Whether it approves another commit than the one that waited."""
     if not post.is_approval or post.review is None or is_rows_yes(row, post):
         return False
     return _was_waiting(row, post) and post.commit not in (row.head, *head_of(row).earlier)
