@@ -70,3 +70,9 @@ def test_an_id_in_a_quoted_question_does_not_make_the_reply_a_yes():
     quote = "> Shall I fix that first? If not, answer approval-0123456789.\n\n"
     read = [read_comment(quote + one) for one in ("yes", "yes please", "yes approval-0123456789")]
     assert [one.meaning for one in read] == ["words", "words", "yes"]
+
+
+@pytest.mark.parametrize("quote", ["To merge it: crewlet approve", "I can fix that. Else answer"])
+def test_below_a_quoted_id_that_is_no_request_only_a_go_ahead_counts(quote):
+    read = [read_comment(f"> {quote} {ID}\n\n{one}") for one in ("yes", "no", "ok", "approve")]
+    assert [one.meaning for one in read] == ["words", "words", "words", "go-ahead"]

@@ -35,7 +35,11 @@ _STYLED: Final = re.compile(
 _PLAIN_YES: Final = re.compile(r"(?:yes|approved?)[\s.!]*", re.IGNORECASE)
 _NO: Final = re.compile(r"no[ \t]*(?:$|[.!,:;\n]\s*(.*))", re.IGNORECASE | re.DOTALL)
 
-_COMMAND: Final = re.compile(r"crewlet[\s>]+approve[\s>]+[\w-]+")
+_WAY_TO_ANSWER: Final = re.compile(
+    rf"\b(?:yes|no|crewlet (?:refuse|answer)|run answer \S+) {RUN_ID.pattern}"
+)
+"""Each request has one. An agent's reply can have the id too, or end with `crewlet approve ID`."""
+
 _ELLIPSIS: Final = re.compile(r"\. ?\.|\u2026")
 _IGNORED: Final = re.compile(r"[\s.,!:\ufe0f\U0001f3fb-\U0001f3ff]+")
 _PHRASE: Final = re.compile(
@@ -107,14 +111,15 @@ def _is_for_others(
         return True
     if _ELLIPSIS.search(own):  # its writer hesitates
         return True
+    if requests := set(RUN_ID.findall(quoted)):
+        is_request = _WAY_TO_ANSWER.search(re.sub(r"[\s>]+", " ", quoted))
+        is_go_ahead = _by_phrases(own, for_tool=False) == "go-ahead"
+        return len(requests) > 1 or not (is_request or is_go_ahead)
     return bool(quoted.strip()) and not _is_nodes(quoted, own_posts)
 
 
 def _is_nodes(quoted: str, own_posts: Collection[str]) -> bool:
     """A quotation has a part of the post. An e-mail has all of it, and a footer."""
-    if requests := set(RUN_ID.findall(quoted)):
-        # An agent's reply can end with that command. A request also says how to refuse.
-        return len(requests) == 1 and bool(RUN_ID.search(_COMMAND.sub("", quoted)))
     quote = _letters(quoted)
     posts = filter(None, map(_letters, own_posts))
     is_part = bool(quote) and "?" not in quoted
