@@ -46,9 +46,15 @@ async def _play(folder: Path) -> None:
         verdicts = judge(fleet.recorded, turns)
         assert not verdicts.faults, verdicts.faults
         starts = [turn for turn in turns if "poison" in turn.keys]
-        assert len(starts) == BUDGET, "as often as its budget says, and never again"
+        assert len(starts) <= BUDGET, "never again after its budget"
+        # If two nodes return at once, one may fetch the message and hand the seat to the other.
+        rows = [row for row in fleet.recorded.seat_rows if row.seat == "s00"]
+        hand_offs = sum(
+            row.released and starts[0].wall < row.wall < starts[-1].wall for row in rows
+        )
+        assert len(starts) + hand_offs >= BUDGET, "only a turn or a hand-off costs a delivery"
         assert len({turn.node for turn in starts}) > 1, "the seat travels"
-        assert len(deaths) > BUDGET, "a node died between the dead letter and its settlement"
+        assert len(deaths) > len(starts), "a node died between the dead letter and its settlement"
         assert fleet.recorded.dead == {"poison": 1}
         assert verdicts.completed == 40
         for name in ("a", "b"):
