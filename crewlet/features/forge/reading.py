@@ -48,7 +48,7 @@ async def read(
     listed = await forge.all_reviews(found.number)
     verdicts = forge.verdicts_in(listed)
     reviews = await _reviews(people, verdicts)
-    past_approvals = await _past_approvals(people, row, listed)
+    past_approvals = await _past_approvals(people, row, listed, verdicts)
     bots = await bot_reviews.read(forge, people, row, listed)
     if bots:
         await bot_reviews.limit_tools(Links(host.store), subjects)
@@ -119,10 +119,10 @@ async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, .
 
 
 async def _past_approvals(
-    people: People, row: Landing, listed: Sequence[Payload]
+    people: People, row: Landing, listed: Sequence[Payload], verdicts: Sequence[Review]
 ) -> tuple[Review, ...]:
     """GitHub does not say whether a dismissed review has approved."""
-    approving = {one.by for one in Forge.verdicts_in(listed) if one.approves}
+    approving = {one.by for one in verdicts if one.approves}
     found = []
     for one in listed:
         review = review_of(one)
