@@ -23,8 +23,8 @@ from crewlet.features.team.spans import Data, Span, data_of, line_end, line_star
 WIDTH: Final = 100
 
 _BREAK: Final = re.compile(r"\r\n|\r|\n")
-_DASH: Final = re.compile(r"(?:\s|#[^\r\n]*|&\S+)*+-")
-_COMMA: Final = re.compile(r"(?:\s|#[^\r\n]*)*+,")
+_DASH: Final = re.compile(r"(?:\s|#[^\r\n]*|&\S+|(?!))*+-")
+_COMMA: Final = re.compile(r"(?:\s|#[^\r\n]*|(?!))*+,")
 _COLON: Final = re.compile(r"\s*:")
 _SPACES: Final = re.compile(r"[ \t]*")
 _HEADER: Final = re.compile(r"(?:&\S+\s+)?([|>][-+0-9]*)")
