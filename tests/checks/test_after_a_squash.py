@@ -91,6 +91,7 @@ def test_an_amended_commit_that_takes_back_a_part_keeps_a_branch(shop):
     assert copy in shop.requests[KEY][-1]
 
 
+@pytest.mark.quick
 def test_an_amendment_that_was_not_pushed_keeps_a_branch_in_the_checkout(shop):
     amended = in_checkout(shop, f"{BACK}; git commit -qam Less --amend; git rev-parse HEAD").strip()
     squash(shop)

@@ -68,6 +68,7 @@ def test_each_vendor_gets_its_markup_and_code_stays_as_written(vendor, text, sen
     assert posts_for(vendor, text).texts == (sent,)
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(373)
 @pytest.mark.parametrize(
     ("vendor", "text", "sent"),
