@@ -76,3 +76,14 @@ def test_an_id_in_a_quoted_question_does_not_make_the_reply_a_yes():
 def test_below_a_quoted_id_that_is_no_request_only_a_go_ahead_counts(quote):
     read = [read_comment(f"> {quote} {ID}\n\n{one}") for one in ("yes", "no", "ok", "approve")]
     assert [one.meaning for one in read] == ["words", "words", "words", "go-ahead"]
+
+
+@pytest.mark.parametrize(
+    "said",
+    [
+        f"> Do you approve dropping the table?\n> To merge it: crewlet approve {ID}\n\napproved",
+        f"> I can fix that. There is no {ID} yet.\n\nyes",
+    ],
+)
+def test_an_answer_to_the_quoted_agent_is_words_although_the_quotation_has_the_id(said):
+    assert read_comment(said).meaning == "words"

@@ -36,7 +36,7 @@ _PLAIN_YES: Final = re.compile(r"(?:yes|approved?)[\s.!]*", re.IGNORECASE)
 _NO: Final = re.compile(r"no[ \t]*(?:$|[.!,:;\n]\s*(.*))", re.IGNORECASE | re.DOTALL)
 
 _WAY_TO_ANSWER: Final = re.compile(
-    rf"\b(?:yes|no|crewlet (?:refuse|answer)|run answer \S+) {RUN_ID.pattern}"
+    rf"\b(?:yes|crewlet (?:refuse|answer)|run answer \S+) {RUN_ID.pattern}"
 )
 """Each request has one. An agent's reply can have the id too, or end with `crewlet approve ID`."""
 
@@ -113,7 +113,7 @@ def _is_for_others(
         return True
     if requests := set(RUN_ID.findall(quoted)):
         is_request = _WAY_TO_ANSWER.search(re.sub(r"[\s>]+", " ", quoted))
-        is_go_ahead = _by_phrases(own, for_tool=False) == "go-ahead"
+        is_go_ahead = _by_phrases(own, for_tool=False) == "go-ahead" and not has_question(quoted)
         return len(requests) > 1 or not (is_request or is_go_ahead)
     return bool(quoted.strip()) and not _is_nodes(quoted, own_posts)
 
