@@ -106,6 +106,9 @@ def test_an_amendment_that_was_not_pushed_keeps_a_branch_in_the_checkout(shop):
     [(path, record)] = workspaces.records("dev").items()
     assert shop.on_node(workspaces.unpushed(path, record)) == "1 commit"
 
+    in_checkout(shop, f"git branch -m {copy} {BRANCH}-at-startup")
+    assert shop.on_node(workspaces._checkout(path, record).unpushed()) == "1 commit"
+
 
 def test_nobody_is_told_to_delete_a_branch_that_could_not_be_copied(shop):
     squash(shop)

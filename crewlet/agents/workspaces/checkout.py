@@ -323,7 +323,8 @@ class Checkout:
 
     async def _unpushed_commits(self, tree: Tree, *, with_copies: bool) -> int:
         """Other branches rarely matter, and git would read the commit of each."""
-        copies = () if with_copies else (f"--exclude={HEADS}{copy_name(self.origin.branch, '*')}",)
+        any_copy = copy_name(self.origin.branch, "") + "[0-9a-f]" * 7
+        copies = () if with_copies else (f"--exclude={HEADS}{any_copy}",)
         local = ("--exclude=refs/remotes/*", *copies, "--all")
         count = ("rev-list", "--count", *local, "--not", f"--glob={PUSHED}*")
         usual = (f"--glob={refs.ORIGIN}{name}*" for name in (self.origin.branch, self._base))
