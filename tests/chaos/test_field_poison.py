@@ -4,11 +4,13 @@ letter."""
 from __future__ import annotations
 
 import asyncio
+from itertools import pairwise
+from math import inf
 from pathlib import Path
 
 import pytest
 
-from tests.chaos.checks import judge
+from tests.chaos.checks import Turn, judge
 from tests.chaos.fleet import TTL_S, Fleet
 from tests.chaos.processes import NodeProcess
 
@@ -25,6 +27,17 @@ async def _restart(node: NodeProcess, deaths: list[str]) -> None:
             await asyncio.sleep(TTL_S)  # a node that is back sooner keeps its seats
             node.start("after_dlq_before_term:1=kill" if late else "")
         await asyncio.sleep(0.05)
+
+
+def _check_deliveries(starts: list[Turn], hand_offs: list[float]) -> None:
+    """Each delivery of the budget is a turn, unless the seat was handed on just then.
+
+    If two nodes return at once, one may fetch the message and hand the seat to the other.
+    """
+    turns = sorted((turn.wall, turn.attempt) for turn in starts)
+    for (since, last), (until, attempt) in pairwise([(0, 0), *turns, (inf, BUDGET + 1)]):
+        skipped = attempt - last - 1
+        assert 0 <= skipped <= sum(since < wall < until for wall in hand_offs), turns
 
 
 async def _play(folder: Path) -> None:
@@ -46,13 +59,8 @@ async def _play(folder: Path) -> None:
         verdicts = judge(fleet.recorded, turns)
         assert not verdicts.faults, verdicts.faults
         starts = [turn for turn in turns if "poison" in turn.keys]
-        assert len(starts) <= BUDGET, "never again after its budget"
-        # If two nodes return at once, one may fetch the message and hand the seat to the other.
         rows = [row for row in fleet.recorded.seat_rows if row.seat == "s00"]
-        hand_offs = sum(
-            row.released and starts[0].wall < row.wall < starts[-1].wall for row in rows
-        )
-        assert len(starts) + hand_offs >= BUDGET, "only a turn or a hand-off costs a delivery"
+        _check_deliveries(starts, [row.wall for row in rows if row.released])
         assert len({turn.node for turn in starts}) > 1, "the seat travels"
         assert len(deaths) > len(starts), "a node died between the dead letter and its settlement"
         assert fleet.recorded.dead == {"poison": 1}
