@@ -20,7 +20,7 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.board.rules import Rules
 from crewlet.features.budgets.account import Account
 from crewlet.features.checks.git import trial
-from crewlet.features.forge import client
+from crewlet.features.forge import client, reading
 from crewlet.features.report import needs
 from crewlet.features.tracker import commands
 from tests.mutants.mutant import Patches, Tier
@@ -60,7 +60,8 @@ def a_closed_sandbox_loses_the_exit_code(patch: Patches) -> None:
 @TIER.fault(f"{DISMISSAL}[github]", f"{DISMISSAL}[gitea]", lines=(1652,))
 def a_dismissed_review_is_kept(patch: Patches) -> None:
     """On Gitea it still approves, and on GitHub it requests changes."""
-    patch.set(client, "is_dismissed", lambda listed: False)
+    for module in (client, reading):
+        patch.set(module, "is_dismissed", lambda listed: False)
 
 
 @TIER.fault(BUDGET, lines=(354, 1651))

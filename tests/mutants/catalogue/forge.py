@@ -170,6 +170,7 @@ def a_commit_erases_a_wait(patch: Patches) -> None:
 def an_edited_comment_is_not_read(patch: Patches) -> None:
     """A comment that was edited to "Do not merge" stops nothing."""
     patch.set(poller, "as_last_written", lambda one: one)
+    patch.set(intake.Intake, "_take_edited_posts", lambda self, thread: ready(None))
 
 
 @TIER.fault(f"{WORD}the_drop_of_its_goal_ends_an_earlier_yes[review]", lines=(1341,))
