@@ -6,6 +6,8 @@ import asyncio
 
 import pytest
 
+from crewlet.errors import StoreUnavailable
+from crewlet.features.approvals import answers
 from crewlet.features.approvals.wording import STILL_OPEN, is_notice
 from crewlet.features.outbound import Poster, Receipt
 from crewlet.features.outbound.text import fitted
@@ -50,6 +52,25 @@ def test_a_question_its_reminder_and_its_verdict_wake_no_other_follower(posts, v
         assert str(skips).count("a question of dev") >= 3
 
     in_office(test, dev_merges, more="approvals: {remind_s: 60}", nodes=("n1", "n2"))
+
+
+@pytest.mark.certifies(1508)
+@pytest.mark.parametrize("verdict", ["yes", "no, not today"])
+def test_a_verdict_that_is_delivered_again_reaches_no_turn(posts, monkeypatch, verdict) -> None:
+    async def lose_the_answer(*arguments, decide=answers.decide):
+        await decide(*arguments)
+        raise StoreUnavailable("the store did not answer")
+
+    async def test(office: Office) -> None:
+        await office.say("bob", "@dev merge")
+        await office.say("ada", verdict, wait_s=30)
+        assert len(office.made + office.told) == 1
+        assert verdict not in heard(office, "dev")
+        await office.say("ada", verdict)
+        assert heard(office, "dev")[-1] == verdict
+
+    monkeypatch.setattr(answers, "decide", lose_the_answer)
+    in_office(test, dev_merges)
 
 
 @pytest.mark.certifies(297)

@@ -5,6 +5,8 @@ import httpx
 import pytest
 from msgspec.structs import replace
 
+from crewlet.errors import StoreUnavailable
+from crewlet.features.approvals import answers
 from crewlet.features.checks import lander
 from crewlet.features.checks.machine.hint import BY_COMMENT, BY_REVIEW, NOT_YET
 from crewlet.features.domains.calls import operator
@@ -133,6 +135,23 @@ def test_a_go_ahead_merges_refused_work_of_a_paused_seat(shop, monkeypatch):
         ada_says(shop, key, text)
     shop.reaches(key, "done")
     assert len(shop.requests[key]) == 4
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(1508)
+def test_a_yes_that_only_its_request_has_recorded_starts_no_turn(shop, monkeypatch):
+    async def fail_before_the_ack(*arguments, decide=answers.decide):
+        await decide(*arguments)
+        monkeypatch.undo()
+        raise StoreUnavailable("the store did not answer")
+
+    key = offered(shop)
+    monkeypatch.setattr(answers, "_is_taken_here", lambda run: True)  # as in 0.5.0
+    monkeypatch.setattr(answers, "decide", fail_before_the_ack)
+    ada_says(shop, key, "yes")
+    shop.wait(lambda: shop.call("events", type="turn_trigger_skipped") or shop.requests[key][4:])
+    assert len(shop.requests[key]) == 4
+    shop.reaches(key, "done")
 
 
 @pytest.mark.certifies(1501)

@@ -2,6 +2,7 @@
 
 # ruff: noqa: F401, F811 - a fixture of another file
 import re
+from functools import partial
 
 import httpx
 import pytest
@@ -10,6 +11,7 @@ from tests.checks.shop import claim, running, work
 from tests.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.forge.rig import HURRIED, on_github
 from tests.forge.team import working
+from tests.released.checkout import LAST_RELEASE, checkout
 from tests.stories.test_latest_word import is_asked
 from tests.upgrade.test_landings import upgrade
 from tests.upgrade.test_latest_formats import old
@@ -23,17 +25,46 @@ pytestmark = [
 
 AGAIN = (claim(), "It is ready.")
 
+HANG_AFTER_VERDICT = """
+if "up" in sys.orig_argv:
+    import asyncio
+
+    from crewlet.features.approvals import answers
+
+    async def decide_and_hang(*arguments, decide=answers.decide):
+        await decide(*arguments)
+        await asyncio.Event().wait()
+
+    answers.decide = decide_and_hang
+"""
+
+
+@pytest.fixture(scope="module")
+def never_acks(tmp_path_factory):
+    """0.5.0, which hangs between storing a verdict and acking its message."""
+    code = checkout(tmp_path_factory.mktemp("code"), LAST_RELEASE)
+    with (code / "sitecustomize.py").open("a") as file:
+        file.write(HANG_AFTER_VERDICT)
+    return code
+
+
+def as_ada(shop):
+    """Return a function that comments on an item."""
+    [token] = shop.call("token.create", name="ada", role="operator")
+    return partial(comment, shop, token["token"])
+
+
+def comment(shop, token, key, text):
+    *_, site = re.findall(r"(?m)^dashboard +(\S+)", shop.log.read_text())
+    url = f"{site}/work/{key}/comments"
+    headers = {"Authorization": f"Bearer {token}"}
+    sent = httpx.post(url, json={"text": text}, headers=headers, trust_env=False, timeout=60)
+    assert sent.is_success, sent.text
+
 
 def test_comments_on_items(old):
-    def ada_says(key, text):
-        *_, site = re.findall(r"(?m)^dashboard +(\S+)", shop.log.read_text())
-        url = f"{site}/work/{key}/comments"
-        headers = {"Authorization": f"Bearer {token['token']}"}
-        sent = httpx.post(url, json={"text": text}, headers=headers, trust_env=False, timeout=60)
-        assert sent.is_success, sent.text
-
     with running({"dev": ASK}, code=old) as shop:
-        [token] = shop.call("token.create", name="ada", role="operator")
+        ada_says = as_ada(shop)
         handled, waiting, approved = (offered(shop, name, *AGAIN) for name in "abc")
         ada_says(handled, "LGTM, merge it")
         shop.after(handled, 2)
@@ -53,6 +84,27 @@ def test_comments_on_items(old):
         ada_says(handled, "approve")
         assert_merged_once(shop, handled)
         assert {key: len(asked) for key, asked in shop.requests.items()} == before
+
+
+@pytest.mark.certifies(1508)
+@pytest.mark.parametrize(("text", "state"), [("yes", "approved"), ("no", "declined")])
+def test_an_answer_that_was_taken_but_not_acked_starts_no_turn(never_acks, text, state):
+    with running({"dev": ASK}, code=never_acks) as shop:
+        ada_says = as_ada(shop)
+        key = offered(shop, "a", *AGAIN)
+        before = len(shop.requests[key])
+        shop.commit("dev", "touch gained")
+        with shop.holding():
+            ada_says(key, text)
+            shop.landing(key, state)
+            upgrade(shop)
+            skips = partial(shop.call, "events", type="turn_trigger_skipped", last=20)
+            shop.wait(lambda: skips() or len(shop.requests[key]) > before)
+
+        if text == "no":
+            ada_says(key, "approve")
+        assert_merged_once(shop, key)
+        assert len(shop.requests[key]) == before
 
 
 def test_comments_on_pull_requests(old, tmp_path):

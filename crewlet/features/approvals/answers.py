@@ -51,6 +51,12 @@ async def decide(runs: Runs, run: Run, verdict: Verdict) -> None:
     await runs.decide(run, verdict, wording.outcome(request, verdict))
 
 
+def verdict_from(event: Event, run: Run | None) -> Verdict | None:
+    """Return the verdict that this message has given. A crash before its ack delivers it again."""
+    verdict = run.request.verdict if run and run.request else None
+    return verdict if verdict and verdict.event_id == event.id else None
+
+
 class TakeVerdicts:
     """Stores the answers of approvers, which start no turn.
 
@@ -77,7 +83,11 @@ class TakeVerdicts:
                 await self._note_question(handle, event, work.partition.fence)
                 if act is None:
                     continue
-                if await self._take(handle, event, act) or await self._skip(handle, event, act):
+                if (
+                    await self._was_taken(handle, event, act)
+                    or await self._take(handle, event, act)
+                    or await self._skip(handle, event, act)
+                ):
                     work.finish([message.id])
             except StoreUnavailable as error:
                 log.warning("answer_not_recorded", seat=handle, error=str(error))
@@ -101,6 +111,12 @@ class TakeVerdicts:
                 continue
             if await self._take(handle, event, act, explains=False):
                 await self._record(handle, [event.id], fence)
+
+    async def _was_taken(self, handle: str, event: Event, act: Act) -> bool:
+        if not _may_be_verdict(act):
+            return False
+        runs = filter(_is_taken_here, await self._runs.all(handle))
+        return any(verdict_from(event, run) for run in runs)
 
     async def _take(self, handle: str, event: Event, act: Act, *, explains: bool = True) -> bool:
         waiting = [run for run in self._runs.of(handle) if _is_taken_here(run) and not run.over]
@@ -210,7 +226,7 @@ class TakeVerdicts:
 
     async def _answered_seat(self, handle: str, event: Event, act: Act) -> str:
         """Return the other seat that takes this message for a yes or no, or ''."""
-        if not (act.person or act.operator) or not _may_be_verdict(act):
+        if not _may_be_verdict(act):
             return ""
         others = [run for run in await self._runs.all() if run.handle != handle]
         answered = await self._answered([*filter(_is_taken_here, others)], event, act)
@@ -227,6 +243,8 @@ def _is_taken_here(run: Run) -> bool:
 
 
 def _may_be_verdict(act: Act) -> bool:
+    if not (act.person or act.operator):
+        return False
     read = grammar.read_comment(act.said, grammar.names_in(act.said))
     answers = (grammar.answer_of(read), grammar.read_answer(act.said))
     return any(one.answer != "text" for one in answers)

@@ -16,7 +16,7 @@ from crewlet import topics
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode
-from crewlet.features.approvals.answers import LEFT_TO_SEAT, decide
+from crewlet.features.approvals.answers import LEFT_TO_SEAT, decide, verdict_from
 from crewlet.features.approvals.grammar import read_answer
 from crewlet.features.checks import hints
 from crewlet.features.checks.keeper import Keeper
@@ -117,7 +117,7 @@ class _Comment:
             effect = "words"  # no other request has taken it, or it may mean two branches
         has_model = self._has_model()
         if row.seat == self._keeper.seat:
-            effect = await self._apply(row, post, effect, answers=answers)
+            effect = await self._given(row) or await self._apply(row, post, effect, answers=answers)
             if effect != "words" and has_model:
                 await _record(self._keeper, note_id(post.position))  # so 0.5.0 takes it as read
             await hints.tell_on_items(self._host, await self._keeper.apply(row))
@@ -147,6 +147,13 @@ class _Comment:
             if post.position == self._position and not (post.is_approval or post.turn):
                 return post, effect, request_for(row, thread, post) is not None
         return None, "words", False
+
+    async def _given(self, row: Landing) -> CommentEffect | None:
+        """Return its answer to the row's request, if an earlier delivery has given one."""
+        run = await self._host.runs.find(row.seat, row.request) if row.request else None
+        if (verdict := verdict_from(self._event, run)) is None:
+            return None
+        return "yes" if verdict.answer == "yes" else "no"
 
     async def _apply(
         self, row: Landing, post: Post, effect: CommentEffect, *, answers: bool

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from crewlet.features.approvals import grammar
+from crewlet.features.approvals import answers, grammar
+from crewlet.features.checks import comments
 from crewlet.features.checks.machine import thread
 from crewlet.features.checks.people import holds
 from tests.mutants.mutant import Patches, Tier
@@ -34,3 +35,14 @@ def an_unknown_person_is_a_stranger(patch: Patches) -> None:
 def a_comment_for_a_colleague_approves(patch: Patches) -> None:
     """The comment "@bob approve" merges the work."""
     patch.set(grammar, "_is_for_others", lambda own, quoted, names, own_posts: False)
+
+
+@TIER.fault(
+    f"{STORY}a_yes_that_only_its_request_has_recorded_starts_no_turn",
+    "tests/approvals/test_conversation.py::test_a_verdict_that_is_delivered_again_reaches_no_turn",
+    lines=(1508,),
+)
+def an_answer_is_read_twice(patch: Patches) -> None:
+    """After a crash, the agent gets the yes that has answered a request as a new message."""
+    for module in (answers, comments):
+        patch.set(module, "verdict_from", lambda event, run: None)
