@@ -87,3 +87,25 @@ def test_below_a_quoted_id_that_is_no_request_only_a_go_ahead_counts(quote):
 )
 def test_an_answer_to_the_quoted_agent_is_words_although_the_quotation_has_the_id(said):
     assert read_comment(said).meaning == "words"
+
+
+@pytest.mark.parametrize("line", ["", f"To merge it: crewlet approve {ID}"])
+@pytest.mark.parametrize(
+    ("said", "meaning"),
+    [
+        ("approved", "words"),
+        ("Yes, approved. Thanks!", "words"),
+        ("approve", "go-ahead"),
+        ("Approved, merge it", "go-ahead"),
+        ("Ship it!", "go-ahead"),
+        (f"Approved, thanks {ID}", "go-ahead"),
+    ],
+)
+def test_below_a_quoted_question_only_an_order_or_the_id_counts(line, said, meaning):
+    quote = f"> {line}\n> Do you approve dropping the table?\n> {OWN}"
+    assert read_comment(f"{quote}\n\n{said}", own_posts=[OWN]).meaning == meaning
+
+
+def test_each_go_ahead_counts_below_a_quoted_request_with_a_question():
+    quote = f"> Done. Anything else?\n> Reply `yes {ID}`"
+    assert read_comment(f"{quote}\n\nApproved, thanks").meaning == "go-ahead"

@@ -52,6 +52,9 @@ _PHRASE: Final = re.compile(
 )
 """A phrase without a named group is courtesy."""
 
+_ORDER: Final = re.compile(r"approve(?!d)|merge|ship it", re.IGNORECASE)
+"""The go-aheads that tell the node what to do. "Approved" also answers "Do you approve?"."""
+
 _LIKE_AN_ANSWER: Final = re.compile(
     r"\W{0,9}(?:y(?:es|eah|ep|up)?|approved?|i approve|ok(?:ay)?|sure|lgtm|go ahead|ship it|do it"
     r"|confirm(?:ed)?|no(?:pe)?|n|den(?:y|ied)|reject(?:ed)?|refused?)\b"
@@ -97,8 +100,8 @@ def read_comment(
         meaning = "go-ahead" if "approve" in _unstyled(own).lower() else "yes"
     else:
         meaning = _by_phrases(own, for_tool=for_tool)
-        if meaning != "go-ahead" and not RUN_ID.search(own) and has_question(quoted):
-            meaning = "words"  # an agent's question can end with a sentence of the node
+        if _may_answer_question(own, quoted, meaning):
+            meaning = "words"
     if meaning in ("go-ahead", "yes"):
         return Reading(meaning, "", plain.run_id)
     return Reading(meaning, plain.text if plain.answer == "text" else said, plain.run_id)
@@ -112,10 +115,20 @@ def _is_for_others(
     if _ELLIPSIS.search(own):  # its writer hesitates
         return True
     if requests := set(RUN_ID.findall(quoted)):
-        is_request = _WAY_TO_ANSWER.search(re.sub(r"[\s>]+", " ", quoted))
-        is_go_ahead = _by_phrases(own, for_tool=False) == "go-ahead" and not has_question(quoted)
-        return len(requests) > 1 or not (is_request or is_go_ahead)
+        is_go_ahead = _by_phrases(own, for_tool=False) == "go-ahead"
+        return len(requests) > 1 or not (_is_request(quoted) or is_go_ahead)
     return bool(quoted.strip()) and not _is_nodes(quoted, own_posts)
+
+
+def _may_answer_question(own: str, quoted: str, meaning: Meaning) -> bool:
+    """An agent's question can end with a sentence of the node, and so pass for its post."""
+    if RUN_ID.search(own) or not has_question(quoted):
+        return False
+    return meaning != "go-ahead" or not (_is_request(quoted) or _ORDER.search(own))
+
+
+def _is_request(quoted: str) -> bool:
+    return bool(_WAY_TO_ANSWER.search(re.sub(r"[\s>]+", " ", quoted)))
 
 
 def _is_nodes(quoted: str, own_posts: Collection[str]) -> bool:
