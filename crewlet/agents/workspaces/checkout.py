@@ -36,7 +36,7 @@ from crewlet.agents.workspaces.index import Index
 from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.lost import Split
 from crewlet.agents.workspaces.markers import added_markers
-from crewlet.agents.workspaces.merged import MergedWork, copy_name, rewritten_note
+from crewlet.agents.workspaces.merged import MergedWork, copy_glob, copy_name, rewritten_note
 from crewlet.agents.workspaces.replay import replay
 from crewlet.agents.workspaces.snapshot import SNAPSHOT, Snapshot
 from crewlet.agents.workspaces.tree import (
@@ -323,8 +323,7 @@ class Checkout:
 
     async def _unpushed_commits(self, tree: Tree, *, with_copies: bool) -> int:
         """Other branches rarely matter, and git would read the commit of each."""
-        any_copy = copy_name(self.origin.branch, "") + "[0-9a-f]" * 7
-        copies = () if with_copies else (f"--exclude={HEADS}{any_copy}",)
+        copies = () if with_copies else (f"--exclude={HEADS}{copy_glob(self.origin.branch)}",)
         local = ("--exclude=refs/remotes/*", *copies, "--all")
         count = ("rev-list", "--count", *local, "--not", f"--glob={PUSHED}*")
         usual = (f"--glob={refs.ORIGIN}{name}*" for name in (self.origin.branch, self._base))

@@ -21,6 +21,7 @@ from crewlet.agents.workspaces.lost import NODE_EMAIL
 from crewlet.agents.workspaces.repository import MAX_COMMITS, Repository
 from crewlet.turns.contract.branch import MergeRecord
 
+_COPY_DIGITS: Final = 7
 _AS_NODE: Final = ("user.name=crewlet", f"user.email={NODE_EMAIL}", "log.showSignature=false")
 _AUTHORSHIP: Final = {
     "GIT_AUTHOR_NAME": "%an",
@@ -173,7 +174,11 @@ async def _keep_copy(repository: Repository, branch: str, tip: str, work: Merged
 
 
 def copy_name(branch: str, tip: str) -> str:
-    return f"{branch}-at-{tip[:7]}"
+    return f"{branch}-at-{tip[:_COPY_DIGITS]}"
+
+
+def copy_glob(branch: str) -> str:
+    return copy_name(branch, "") + "[0-9a-f]" * _COPY_DIGITS
 
 
 def rewritten_note(copy: str) -> str:
