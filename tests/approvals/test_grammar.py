@@ -95,6 +95,7 @@ def test_an_answer_to_the_quoted_agent_is_words_although_the_quotation_has_the_i
     [
         ("approved", "words"),
         ("Yes, approved. Thanks!", "words"),
+        ("@merge-bot approved", "words"),
         ("approve", "go-ahead"),
         ("Approved, merge it", "go-ahead"),
         ("Ship it!", "go-ahead"),
@@ -103,7 +104,7 @@ def test_an_answer_to_the_quoted_agent_is_words_although_the_quotation_has_the_i
 )
 def test_below_a_quoted_question_only_an_order_or_the_id_counts(line, said, meaning):
     quote = f"> {line}\n> Do you approve dropping the table?\n> {OWN}"
-    assert read_comment(f"{quote}\n\n{said}", own_posts=[OWN]).meaning == meaning
+    assert read_comment(f"{quote}\n\n{said}", ["merge-bot"], [OWN]).meaning == meaning
 
 
 def test_each_go_ahead_counts_below_a_quoted_request_with_a_question():

@@ -124,7 +124,8 @@ def _may_answer_question(own: str, quoted: str, meaning: Meaning) -> bool:
     """An agent's question can end with a sentence of the node, and so pass for its post."""
     if RUN_ID.search(own) or not has_question(quoted):
         return False
-    return meaning != "go-ahead" or not (_is_request(quoted) or _ORDER.search(own))
+    is_order = _ORDER.search(_MENTION.sub(" ", own))
+    return meaning != "go-ahead" or not (_is_request(quoted) or is_order)
 
 
 def _is_request(quoted: str) -> bool:
