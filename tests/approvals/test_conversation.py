@@ -11,7 +11,8 @@ from crewlet.features.approvals import answers
 from crewlet.features.approvals.wording import STILL_OPEN, is_notice
 from crewlet.features.outbound import Poster, Receipt
 from crewlet.features.outbound.text import fitted
-from tests.approvals.office import Office, in_office
+from crewlet.turn import Suspend
+from tests.approvals.office import Office, approvals, in_office
 
 
 @pytest.fixture
@@ -54,13 +55,18 @@ def test_a_question_its_reminder_and_its_verdict_wake_no_other_follower(posts, v
     in_office(test, dev_merges, more="approvals: {remind_s: 60}", nodes=("n1", "n2"))
 
 
-@pytest.mark.certifies(1508)
-@pytest.mark.parametrize("verdict", ["yes", "no, not today"])
-def test_a_verdict_that_is_delivered_again_reaches_no_turn(posts, monkeypatch, verdict) -> None:
-    async def lose_the_answer(*arguments, decide=answers.decide):
+@pytest.fixture
+def lost_acks(monkeypatch):
+    async def decide_and_fail(*arguments, decide=answers.decide):
         await decide(*arguments)
         raise StoreUnavailable("the store did not answer")
 
+    monkeypatch.setattr(answers, "decide", decide_and_fail)
+
+
+@pytest.mark.certifies(1508)
+@pytest.mark.parametrize("verdict", ["yes", "no, not today"])
+def test_a_verdict_that_is_delivered_again_reaches_no_turn(posts, lost_acks, verdict) -> None:
     async def test(office: Office) -> None:
         await office.say("bob", "@dev merge")
         await office.say("ada", verdict, wait_s=30)
@@ -69,8 +75,23 @@ def test_a_verdict_that_is_delivered_again_reaches_no_turn(posts, monkeypatch, v
         await office.say("ada", verdict)
         assert heard(office, "dev")[-1] == verdict
 
-    monkeypatch.setattr(answers, "decide", lose_the_answer)
     in_office(test, dev_merges)
+
+
+@pytest.mark.certifies(1508)
+def test_an_answer_in_words_that_is_delivered_again_is_heard_once(posts, lost_acks) -> None:
+    async def asks(office: Office, turn):
+        if len(office.turns) > 1:
+            return "done"
+        parked = await approvals(turn).ask_person(turn, "Which database?", fence=None)
+        return Suspend(parked.run_id)
+
+    async def test(office: Office) -> None:
+        await office.say("bob", "@dev store it")
+        await office.say("ada", "Use Postgres", wait_s=30)
+        assert str(heard(office, "dev")).count("Use Postgres") == 1
+
+    in_office(test, asks)
 
 
 @pytest.mark.certifies(297)

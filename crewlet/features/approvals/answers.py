@@ -9,7 +9,7 @@ from typing import Final
 
 import structlog
 
-from actors.delivery import MAX_BATCH, Defer
+from actors.delivery import MAX_BATCH, Defer, ReceivedMessage
 from actors.fleet.lease import Fence
 from crewlet import topics
 from crewlet.broker.queue.decode import conversation_identity, event_of
@@ -61,7 +61,7 @@ class TakeVerdicts:
     """Stores the answers of approvers, which start no turn.
 
     Nor do another seat's question and its yes or no wake a seat that they do not address. Does no
-    I/O for a message that is neither, unless the seat has an open request.
+    I/O at the first delivery of a message that is neither, unless the seat has an open request.
 
     On an item, checks/comments.py takes the answer to a request to merge.
     """
@@ -84,7 +84,7 @@ class TakeVerdicts:
                 if act is None:
                     continue
                 if (
-                    await self._was_taken(handle, event, act)
+                    await self._was_taken(handle, message, act)
                     or await self._take(handle, event, act)
                     or await self._skip(handle, event, act)
                 ):
@@ -112,11 +112,14 @@ class TakeVerdicts:
             if await self._take(handle, event, act, explains=False):
                 await self._record(handle, [event.id], fence)
 
-    async def _was_taken(self, handle: str, event: Event, act: Act) -> bool:
-        if not _may_be_verdict(act):
+    async def _was_taken(self, handle: str, message: ReceivedMessage, act: Act) -> bool:
+        """Any words can answer a question, so each later delivery is looked up.
+
+        A yes or no always is, because a free requeue does not count as a delivery."""
+        if message.delivery.count == 1 and not _may_be_verdict(act):
             return False
         runs = filter(_is_taken_here, await self._runs.all(handle))
-        return any(verdict_from(event, run) for run in runs)
+        return any(verdict_from(event_of(message), run) for run in runs)
 
     async def _take(self, handle: str, event: Event, act: Act, *, explains: bool = True) -> bool:
         waiting = [run for run in self._runs.of(handle) if _is_taken_here(run) and not run.over]
