@@ -9,6 +9,7 @@ import tempfile
 import pytest
 
 from crewlet import Node
+from crewlet.agents import runaway
 from crewlet.company import parse_company
 from tests.chaos.disks import Disk
 from tests.programs.company import until
@@ -145,7 +146,9 @@ def test_a_command_is_not_blamed_for_what_others_write_meanwhile(tmp_path, disk)
 
 
 @pytest.mark.certifies(1121)
-def test_a_program_is_told_at_its_retry(tmp_path, disk, monkeypatch):
+@pytest.mark.parametrize("look_s", [runaway.LOOK_S, 1.0], ids=["at once", "when it is full"])
+def test_a_program_is_told_at_its_retry(tmp_path, disk, monkeypatch, look_s):
+    monkeypatch.setattr(runaway, "LOOK_S", look_s)
     result = json.dumps({"type": "result", "subtype": "success", "result": "I was told"})
     program = tmp_path / "claude"
     program.write_text(f"#!/bin/sh\ngrep -q '{TOLD}' && echo '{result}' && exit\n{UNLINKED}\n")

@@ -59,6 +59,8 @@ POLL_S = 0.1
 FIRST_NODE_S = 30.0
 TERM_GRACE_S = 2.0
 PIPE_GRACE_S = 0.5
+SPACE_GRACE_S = 5.0
+"""So long output waits on a full disk, while the node finds and ends the command that filled it."""
 
 _GUARD = "trap '' TERM; read -r _; kill -s KILL 0"
 """Leads the program's process group, and kills it if the runner dies."""
@@ -328,11 +330,14 @@ class Runner:
             self._write(self._files[1], data)
 
     def _write(self, file: int, data: bytes) -> None:
-        try:
-            while data:
+        deadline = time.monotonic() + SPACE_GRACE_S
+        while data:
+            try:
                 data = data[os.write(file, data) :]
-        except OSError:
-            self._stop(DISK)
+            except OSError:
+                if self._ending.wait(POLL_S) or time.monotonic() >= deadline:
+                    self._stop(DISK)
+                    break
         for node in list(self._nodes):
             with suppress(OSError):
                 node.send(b"\n", socket.MSG_DONTWAIT)
