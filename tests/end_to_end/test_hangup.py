@@ -28,6 +28,7 @@ def test_a_closed_terminal_lets_the_running_turn_finish(tmp_path: Path) -> None:
         stdout=device,
         stderr=device,
         start_new_session=True,
+        preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL),  # also under nohup
     )
     os.close(device)
     node = Running(company, process)
