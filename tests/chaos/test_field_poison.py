@@ -40,6 +40,16 @@ def _check_deliveries(starts: list[Turn], hand_offs: list[float]) -> None:
         assert 0 <= skipped <= sum(since < wall < until for wall in hand_offs), turns
 
 
+def _cut_off(turns: list[Turn], completed: set[str]) -> list[Turn]:
+    """The poison can kill its process just after another seat's handler has returned there.
+
+    That turn is not in the ledger yet, and so runs again.
+    """
+    killed = {turn.incarnation for turn in turns if "poison" in turn.keys}
+    last = {turn.incarnation: turn for turn in turns if turn.seat != "s00"}
+    return [one for one in last.values() if one.incarnation in killed and one.turn not in completed]
+
+
 async def _play(folder: Path) -> None:
     async with Fleet(folder, seats=3) as fleet:
         await fleet.boot()
@@ -65,9 +75,10 @@ async def _play(folder: Path) -> None:
         assert len(deaths) > len(starts), "a node died between the dead letter and its settlement"
         assert fleet.recorded.dead == {"poison": 1}
         assert verdicts.completed == 40
+        cut_off = _cut_off(turns, {row.turn for row in fleet.recorded.completed})
         for name in ("a", "b"):
             ended = [t for t in turns if t.how == "end" and t.keys[0].startswith(name)]
-            assert len(ended) == 20
+            assert len([turn for turn in ended if turn not in cut_off]) == 20
 
 
 @pytest.mark.long  # 25 crashes, each followed by a takeover
