@@ -28,6 +28,7 @@ class EmbeddedShop(shop.Shop):
         broker = MemoryBroker(now=SystemClock().now).client("n1")
         node = Node(self.folder / "company.yaml", broker=broker, data=self.data, web=False)
         node.features.append(self._take_host)
+        self.node = node
         async with node:
             ready.set()
             await self._stopped.wait()

@@ -12,12 +12,13 @@ import structlog
 from actors.delivery import MAX_BATCH, Defer, ReceivedMessage
 from actors.fleet.lease import Fence
 from crewlet import topics
+from crewlet.agents.log_state import LogState
 from crewlet.broker.queue.decode import conversation_identity, event_of
 from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import Event, decode, types
 from crewlet.events.bodies import NotificationSkipped
 from crewlet.events.ids import derived_id
-from crewlet.features.approvals import grammar, wording
+from crewlet.features.approvals import chat, grammar, wording
 from crewlet.features.approvals.names import own_names_in
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.feature import Host
@@ -79,13 +80,14 @@ class TakeVerdicts:
         for message in work.messages:
             event = event_of(message)
             act = act_of(event, self._company(), if_said=True)
+            is_next = message.id == work.messages[0].id
             try:
                 await self._note_question(handle, event, work.partition.fence)
                 if act is None:
                     continue
                 if (
                     await self._was_taken(handle, message, act)
-                    or await self._take(handle, event, act)
+                    or await self._take(handle, event, act, is_next=is_next)
                     or await self._skip(handle, event, act)
                 ):
                     work.finish([message.id])
@@ -121,11 +123,13 @@ class TakeVerdicts:
         runs = filter(_is_taken_here, await self._runs.all(handle))
         return any(verdict_from(event_of(message), run) for run in runs)
 
-    async def _take(self, handle: str, event: Event, act: Act, *, explains: bool = True) -> bool:
+    async def _take(
+        self, handle: str, event: Event, act: Act, *, explains: bool = True, is_next: bool = True
+    ) -> bool:
         waiting = [run for run in self._runs.of(handle) if _is_taken_here(run) and not run.over]
         if not waiting or not (act.operator or act.person in self._company().approvers_of(handle)):
             return False
-        if (answered := await self._answered(waiting, event, act)) is None:
+        if (answered := await self._answered(waiting, event, act, is_next=is_next)) is None:
             if explains:
                 await self._say_still_open(waiting, event, act)
             return False
@@ -144,26 +148,49 @@ class TakeVerdicts:
         return True
 
     async def _answered(
-        self, runs: Sequence[Run], event: Event, act: Act
+        self, runs: Sequence[Run], event: Event, act: Act, *, is_next: bool = True
     ) -> tuple[Run, grammar.Answer] | None:
         """Return the one of `runs` that the message answers, and how."""
         for run in (one for one in runs if _was_open(one, event)):
-            said = await self._said_to(run, event, act)
+            said = await self._said_to(run, event, act, is_next=is_next)
             if _may_answer(run, act, said):
                 is_clear = said.run_id or _is_only(run, await self._runs.all(), event, said)
                 return (run, said) if is_clear else None
         return None
 
-    async def _said_to(self, run: Run, event: Event, act: Act) -> grammar.Answer:
+    async def _said_to(self, run: Run, event: Event, act: Act, *, is_next: bool) -> grammar.Answer:
         assert run.request is not None
         if run.request.kind != "approval":
             return grammar.read_answer(act.said)
         names = own_names_in(event, act.said, self._company(), run.handle)
         read = grammar.read_comment(act.said, names, for_tool=run.request.tool != MERGE)
         is_bare = read.meaning == "yes" and not read.run_id
-        if is_bare and await self._host.ledger.worked(run.handle, [_question_id(run, act.person)]):
+        if is_bare and await self._may_be_for_another(run, act, is_next=is_next):
             return grammar.Answer("text", act.said)
         return grammar.answer_of(read)
+
+    async def _may_be_for_another(self, run: Run, act: Act, *, is_next: bool) -> bool:
+        """Whether a yes without an id may answer a colleague or the agent."""
+        assert run.request is not None
+        if await self._host.ledger.worked(run.handle, [_question_id(run, act.person)]):
+            return True
+        if run.request.tool != MERGE or not self._host.is_agent_or_program(run.handle):
+            return False
+        last = await self._last_turn(run)
+        return not chat.merges(act.said, last, run.origin.triggers, is_next=is_next)
+
+    async def _last_turn(self, run: Run) -> chat.LastTurn:
+        """The log has the whole answer, and also a turn that came before the request opened."""
+        if (agents := self._host.agents()) is None:
+            return chat.LastTurn()
+        state = LogState()
+        rows = await agents.logs.reader(run.handle, run.origin.conversation_identity)
+        for position, row in await rows.read():
+            state.apply(position, row)
+        if not state.event_ids:
+            return chat.LastTurn()
+        replies = (one.arguments for one in state.writes.values() if one.tool == "reply")
+        return chat.LastTurn(state.event_ids[-1], (*replies, state.answer or state.draft or ""))
 
     async def _note_question(self, handle: str, event: Event, fence: Fence | None) -> None:
         """After a person's question, the bare `yes` of any other person may answer that."""
@@ -188,7 +215,7 @@ class TakeVerdicts:
     async def _say_still_open(self, waiting: Sequence[Run], event: Event, act: Act) -> None:
         """A loop's question needs no such word, because any act of a person ends it."""
         asked = [run for run in waiting if act.person in run.of and _was_open(run, event)]
-        if not asked or not grammar.is_like_an_answer(act.said):
+        if not asked or not (grammar.is_like_an_answer(act.said) or _is_yes(act)):
             return
         run_id = grammar.read_answer(act.said).run_id
         named = [run for run in await self._runs.all() if run.run_id == run_id]
@@ -251,6 +278,10 @@ def _may_be_verdict(act: Act) -> bool:
     read = grammar.read_comment(act.said, grammar.names_in(act.said))
     answers = (grammar.answer_of(read), grammar.read_answer(act.said))
     return any(one.answer != "text" for one in answers)
+
+
+def _is_yes(act: Act) -> bool:
+    return grammar.read_comment(act.said, grammar.names_in(act.said)).meaning == "yes"
 
 
 def _talk(event: Event, act: Act) -> str:

@@ -110,6 +110,7 @@ def read_comment(
 def _is_for_others(
     own: str, quoted: str, names: Collection[str], own_posts: Collection[str]
 ) -> bool:
+    """As `@bob approve`, or `yes` below a quotation of a colleague's "Let's wait"."""
     if names_in(own) - {name.casefold() for name in names}:
         return True
     if _ELLIPSIS.search(own):  # its writer hesitates
@@ -121,7 +122,9 @@ def _is_for_others(
 
 
 def _may_answer_question(own: str, quoted: str, meaning: Meaning) -> bool:
-    """An agent's question can end with a sentence of the node, and so pass for its post."""
+    """As `approved` below a quotation of "Do you approve the new name?".
+
+    An agent's question can end with a sentence of the node, and so pass for its post."""
     if RUN_ID.search(own) or not has_question(quoted):
         return False
     is_order = _ORDER.search(_MENTION.sub(" ", own))
@@ -129,11 +132,14 @@ def _may_answer_question(own: str, quoted: str, meaning: Meaning) -> bool:
 
 
 def _is_request(quoted: str) -> bool:
+    """As a quotation with "`yes approval-3f9c0a11d2`", also if an e-mail has wrapped it."""
     return bool(_WAY_TO_ANSWER.search(re.sub(r"[\s>]+", " ", quoted)))
 
 
 def _is_nodes(quoted: str, own_posts: Collection[str]) -> bool:
-    """A quotation has a part of the post. An e-mail has all of it, and a footer."""
+    """As a quotation of "Comment `approve` to merge."
+
+    A quotation has a part of the post. An e-mail has all of it, and a footer."""
     quote = _letters(quoted)
     posts = filter(None, map(_letters, own_posts))
     is_part = bool(quote) and "?" not in quoted
@@ -183,6 +189,11 @@ def read_answer(said: str) -> Answer:
         return Answer("no", no[1] or "", run_id)
     whole = _without_leading_mentions(said)
     return Answer("text", whole if quoted else RUN_ID.sub("", whole, count=1).strip(), run_id)
+
+
+def is_plain_yes(said: str) -> bool:
+    """`Yes.` is one. `Yes please` is not, because it more often accepts an offer."""
+    return read_answer(said).answer == "yes"
 
 
 def is_like_an_answer(said: str) -> bool:

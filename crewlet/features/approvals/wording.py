@@ -89,6 +89,8 @@ def fitted(text: str, most_bytes: int = MAX_NOTICE_BYTES, mark: str = _CUT) -> s
 def still_open(run: Run, request: Request, *, in_conversation: bool) -> str:
     """The message for an approver whose words were like an answer and were none."""
     why = "A yes must stand alone, and after another question only `approve` is clear."
+    if request.tool == MERGE:
+        why = f"Your message goes to {run.handle}. `approve` merges the work as it is."
     return f"{STILL_OPEN} {why}\n{_how(run, request, in_conversation)}"
 
 

@@ -26,7 +26,6 @@ from crewlet.features.checks.machine.thread import Post, effects, is_waiting, re
 from crewlet.features.checks.machine.yes import CommentEffect, Taken
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.people.threads import thread_of
-from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.skipping import skip_message
 from crewlet.features.tracker.lookup import note_id, read_item
 from crewlet.features.tracker.queries import start_of
@@ -115,21 +114,17 @@ class _Comment:
             return False
         if effect == "answer" or not (is_only or post.run_id):
             effect = "words"  # no other request has taken it, or it may mean two branches
-        has_model = self._has_model()
+        is_agents = self._host.is_agent_or_program(self._keeper.seat)
         if row.seat == self._keeper.seat:
             effect = await self._given(row) or await self._apply(row, post, effect, answers=answers)
-            if effect != "words" and has_model:
+            if effect != "words" and is_agents:
                 await _record(self._keeper, note_id(post.position))  # so 0.5.0 takes it as read
             await hints.tell_on_items(self._host, await self._keeper.apply(row))
         if effect == "words" or not self._found.event_type.startswith("comment"):
             return False
         is_plain = read_answer(self._act.said).answer != "text"
-        return has_model or (is_plain and effect != "courtesy" and bool(row.request))
-
-    def _has_model(self) -> bool:
-        """Other handlers get each comment but a plain answer to a request."""
-        seat = self._keeper.seat
-        return is_agent_or_program(self._host.company(), seat, self._host.has_model(seat))
+        # Other handlers get each comment but a plain answer to a request.
+        return is_agents or (is_plain and effect != "courtesy" and bool(row.request))
 
     async def _read(self, row: Landing) -> tuple[Post | None, CommentEffect, bool]:
         """Return the post, what it does, and whether it answers the row's request."""

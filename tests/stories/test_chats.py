@@ -1,0 +1,153 @@
+"""A coding task in a chat, with the doubles of Slack and Mattermost. Which `yes` merges it?"""
+
+import contextlib
+import json
+from itertools import count
+
+import pytest
+
+from crewlet.events import Trace
+from tests.checks.embedded import embedded
+from tests.checks.shop import PUSH, run
+from tests.outbound.scene import slack
+from tests.outbound.vendors import TOKENS, Vendors
+from tests.stories.test_comments import ASK
+from tests.workspaces.conftest import sh
+
+pytestmark = [pytest.mark.real, pytest.mark.certifies(1509)]
+
+BREAKS = "You are right, it breaks the mobile client. Would you like me to fix that?"
+AS_IT_IS = "`approve` merges the work as it is"
+
+
+class Chat:
+    """Ada's thread with the seat `dev`."""
+
+    def __init__(self, shop, vendors, vendor):
+        self.shop = shop
+        self.vendors = vendors
+        self.vendor = vendor
+        self._numbers = count(1)
+
+    def say(self, text):
+        number = next(self._numbers)
+        if self.vendor == "slack":
+            thread = {"thread_ts": "1718.001"} if number > 1 else {}
+            _, _, payload = slack(user="UADA", text=text, ts=f"1718.{number:03}", **thread)
+        else:
+            post = {"id": f"p{number}", "root_id": "p1" * (number > 1), "message": text}
+            post |= {"user_id": "adaid", "channel_id": "town"}
+            payload = {"event": "posted", "data": {"post": json.dumps(post), "channel_type": "O"}}
+        headers = {"content-type": "application/json"}
+        body = json.dumps(payload).encode()
+        assert self.shop.on_node(self.shop.node.edge.hear(self.vendor, headers, body, Trace.root()))
+
+    def offer(self, answer="Done.", *later):
+        self.task = self.shop.task(run("echo one > a.txt"), PUSH, answer, *later)
+        self.say(self.task)
+        assert self.is_answered("asks for approval")
+        self.shop.wait(lambda: self.shop.call("events", type="agent_turn_completed"))
+
+    def is_answered(self, text):
+        """Whether this is posted while the work is not merged."""
+        posts = self.vendors.posts
+        self.shop.wait(lambda: any(text in one.shown for one in posts) or self.is_merged())
+        return not self.is_merged()
+
+    def is_merged(self):
+        return self.shop.has("dev", "a.txt")
+
+
+@contextlib.contextmanager
+def chatting(vendor, **dev):
+    vendors = Vendors()
+    ada = {"slack_user_id": "UADA", "mattermost_user_id": "adaid"}
+    dev |= {"contact": {"slack_user_id": "UDEV", "mattermost_user_id": "devid"}}
+    dev |= {"tokens": {vendor: "${CHAT}"}, "workspace": {"repo": "dev", "push": ["refs/*"], **ASK}}
+    roles = [{"name": "Ada", "kind": "human", "contact": ada}, {"name": "Dev", "memory": False}]
+    roles[1] |= dev
+    with vendors.serving() as url, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("CHAT", TOKENS[vendor])
+        urls = {vendor: f"{url}/{vendor}"}
+        routes = [{"event": f"{vendor}/*", "to": "dev"}]
+        with embedded({"dev": ASK}, roles=roles, api_urls=urls, routes=routes) as shop:
+            yield Chat(shop, vendors, vendor)
+
+
+@pytest.mark.parametrize("vendor", [pytest.param("slack", marks=pytest.mark.quick), "mattermost"])
+def test_a_yes_to_the_agents_question_goes_to_the_agent_each_time(vendor):
+    with chatting(vendor) as chat:
+        chat.offer("Done.", BREAKS, "I will fix it.", "I am at it.")
+        chat.say("Does this break the mobile client?")
+        assert chat.is_answered(BREAKS)
+        chat.say("Yes please")
+        assert chat.is_answered("I will fix it.")
+        assert chat.is_answered(AS_IT_IS)
+        chat.say("yes")
+        assert chat.is_answered("I am at it.")
+
+        chat.say("approve")
+        chat.shop.wait(chat.is_merged)
+
+
+@pytest.mark.parametrize("vendor", ["slack", pytest.param("mattermost", marks=pytest.mark.quick)])
+def test_a_plain_yes_in_a_quiet_chat_merges_without_a_turn(vendor):
+    with chatting(vendor) as chat:
+        chat.offer()
+        chat.say("Yes.")
+        assert not chat.is_answered(AS_IT_IS)
+        assert len(chat.shop.requests[chat.task]) == 3
+
+
+@pytest.mark.parametrize(
+    ("answer", "yes"),
+    [
+        ("Done. Let me know if I should restrict it first.", "Thanks, yes"),
+        ("Done. Shall I restrict it first?", "yes"),
+        ("It works. " * 500 + "Shall I restrict it first?", "yes"),
+    ],
+    ids=["offer", "question", "long"],
+)
+def test_a_yes_to_the_end_of_the_first_answer_goes_to_the_agent(answer, yes):
+    with chatting("slack") as chat:
+        chat.offer(answer, "I will restrict it.")
+        chat.say(yes)
+        assert chat.is_answered("I will restrict it.")
+        assert chat.is_answered(AS_IT_IS)
+
+        (request,) = chat.shop.call("todo")
+        chat.say(f"yes {request['id']}")
+        chat.shop.wait(chat.is_merged)
+
+
+@pytest.mark.quick
+def test_a_yes_does_not_overtake_words_that_wait_for_the_same_turn():
+    with chatting("slack") as chat:
+        chat.offer("Done.", "Understood.")
+        chat.shop.call("seat.pause", handle="dev")
+        chat.say("Wait, it needs a flag")
+        chat.say("yes")
+        chat.shop.wait(lambda: len(chat.shop.call("inbox.peek", handle="dev")) == 2)
+        chat.shop.call("seat.resume", handle="dev")
+        assert chat.is_answered(AS_IT_IS)
+
+
+COMMIT = "git -c user.name=Dev -c user.email=dev@example.org commit -qm One"
+ADD = f"test -e a.txt || (echo one > a.txt; git add .; {COMMIT}; git push -q origin HEAD)"
+
+
+async def adds_and_asks(turn):
+    sh(turn.workspace, ADD)
+    return "Anything else?"
+
+
+@pytest.mark.parametrize(
+    "handler",
+    [{"python": f"{__name__}:adds_and_asks"}, {"command": ["sh", "-c", f"{ADD}; echo 'More?'"]}],
+    ids=["python", "command"],
+)
+def test_any_yes_still_merges_the_work_of_a_handler_without_a_model(handler):
+    with chatting("slack", handler=handler) as chat:
+        chat.offer()
+        chat.say("Yes please")
+        assert not chat.is_answered(AS_IT_IS)
