@@ -42,7 +42,8 @@ def wanted_for(
     if not (lacks_yes or pull.lacks_approval or (pull.merge == "off" and not reviews)):
         return None
     # On Gitea, a new request would take the force from that person's approval.
-    approvers = [one.by for one in reviews if one.commit == row.head]
+    # The branch's protection may count it also if it is for an earlier commit.
+    approvers = [one.by for one in reviews]
     unfit = {login.casefold() for login in ("", seen.found.author, *approvers)}
     return Wanted(tuple(one for one in dict.fromkeys(candidates) if one.casefold() not in unfit))
 
