@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final
 
+from actors.delivery import MAX_BATCH
+from crewlet import topics
+from crewlet.broker.queue.decode import conversation_identity
+from crewlet.errors import CorruptEvent
+from crewlet.events import decode
 from crewlet.features.checks.effects import items_of
 from crewlet.features.checks.machine.hint import Hint, hints
 from crewlet.features.checks.machine.row import Landing
@@ -16,6 +22,7 @@ from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 from crewlet.features.tracker.queries import start_of
 from crewlet.features.tracker.results import Detail
+from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.operation_id import derived_op_id
 
 REPLY_WITHIN: Final = timedelta(minutes=10)
@@ -68,8 +75,26 @@ async def awaits_reply(
     is_overdue = host.clock.now() - (post.read_at or post.at) > REPLY_WITHIN
     if is_overdue or not (hint.follows_words and row.source.posts):
         return False
-    comments = (one for one in record.changes if one.field == "comment" and one.turn)
-    latest = max((start_of(one.position) for one in comments if one.by == row.seat), default=0)
-    if latest > post.position:
+    if (latest := _latest_reply(row, record)) > post.position:
         return posted is not None and latest > posted
-    return not await host.is_paused(row.seat)
+    key = record.item.key
+    if not await _has_turn_ended(host, row, key, post.position):
+        return not await host.is_paused(row.seat)
+    # The turn may have replied since the record was read.
+    return _latest_reply(row, await Holds(host, row.seat, exact=True).record(key)) > latest
+
+
+def _latest_reply(row: Landing, record: Record) -> int:
+    comments = (one for one in record.changes if one.field == "comment" and one.turn)
+    return max((start_of(one.position) for one in comments if one.by == row.seat), default=0)
+
+
+async def _has_turn_ended(host: Host, row: Landing, key: str, position: int) -> bool:
+    """The turn may run on another node, but its message stays in the mailbox until it ends."""
+    if any(item.key == key and item.read < position for item in row.items):
+        return False
+    for message in await host.broker.peek(topics.inbox_of(row.seat), MAX_BATCH):
+        with suppress(CorruptEvent):
+            if conversation_identity(decode(message.body)) == f"{TRACKER}:{key}":
+                return False
+    return True
