@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 from msgspec.structs import replace
 
-from crewlet.features.approvals.grammar import has_question, read_comment
+from crewlet.features.approvals.grammar import has_question, is_plain_yes, read_comment
 from crewlet.features.checks.machine import hint, inputs, pull_inputs, rules, stored, thread
 from crewlet.features.checks.machine.pull import Comparison, Job, PullRequest, Review
 from crewlet.features.checks.machine.pull_rules import is_read
@@ -21,7 +21,8 @@ from tests.checks.exploration import HOLD, ITEM, SOURCE, START, answered, findin
 from tests.checks.oracle import APPROVER, MEANINGS, UNKNOWN, WRITER, Event
 
 PLACES = ("item", "pull", "issue")
-TURNS = ("commit", "claim", "answer", "ask", "doing")
+TURNS = ("commit", "claim", "answer", "ask", "offer", "doing")
+ENDINGS = {"ask": "Shall I go on?", "offer": "Let me know if I should go on.", "answer": "Done."}
 ON_FORGE = ("review", "wordy-review", "dismiss", "ci-green", "ci-red")
 
 
@@ -45,12 +46,15 @@ class Play:
         self.reviews = ()
         self.requests = ()
         self.past_approvals = []
+        self.hints = []
 
     def do(self, act):
         """An act that is impossible or refused leaves no event in the history."""
         self.now += timedelta(seconds=10)
         event = Event(*act.split(":"))
-        needs_pull = act in ON_FORGE or event.place in ("pull", "issue")
+        if event.what.endswith("review") and not event.by:
+            event = event._replace(by=WRITER)
+        needs_pull = event.what in ON_FORGE or event.place in ("pull", "issue")
         if act.split()[0] in TURNS:
             self._turn(act.split())
         elif act == "rest":
@@ -79,7 +83,7 @@ class Play:
                 verdict = Verdict(answer=answer, by=APPROVER, at=self.now, text=text)
                 self._give(inputs.Decided(self.row.head, "main", verdict, heard=len(self.posts)))
             case "review" | "wordy-review":
-                self._review(has_words=what != "review")
+                self._review(event.by, has_words=what != "review")
             case "dismiss":
                 self.past_approvals += self.reviews
                 self.reviews = ()
@@ -118,15 +122,18 @@ class Play:
             at=self.now,
             place=PLACES.index(event.place),
             meaning=read_comment(text).meaning,
+            says_more=read_comment(text).meaning == "yes" and not is_plain_yes(text),
             asks=has_question(text),
             is_approver=event.by == APPROVER,
         )
         (self.uncopied.append if post.place else self._add)(post)
 
-    def _review(self, *, has_words):
+    def _review(self, by, *, has_words):
         id = len(self.history)
-        self.reviews = (Review(by=WRITER, commit=self.row.head, approves=True, id=id, at=self.now),)
-        post = Post(by=WRITER, at=self.now, place=PLACES.index("pull"), review=id)
+        review = Review(by=by, commit=self.row.head, approves=True, id=id, at=self.now)
+        self.reviews = (*(one for one in self.reviews if one.by != by), review)
+        post = Post(by=by, at=self.now, place=PLACES.index("pull"), review=id)
+        post = replace(post, is_approver=by == APPROVER)
         approval = replace(post, meaning="courtesy", is_approval=True, commit=self.row.head)
         self.uncopied += [approval, *[post] * has_words]
 
@@ -204,7 +211,7 @@ class Play:
         self._poll()
         turn = f"turn-{len(self.history)}"
         self._note("turn", *["moved"] * ("doing" in words and "claim" not in words))
-        self._note(*(one for one in words if one not in ("answer", "ask")))
+        self._note(*(one for one in words if one not in ENDINGS))
         if "doing" in words:
             self._give(inputs.TakingBack(Move(ITEM.key, "dev", self.now, turn)))
         self._give(inputs.Read(ITEM.key, len(self.posts), self._has_unread))
@@ -218,8 +225,9 @@ class Play:
             source = replace(SOURCE, step=turn, origin=replace(SOURCE.origin, turn_id=turn))
             self._give(replace(answered("done" if "claim" in words else None), source=source))
             self._check(in_turn=True)
-        self._note("ask" if "ask" in words else "answer")
-        self._add(Post(by="dev", at=self.now, turn=turn, asks="ask" in words))
+        ending = next((one for one in words if one in ENDINGS), "answer")
+        self._note(ending)
+        self._add(Post(by="dev", at=self.now, turn=turn, asks=has_question(ENDINGS[ending])))
 
     def _check(self, *, in_turn):
         head = self.row.head
@@ -258,8 +266,8 @@ class Play:
                 return
             if replace(self.row, changed_at=row.changed_at) == row:
                 break
-        hints = hint.hints(self.row, self._thread, [APPROVER])
-        self.history += [Event("told", place=PLACES[one.post.place]) for one in hints]
+        self.hints = hint.hints(self.row, self._thread, [APPROVER])
+        self.history += [Event("told", place=PLACES[one.post.place]) for one in self.hints]
         self._note("rest")
 
     def _is_for_lander(self):
@@ -275,6 +283,7 @@ class Play:
             if row.state != "submitted":
                 return
             self._note("opened")
+            self._give(pull_inputs.Opening(self.now))
             self._give(pull_inputs.Opened(found))
         seen = pull_inputs.Seen(
             at=self.now,

@@ -9,6 +9,7 @@ APPROVER, WRITER, UNKNOWN = "ada", "bob", "carol"
 MEANINGS = {
     "go-ahead": "LGTM, merge it",
     "yes": "Yes.",
+    "yes-please": "Yes please",
     "no": "no",
     "courtesy": "Thanks!",
     "words": "Wait until Friday",
@@ -16,7 +17,9 @@ MEANINGS = {
 }
 """A question is words with a question mark."""
 
+REFUSAL = "(refusal)"
 COMMANDS = ("approve", "refuse", "reason", "moved")
+NEED_A_CLAIM = ("wordy-review", "held-review")
 SHORT = MEANINGS.keys() - {"words", "question"}
 
 
@@ -40,6 +43,9 @@ class Oracle:
         self.auto_asks = self.auto_may_ask = False
         self.questioned = set()
         self.unpolled = []
+        self.stops = []
+        """Who has written words, in order, with REFUSAL for each no or move."""
+        self.opened_after = self.passed_after = 0
         self.is_out_of_order = False
         self._commit()
 
@@ -68,7 +74,7 @@ class Oracle:
         else:
             self._of_agent(event.what)
             self._of_node(event.what)
-            self._of_person(event.what)
+            self._of_person(event.what, event.by)
             self._of_surroundings(event.what)
 
     def _of_agent(self, what):
@@ -83,10 +89,10 @@ class Oracle:
                 self.is_doubtful = True
             case "claim":
                 self.is_claimed = self.is_offered = True
-            case "answer" | "ask" | "colleague-asks":
+            case "answer" | "offer" | "ask" | "colleague-asks":
                 self.has_words_since_yes = True
                 self.has_new_words |= what == "colleague-asks" or not self.is_first_answer
-                if what != "answer":
+                if what in ("ask", "colleague-asks"):
                     self.questioned |= {APPROVER, WRITER, UNKNOWN}
 
     def _of_node(self, what):
@@ -94,11 +100,13 @@ class Oracle:
             case "passed":
                 if not self.has_passed:
                     self.has_new_words, self.is_first_answer = False, True
+                    self.passed_after = len(self.stops)
                 self.has_passed = self.has_verdict = True
             case "failed":
                 self.has_verdict = False
             case "opened":
                 self.has_pull = True
+                self.opened_after = len(self.stops)
             case "asked":
                 self.is_asked = self.is_shown = self.auto_asks = True
                 self.yes = ""  # that of an approval with words, which no claim has followed
@@ -106,7 +114,7 @@ class Oracle:
                 self.is_asked = False
         self.is_shown |= self.has_pull and self.has_passed
 
-    def _of_person(self, what):
+    def _of_person(self, what, by):
         match what:
             case "approve":
                 self._yes("command", APPROVER)
@@ -115,10 +123,10 @@ class Oracle:
                 self.has_verdict &= what == "refuse"
                 self.is_sent_back |= what == "reason"
             case "review":
-                self._yes(what, WRITER)
+                self._yes("held-review" if self._is_held_for(by) else what, by)
             case "wordy-review":
-                self._words(Event("words", WRITER, "pull"))
-                self._yes(what, WRITER)
+                self._words(Event("words", by, "pull"))
+                self._yes(what, by)
                 self.has_words_since_yes = True
             case "dismiss" if "review" in self.yes:
                 self.yes = ""
@@ -126,6 +134,14 @@ class Oracle:
                 self.auto_may_ask |= self.was_reviewed
                 self.yes = ""
                 self.is_claimed = self.is_offered = False
+                self.stops.append(REFUSAL)
+
+    def _is_held_for(self, reviewer):
+        on_pull = self.stops[min(self.opened_after, self.passed_after) :]
+        recent = self.stops[self.passed_after :] or on_pull[-1:]
+        if REFUSAL in recent or not self.is_offered:
+            return set(on_pull) - {REFUSAL} != {reviewer}
+        return bool(set(recent) - {reviewer})
 
     def _of_surroundings(self, what):
         match what:
@@ -142,8 +158,12 @@ class Oracle:
     def waits(self):
         return self.has_verdict and (self.is_offered or self.is_shown)
 
+    @property
+    def has_yes(self):
+        return bool(self.yes) and (self.is_claimed or self.yes not in NEED_A_CLAIM)
+
     def _is_quiet(self, person):
-        has_words = self.has_words_since_yes if self.yes else self.has_new_words
+        has_words = self.has_words_since_yes if self.has_yes else self.has_new_words
         return not has_words and person not in self.questioned
 
     def effect_of(self, comment):
@@ -156,15 +176,21 @@ class Oracle:
             return "words"
         if meaning in ("yes", "no") and by == APPROVER and self.is_asked:
             return meaning
+        if meaning in ("yes", "yes-please") and not self.has_yes:
+            return "words"
         return "words" if meaning == "no" else "courtesy"
 
     def _comment(self, comment):
         effect = self.effect_of(comment)
         if self.waits:
             self.left_waiting.add(comment.place)
+        # The node judges it anew at each look, when the yes before it may have been replaced.
+        if comment.by == UNKNOWN and effect == "courtesy" and self.has_yes and self.stops:
+            self.is_out_of_order = True
         if effect == "yes":
             self._yes(comment.what, comment.by)
         elif effect == "no":
+            self.stops.append(comment.by)
             self._no()
         elif effect == "words":
             self._words(comment)
@@ -177,6 +203,7 @@ class Oracle:
         self.auto_may_ask |= self.was_reviewed  # a new commit or a dismissal may have come between
         self.yes = ""
         self.has_new_words = True
+        self.stops.append(comment.by)
         if comment.by != UNKNOWN:
             self.has_unread = True
             self.is_claimed = False
@@ -187,24 +214,25 @@ class Oracle:
         else:
             self.auto_asks = True
             self.is_asked = False
-        if kind != "review" or "review" in self.yes or not self.yes:  # a dismissal leaves the other
+        if "review" not in kind or not self.has_yes:  # a dismissal leaves the other
             self.yes = kind
-        self.is_offered = True
+        self.is_offered |= self.has_yes
         self.has_words_since_yes = False
         self.questioned.discard(by)
-        self.left_waiting.clear()
+        self.left_waiting = {"pull"} if kind == "held-review" and not self.has_unread else set()
 
     def _no(self):
         self.yes = ""
-        self.is_asked = False
+        self.is_asked = self.is_claimed = False
         self.auto_asks = True
+        self.stops.append(REFUSAL)
 
     # -- the verdicts -------------------------------------------------------------------
 
     @property
     def reason(self):
         if self.yes:
-            return "" if self.yes == "wordy-review" and not self.is_claimed else self.yes
+            return self.yes if self.has_yes else ""
         is_plain = self.is_claimed and not (self.is_doubtful or self.auto_asks)
         return "claim" if self.merge == "auto" and is_plain else ""
 
@@ -229,5 +257,6 @@ class Oracle:
     @property
     def must_be_told(self):
         """The places where a person has written, if the work now lacks a yes."""
-        lacks_yes = not self.yes and (self.merge == "ask" or self.auto_asks or not self.is_offered)
+        needs_yes = self.merge == "ask" or self.auto_asks or not self.is_offered
+        lacks_yes = needs_yes and not self.has_yes
         return self.left_waiting if self.waits and self.is_shown and lacks_yes else set()

@@ -12,12 +12,14 @@ ALWAYS = {"commit claim": 3, "resume": 3, "base-green": 3, "ci-green": 6, "rest"
 SOMETIMES = {
     "commit claim pause": 2,
     "commit claim ask": 2,
+    "commit claim offer": 2,
     "commit": 2,
     "commit bug claim": 1,
     "commit doubtful claim": 1,
     "claim": 4,
     "answer": 2,
     "ask": 2,
+    "offer": 2,
     "doing": 2,
     "doing claim": 2,
     "colleague-asks": 1,
@@ -28,12 +30,17 @@ SOMETIMES = {
     "pause": 1,
     "base-red": 2,
     "review": 4,
+    "review:ada": 2,
+    "words:ada:pull, doing, review": 2,
+    "words:bob:issue, answer, review:ada": 2,
+    "words:ada:pull, commit, review": 1,
     "wordy-review": 1,
     "wordy-review, claim": 2,
     "dismiss": 1,
     "ci-red": 1,
     **dict.fromkeys(MEANINGS, 2),
     "yes": 5,
+    "ci-green, rest, yes:ada:pull": 1,
     "go-ahead": 4,
 }
 
@@ -53,12 +60,34 @@ def acts_of(seed, has_forge):
         yield f"{act}:{by}:{place}" if act in MEANINGS else act
 
 
+def step_in(hint):
+    """Return the act of a person who does what the sentence says."""
+    if "omment `approve`" in hint.step:
+        return f"go-ahead:{APPROVER}:{PLACES[hint.post.place]}"
+    if "crewlet approve" in hint.step:
+        return "approve"
+    return "" if hint.post.by == UNKNOWN else f"review:{hint.post.by}"
+
+
+def follow_the_hint(play):
+    """Once the agent has read all and CI is green, only the named step is missing."""
+    for act in ("resume", "base-green", "answer", "rest", "ci-green", "rest"):
+        if not play.is_merged:
+            play.do(act)
+    if not play.is_merged and play.hints and (step := step_in(play.hints[-1])):
+        play.do(step)
+        play.do("rest")
+        assert play.is_merged, f"the step fails: {' '.join(map(str, play.history))}"
+
+
 def judged(acts, merge, has_forge, *, is_late=False):
-    """Return the reason of the history's merge, or ''."""
+    """Return the reason of the history's merge, or '' if it has needed the node's hint."""
     play = Play(merge, has_forge=has_forge, is_late=is_late)
     for act in ", ".join([*acts, "rest"]).split(", "):
         if not play.is_merged:
             play.do(act)
+    is_merged = play.is_merged
+    follow_the_hint(play)
     oracle = Oracle(merge, has_forge=has_forge)
     story = ""
     told = set()
@@ -67,7 +96,7 @@ def judged(acts, merge, has_forge, *, is_late=False):
         match event.what:
             case "merged":
                 assert oracle.may_merge, f"not meant:{story}"
-                return oracle.reason
+                return oracle.reason if is_merged else ""
             case _ if oracle.is_out_of_order:
                 pass
             case "asked":
@@ -97,13 +126,14 @@ def test_many_more_histories(merge, has_forge):
 
 
 @pytest.mark.quick
-@pytest.mark.certifies(1310, 1311, 1313, 1314, 1315, 1316, 1530, 1532)
+@pytest.mark.certifies(1310, 1311, 1313, 1314, 1315, 1316, 1501, 1505, 1530, 1532, 1535)
 @pytest.mark.parametrize("has_forge", [False, True], ids=["push", "forge"])
 @pytest.mark.parametrize("merge", ["ask", "auto"])
 def test_work_is_merged_if_and_only_if_it_has_a_reason(merge, has_forge):
     reasons = reasons_in(range(300), merge, has_forge)
     expected = ["", "command", "go-ahead", "claim" if merge == "auto" else "yes"]
-    assert all(reasons[one] for one in expected + ["review", "wordy-review"] * has_forge), reasons
+    expected += ["review", "wordy-review", "held-review"] * has_forge
+    assert all(reasons[one] for one in expected), reasons
 
 
 @pytest.mark.quick
@@ -124,3 +154,33 @@ def test_a_yes_that_words_have_put_in_doubt_merges_nothing_once_they_are_read(ac
 def test_a_person_is_told_at_once_after_a_dismissal(reviews):
     acts = ["commit claim, rest", reviews, "dismiss, courtesy:ada:pull"]
     assert judged(acts, "ask", has_forge=True) == ""
+
+
+HOLDS = {
+    "words:ada:pull, doing, review": "",
+    "words:ada:item, answer, review": "",
+    "words:ada:issue, review, answer": "",
+    "words:ada:pull, doing, rest, commit, ci-green, review": "",
+    "words:ada:pull, commit, ci-green, review": "",
+    "words:ada:pull, words:bob:pull, doing, review": "",
+    "words:ada:pull, doing, review, rest, review": "",
+    "words:ada:pull, offer, rest, review, rest, yes:ada:pull": "",
+    "no:ada:pull, review": "",
+    "refuse, review": "",
+    "reason, commit, ci-green, review": "",
+    "moved, review": "",
+    "words:bob:pull, doing, review": "review",
+    "words:ada:pull, doing, review, rest, review:ada": "review",
+    "words:ada:pull, doing, review:ada, review": "review",
+    "words:ada:pull, commit claim, ci-green, rest, words:bob:pull, answer, review": "review",
+    "words:ada:pull, claim, review": "held-review",
+    "words:ada:pull, doing, review, rest, claim": "held-review",
+}
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(1535)
+@pytest.mark.parametrize(("acts", "reason"), HOLDS.items())
+def test_a_review_ends_only_its_authors_own_hold(acts, reason):
+    """A review is Bob's unless it names Ada."""
+    assert judged(["commit claim, rest, ci-green, rest", acts], "ask", has_forge=True) == reason

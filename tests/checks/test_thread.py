@@ -6,13 +6,13 @@ from datetime import timedelta
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.approvals.grammar import has_question, read_comment
+from crewlet.features.approvals.grammar import has_question, is_plain_yes, read_comment
 from crewlet.features.checks.machine import hint, inputs, pull_inputs, rules, stored
-from crewlet.features.checks.machine.pull import Head, Pull, PullRequest
+from crewlet.features.checks.machine.pull import Head, Pull, PullRequest, Review
 from crewlet.features.checks.machine.row import NEVER
 from crewlet.features.checks.machine.thread import Asked, Post, Thread, effects
 from crewlet.features.checks.machine.verdict import Finding
-from crewlet.features.checks.machine.yes import Pass, Taken, Yes
+from crewlet.features.checks.machine.yes import Pass, Remark, Taken, Yes
 from crewlet.turns.runs.request import Verdict
 from tests.checks.exploration import ITEM, START, work
 
@@ -49,6 +49,7 @@ def thread(lines, *requests, merge="ask"):
         read = read_comment(text)
         commit = {"(approves)": "a", "(approves the commit before)": "z"}.get(text)
         post = Post(by=by, at=at(10 * number), meaning=read.meaning, run_id=read.run_id)
+        post = replace(post, says_more=read.meaning == "yes" and not is_plain_yes(text))
         post = replace(post, asks=has_question(text), is_approver=by == "ada")
         post = replace(post, turn=by) if by in ("first", "dev") else replace(post, place=2)
         post = replace(post, is_approval=True, review=number, commit=commit) if commit else post
@@ -77,7 +78,20 @@ THREADS = [
     (ASKING, "bob: merge it", "courtesy"),
     (ASKING, "bob: no", "words"),
     (ASKING, "dev: Shall I? | bob: merge it", "words"),
-    (IN_CI, "ada: yes", "courtesy"),
+    (IN_CI, "ada: yes", "words"),
+    (IN_CI, "carol: yes", "words"),
+    (START, "first: Done. | carol: yes", "words"),
+    (ASKING, "bob: yes", "words"),
+    (ASKING, "ada: Yes please", "words"),
+    (ASKING, "ada: Yes, thanks!", "words"),
+    (ASKING, "ada: ok yes", "words"),
+    (ASKING, "ada: **Yes!**", "yes"),
+    (ASKING, "ada: Yes please | ada: yes", "words"),
+    (ASKING, "ada: Yes, please merge", "yes"),
+    (ASKING, "ada: yes | ada: Yes please", "courtesy"),
+    (ASKING, "ada: Wait | dev: Say if I should drop it. | bob: (approves) | ada: yes", "words"),
+    (approved(5), "ada: Yes please", "courtesy"),
+    (IN_CI, "bob: (approves) | ada: yes", "courtesy"),
     (IN_CI, "ada: no", "words"),
     (IN_CI, "ada: LGTM, merge it", "yes"),
     (START, "first: Hold it? | carol: Yes.", "words"),
@@ -105,7 +119,7 @@ def test_a_short_comment_is_for_the_node_only_in_a_quiet_thread():
 @pytest.mark.parametrize("row", [ASKING, IN_CI], ids=["asking", "in-ci"])
 @pytest.mark.parametrize("words", ["dev: I can fix that.", "first: Done. Shall I fix that?"])
 def test_a_short_comment_rests_only_on_a_review_of_the_waiting_commit(row, words):
-    in_quiet_thread = last_effect(row, "ada: yes")
+    in_quiet_thread = last_effect(row, "ada: (approves) | ada: yes")
     assert last_effect(row, f"{words} | ada: (approves) | ada: yes") == in_quiet_thread
     for short in ("no", "ok", "thanks | ada: yes", "yes"):
         lines = f"{words} | ada: (approves the commit before) | ada: {short}"
@@ -116,7 +130,7 @@ def test_a_short_comment_rests_only_on_a_review_of_the_waiting_commit(row, words
 
 @pytest.mark.certifies(1501)
 def test_a_comment_answers_neither_a_later_request_nor_past_another():
-    assert last_effect(ASKING, "ada: yes", replace(REQUEST, since=at(11))) == "courtesy"
+    assert last_effect(ASKING, "ada: yes", replace(REQUEST, since=at(11))) == "words"
     assert last_effect(ASKING, "ada: approve", REQUEST, replace(REQUEST, run_id="x")) == "answer"
 
 
@@ -172,3 +186,46 @@ def test_work_that_was_set_back_no_longer_needs_a_review_that_was_dismissed():
     found = PullRequest(number=2, head=row.head, base=row.base)
     seen = pull_inputs.Seen(at=at(20), found=found, base="base")
     assert not rules.step(row, seen).pull.needs_review
+
+
+@pytest.mark.certifies(1501)
+@pytest.mark.parametrize(("row", "effect"), [(ASKING, "yes"), (IN_CI, "courtesy")])
+def test_a_yes_cannot_be_for_a_handler_without_a_model(row, effect):
+    whole = replace(thread("ada: Yes please", *[REQUEST] * bool(row.request)), has_model=False)
+    assert effects(row, whole)[-1][1] == effect
+
+
+UNCLAIMED = replace(IN_CI, claim="")
+BOTH = ", and also approve in a review, to merge."
+
+
+@pytest.mark.certifies(1535)
+@pytest.mark.parametrize(
+    ("row", "lines", "approvers", "step"),
+    [
+        (UNCLAIMED, "bob: Wait", ["ada"], hint.BY_REVIEW),
+        (UNCLAIMED, "bob: Wait | ada: Why", ["ada"], hint.BY_COMMENT),
+        (UNCLAIMED, "ada: Wait | bob: Why", ["ada"], "Ask `ada` to comment `approve` to merge."),
+        (UNCLAIMED, "ada: Wait | bob: Why", [], "Run `crewlet approve ENG-1` to merge."),
+        (replace(UNCLAIMED, pull=PROTECTED.pull), "bob: Wait | ada: Why", ["ada"], BOTH),
+        (PROTECTED, "bob: Wait | ada: Why", ["ada"], BOTH),
+    ],
+)
+def test_the_named_step_is_one_that_ends_the_hold(row, lines, approvers, step):
+    (told,) = hint.hints(row, thread(lines), approvers)
+    assert told.step.endswith(step)
+    assert hint.without_hint(f"Reply\n\n{told.text}") == "Reply"
+
+
+@pytest.mark.certifies(1535)
+@pytest.mark.parametrize("has_model", [True, False])
+def test_a_change_of_the_task_holds_an_agents_work_against_a_review(has_model):
+    edits = (Remark(by="ada", position=1, at=at(1)),)
+    whole = replace(thread("bob: Why"), edits=edits, has_model=has_model)
+    assert (hint.hints(UNCLAIMED, whole, ["ada"])[0].step != hint.BY_REVIEW) == has_model
+
+    review = Review(by="bob", commit="a", approves=True, id=1, at=at(20))
+    found = PullRequest(number=2, head="a", base=IN_CI.base)
+    seen = pull_inputs.Seen(at=at(30), found=found, base="b", reviews=(review,), remarks=edits)
+    row = rules.step(UNCLAIMED, replace(seen, has_model=has_model))
+    assert row.approved_by == ("" if has_model else "bob")

@@ -132,11 +132,11 @@ def test_a_question_of_ask_person_is_posted_and_answered_on_the_issue():
     played(story)
 
 
-def test_a_yes_that_does_not_count_costs_no_turn():
+def test_a_go_ahead_that_does_not_count_costs_no_turn():
     async def story(scene, forge):
         await submit(scene)
         await scene.polled()
-        forge.comment("reviewer", 1, "yes")
+        forge.comment("reviewer", 1, "merge it")
         await scene.polled()
         assert scene.asked() == []
         assert "Approve the pull request in a review" in forge.comments(1)[-1]

@@ -100,6 +100,7 @@ async def read(
         demands=protection.demands,
         is_rebased=is_rebased,
         left_queue=left_queue,
+        has_model=host.is_agent_or_program(row.seat),
     )
     seen = await ordering.dated(seen, row, Links(host.store), forge.api.skew)
     return ordering.without_uncopied(seen, names) if exact else seen
@@ -114,7 +115,8 @@ async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, .
         standing = await people.standing(one.by)
         if standing in ("writer", "agent") or (standing == "unknown" and not one.approves):
             text = end_of_log(one.text, LOG_CHARS)
-            counting.append(replace(one, text=text, is_agents=standing == "agent"))
+            person = people.author(one.by).name
+            counting.append(replace(one, text=text, is_agents=standing == "agent", person=person))
     return tuple(counting)
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from crewlet.features.approvals import answers, grammar
+from crewlet.features.approvals import answers, chat, grammar
 from crewlet.features.checks import comments
-from crewlet.features.checks.machine import thread
+from crewlet.features.checks.machine import approvals, thread
 from crewlet.features.checks.people import holds
 from tests.mutants.mutant import Patches, Tier
 
@@ -17,6 +17,21 @@ THREADS = "tests/checks/test_thread.py::test_a_short_comment_is_for_the_node_onl
 def every_thread_is_quiet(patch: Patches) -> None:
     """A yes to "Shall I fix that?" merges the broken commit."""
     patch.set(thread, "_is_quiet", lambda row, whole, earlier, person: True)
+
+
+@TIER.fault(
+    "tests/stories/test_chats.py::test_a_yes_to_the_agents_question_goes_to_the_agent_each_time",
+    lines=(1509,),
+)
+def every_chat_is_quiet(patch: Patches) -> None:
+    """In a chat, a yes to "Shall I fix that?" merges the broken commit."""
+    patch.set(chat, "merges", lambda yes, last, offered_for, is_next: True)
+
+
+@TIER.fault("tests/stories/test_consent.py::test_a_colleagues_review_lifts_no_hold", lines=(1535,))
+def a_review_lifts_any_hold(patch: Patches) -> None:
+    """A colleague's "LGTM" merges work that its owner has asked to hold."""
+    patch.set(approvals, "may_be_held", lambda row, reviewer, remarks: False)
 
 
 @TIER.fault(THREADS, lines=(1503,))

@@ -10,14 +10,14 @@ from msgspec.structs import replace
 from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.pull import Review
 from crewlet.features.checks.machine.pull_inputs import Seen
-from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.row import NEVER, Landing
 from crewlet.features.checks.machine.transitions import (
     after_remarks,
     submitted,
     with_check,
     with_yes,
 )
-from crewlet.features.checks.machine.yes import Yes, objection
+from crewlet.features.checks.machine.yes import Remark, Yes, objection
 
 MAX_USED: Final = 100
 
@@ -39,15 +39,17 @@ def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
             row = replace(row, yes=_yes_of(review, row, seen))
     row = after_remarks(row, seen.remarks)
     row = _with_objections(row, (*approvals.values(), *seen.past_approvals), seen)
-    if row.approved_by or not unused:
+    if row.approved_by:
         return row
-    latest = max(unused, key=lambda one: (one.at, one.id))
     outdated_at = row.yes.at if row.yes else row.refused_at
-    if outdated_at is not None and latest.at <= outdated_at:
-        return row
-    pull = replace(pull, used_reviews=(*used, latest.id)[-MAX_USED:])
-    row = replace(row, pull=pull, yes=_yes_of(latest, row, seen))
-    return _moved_on(after_remarks(row, seen.remarks))
+    # In their order, because one person's approval may count where a later one does not.
+    for review in sorted(unused, key=lambda one: (one.at, one.id)):
+        if not row.approved_by and (outdated_at is None or review.at > outdated_at):
+            used = (*used, review.id)[-MAX_USED:]
+            yes = _yes_of(review, row, seen)
+            row = replace(row, pull=replace(pull, used_reviews=used), yes=yes)
+            row = after_remarks(row, seen.remarks)
+    return _moved_on(row)
 
 
 def _moved_on(row: Landing) -> Landing:
@@ -72,4 +74,22 @@ def _with_objections(row: Landing, approvals: Iterable[Review], seen: Seen) -> L
 def _yes_of(review: Review, row: Landing, seen: Seen) -> Yes:
     """Its words count once they are on the item, where they hold the work until they are read."""
     has_words = any(one.review == review.id for one in seen.remarks)
-    return Yes(by=review.by, commit=row.head, at=review.at, review=review.id, has_words=has_words)
+    is_held = seen.has_model and may_be_held(row, review.person or review.by, seen.remarks)
+    needs_claim = has_words or is_held
+    return Yes(by=review.by, commit=row.head, at=review.at, review=review.id, has_words=needs_claim)
+
+
+def may_be_held(row: Landing, reviewer: str, remarks: Iterable[Remark]) -> bool:
+    """Whether another person than the reviewer may have asked to wait.
+
+    The node reads no words, so only the agent's claim can tell it that they were no hold."""
+    passed_at = row.passed.at if row.passed else row.changed_at
+    opened_at = min(passed_at, (row.pull and row.pull.first_try) or NEVER).replace(microsecond=0)
+    words = [one for one in remarks if not one.is_yes and one.at >= opened_at]
+    refusals = [row.refused_at] if row.refused_at and row.refused_at >= opened_at else []
+    # A commit that the agent has not claimed does not settle what came last before it.
+    last_at = max([*(one.at for one in words), *refusals], default=passed_at)
+    since = min(passed_at, last_at).replace(microsecond=0)
+    if row.moves or not row.is_offered or any(at >= since for at in refusals):
+        return {one.by for one in words} != {reviewer}
+    return any(one.by != reviewer and one.at >= since for one in words)

@@ -47,7 +47,10 @@ def hints(row: Landing, thread: Thread, approvers: Sequence[str]) -> list[Hint]:
     since = max([threads.second_of(row.passed.at), *yeses])
     told = []
     for post, effect in _latest_by_place(found, since):
-        who, step = _way_for(row, post, approvers)
+        has_yes = row.approved_by and not _yeses_since_words(found)[1]
+        is_held = not has_yes and threads.is_held_for(row, thread, found, post.by)
+        way_for = _way_past_hold if is_held and row.has_pull else _way_for
+        who, step = way_for(row, post, approvers)
         follows_words = effect == "words" and bool(post.position)
         told.append(Hint(post, f"{NOT_YET} {why}. {who} {step}", step, since, follows_words))
     return told
@@ -121,7 +124,7 @@ def is_discussed(row: Landing, found: Effects) -> bool:
 
 def _way_for(row: Landing, post: Post, approvers: Sequence[str]) -> tuple[str, str]:
     """Return who may say yes, and the step for the writer of the post."""
-    names = " or ".join(f"`{one}`" for one in approvers)
+    names = _listed(approvers)
     if row.pull is not None and row.pull.needs_review:
         return "A comment cannot replace that review.", BY_REVIEW
     if post.is_approver and not (post.position or post.is_approval):
@@ -133,5 +136,27 @@ def _way_for(row: Landing, post: Post, approvers: Sequence[str]) -> tuple[str, s
         if post.position or post.is_approval:
             return who, BY_REVIEW
         return who, "An approving review merges it if crewlet knows that its author may push."
+    return who, f"Run {_command(row)} to merge."
+
+
+def _way_past_hold(row: Landing, post: Post, approvers: Sequence[str]) -> tuple[str, str]:
+    """As `_way_for`, if the writer's approving review would not merge the work."""
+    why = "A person may have asked to wait, and a review alone does not end that."
+    if post.is_approver:
+        step = "Comment `approve`"
+    elif approvers:
+        step = f"Ask {_listed(approvers)} to comment `approve`"
+    else:
+        step = f"Run {_command(row)}"
+    if row.pull is not None and row.pull.needs_review:
+        return why, f"{step}, and also approve in a review, to merge."
+    return why, f"{step} to merge."
+
+
+def _listed(approvers: Sequence[str]) -> str:
+    return " or ".join(f"`{one}`" for one in approvers)
+
+
+def _command(row: Landing) -> str:
     id = row.request if row.state == "waiting" else row.keys[0]
-    return who, f"Run `crewlet approve {argument(id)}` to merge."
+    return f"`crewlet approve {argument(id)}`"

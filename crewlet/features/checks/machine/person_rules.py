@@ -82,7 +82,7 @@ def _refused(row: Landing, verdict: Verdict) -> Landing:
     """A no counts in every open state, also if the agent has just pushed another commit."""
     if row.state in ENDED:
         raise Stale(f"the work is {row.state}")
-    row = replace(row, yes=None, refused_at=verdict.at)
+    row = replace(row, yes=None, claim="", refused_at=verdict.at)
     if warning := sentences.still_queued(row):
         row = posted(row, warning)
     if verdict.text:

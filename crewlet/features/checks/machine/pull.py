@@ -56,6 +56,8 @@ class Review(Struct, frozen=True, kw_only=True):
     is_agents: bool = False
     id: int = 0
     at: datetime = datetime.fromtimestamp(0, UTC)
+    person: str = ""
+    """The name that the item has for the login `by`."""
 
 
 class BotReview(Struct, frozen=True, kw_only=True):

@@ -115,6 +115,8 @@ class Seen(Input, frozen=True, kw_only=True):
     """The released name of `waits_in_queue`. It says nothing about the base."""
     left_queue: str = ""
     """Why it is no longer in the forge's own merge queue."""
+    has_model: bool = True
+    """An `agent` or a `program` has done the work."""
 
     @property
     def waits_in_queue(self) -> bool:

@@ -56,7 +56,8 @@ def ruling(row: Landing, facts: Facts) -> Ruling:
         return Keep()
     if not (row.is_offered or row.approved_by):
         return Keep(sentences.UNCLAIMED)
-    if not all(row.has_yes_since(move.at) for move in row.moves):
+    rests_on_claim = row.yes is not None and row.yes.needs_claim
+    if any(rests_on_claim or not row.has_yes_since(move.at) for move in row.moves):
         return Hold("check", f"the answer of {row.seat}, which has moved its item back")
     if facts.hold is not None and not outranks(row, facts.hold, on_forge=facts.on_forge):
         return facts.hold

@@ -304,7 +304,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def approved_by(self) -> str:
         """The person whose yes stands for this change, or ''."""
         yes = self.yes
-        if yes is None or yes.commit != self.head or (yes.has_words and not self.is_claimed):
+        if yes is None or yes.commit != self.head or (yes.needs_claim and not self.is_claimed):
             return ""
         return yes.by
 

@@ -125,7 +125,7 @@ def _answered(row: Landing, given: inputs.Answered) -> Landing:
     if row.state == "withdrawn":  # only an open row is told what a turn reads
         for item in given.items:
             row = _read(row, inputs.Read(item.key, item.read, had_words=False))
-    is_decided = row.state not in ENDED and row.yes is not None and not row.yes.has_words
+    is_decided = row.state not in ENDED and row.yes is not None and not row.yes.needs_claim
     claims = {item.id: item.claim for item in given.items if item.claim or not is_decided}
     items = _with_items(row, given.items).items
     new = replace(

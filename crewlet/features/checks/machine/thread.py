@@ -14,15 +14,16 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 from crewlet.features.approvals.grammar import Meaning
+from crewlet.features.checks.machine.approvals import may_be_held
 from crewlet.features.checks.machine.row import MERGEABLE, Landing
 from crewlet.features.checks.machine.snapshot import head_of
-from crewlet.features.checks.machine.yes import CommentEffect, Yes
+from crewlet.features.checks.machine.yes import CommentEffect, Remark, Yes
 
 TAKEN_WITHIN: Final = timedelta(minutes=10)
 """A go-ahead or an approval that is not the row's yes after this time will not become it."""
 
 
-class Post(Struct, frozen=True, kw_only=True):
+class Post(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A comment or review of a person, or of an agent's `turn`. It was written in the second `at`.
 
     `position` is the tracker's, or 0 if the item has no copy. `place` is the number of the issue
@@ -36,6 +37,8 @@ class Post(Struct, frozen=True, kw_only=True):
     turn: str = ""
     meaning: Meaning = "words"
     run_id: str = ""
+    says_more: bool = False
+    """It is a yes with further words, as `Yes please`."""
     asks: bool = False
     """It has a question mark."""
     is_approver: bool = False
@@ -69,6 +72,10 @@ class Thread(Struct, frozen=True, kw_only=True):
     now: datetime
     requests: tuple[Asked, ...] = ()
     merge: str = "ask"
+    has_model: bool = True
+    """An `agent` or a `program` has done the work."""
+    edits: tuple[Remark, ...] = ()
+    """People's changes of the item's title or description."""
 
 
 Effects: TypeAlias = Sequence[tuple[Post, CommentEffect]]
@@ -89,8 +96,9 @@ def effects(row: Landing, thread: Thread) -> Effects:
 
 
 def _effect(row: Landing, thread: Thread, earlier: Effects, post: Post) -> CommentEffect:
+    """The first situation that applies decides."""
     if post.meaning == "words":
-        return "words"
+        return "words"  # it is no short comment
     if (
         post.meaning in ("yes", "go-ahead")
         and is_rows_yes(row, post)
@@ -102,23 +110,26 @@ def _effect(row: Landing, thread: Thread, earlier: Effects, post: Post) -> Comme
     short: CommentEffect = "no" if post.meaning == "no" else "yes"
     request = request_for(row, thread, post)
     is_answer = request is not None and request.is_here and post.meaning != "courtesy"
+    may_be_for_agent = post.meaning == "yes" and thread.has_model
     if is_answer and post.run_id == row.request:
-        return short
-    if _has_other_request(row, thread, post):
+        return short  # it names the open request
+    if _has_other_request(row, thread, post):  # as for a tool call
         return "words" if post.meaning == "courtesy" else "answer"
     if post.is_asked or post.run_id not in ("", row.request):
-        return "words"
-    if thread.merge == "off" or not _was_waiting(row, post):
+        return "words"  # it answers a recorded question, or names another request
+    if thread.merge == "off" or not _was_waiting(row, post):  # there was nothing to merge
         # The row takes no post without a copy, so one about an earlier commit is judged anew.
-        is_courtesy = not post.position and post.meaning != "no" and _was_always_quiet(earlier)
-        return "courtesy" if is_courtesy else "words"
-    if post.meaning == "go-ahead" and post.is_approver:
+        is_harmless = not (post.position or post.meaning == "no" or may_be_for_agent)
+        return "courtesy" if is_harmless and _was_always_quiet(earlier) else "words"
+    if post.meaning == "go-ahead" and post.is_approver:  # it is clear in any thread
         return "yes" if was_shown(row, post.at) else "words"
     if not _is_quiet(row, thread, earlier, post.by):
-        return "words"
+        return "words"  # it may answer what was said last
+    if may_be_for_agent and (post.says_more or not is_answer):  # it may accept the agent's offer
+        return "courtesy" if _has_yes(row, thread, earlier) else "words"
     if is_answer:
-        return short
-    return "words" if post.meaning == "no" else "courtesy"
+        return short  # only the request has asked anything
+    return "words" if post.meaning == "no" else "courtesy"  # its writer was not asked
 
 
 def request_for(row: Landing, thread: Thread, post: Post) -> Asked | None:
@@ -181,7 +192,7 @@ def _has_new_words(row: Landing, thread: Thread, earlier: Effects) -> bool:
     for post, effect in reversed(earlier):
         if (post.turn and post.turn == passed.turn) or post.at < second_of(passed.at):
             return False
-        if effect == "yes" and (is_rows_yes(row, post) or is_pending(row, thread, post)):
+        if effect == "yes" and _stands(row, thread, earlier, post):
             return False
         if effect == "words":
             return True
@@ -199,6 +210,40 @@ def _has_new_question(earlier: Effects, person: str) -> bool:
 
 
 # -- the yeses in a thread -------------------------------------------------------------
+
+
+def _has_yes(row: Landing, thread: Thread, earlier: Effects) -> bool:
+    yeses = [post for post, effect in earlier if effect == "yes" and _was_waiting(row, post)]
+    # The row gets the answer to its request a moment after it has taken the comment.
+    is_open = any(one.run_id == row.request and not one.until for one in thread.requests)
+    if yeses and row.state == "waiting" and not is_open:
+        return True
+    return any(_stands(row, thread, earlier, post) for post in yeses)
+
+
+def _stands(row: Landing, thread: Thread, found: Effects, yes: Post) -> bool:
+    """Whether this yes counts for the row, or is about to."""
+    if is_rows_yes(row, yes):
+        needs_claim = row.yes is not None and row.yes.needs_claim
+        return not needs_claim or _has_claim(row, found)
+    is_void = yes.review is not None and is_held_for(row, thread, found, yes.by)
+    return is_pending(row, thread, yes) and not is_void
+
+
+def _has_claim(row: Landing, found: Effects) -> bool:
+    """Words end the claim, but the row learns that only when the agent reads them."""
+    read = max((item.read for item in row.items), default=0)
+    words = (post for post, effect in found if effect == "words" and not post.turn)
+    return row.is_claimed and all(post.position <= read for post in words)
+
+
+def is_held_for(row: Landing, thread: Thread, found: Effects, reviewer: str) -> bool:
+    """Whether this person's approving review would lack the claim that it needs."""
+    if not thread.has_model or _has_claim(row, found):
+        return False
+    words = (post for post, effect in found if effect in ("words", "no") and not post.turn)
+    remarks = (Remark(by=one.by, position=one.position, at=one.at) for one in words)
+    return may_be_held(row, reviewer, (*remarks, *thread.edits))
 
 
 def is_rows_yes(row: Landing, post: Post) -> bool:

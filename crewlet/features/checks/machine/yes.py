@@ -36,11 +36,16 @@ class Yes(Struct, frozen=True, kw_only=True, omit_defaults=True):
     review: int | None = None
     """The forge's id of the approving review, if it is one."""
     has_words: bool = False
-    """That review says more than "LGTM", so it counts only together with a claim."""
+    """The released and stored name of `needs_claim`."""
     despite: str = ""
     """The code of the hold that the person saw."""
     waives: str = ""
     """The trouble with CI that its request named."""
+
+    @property
+    def needs_claim(self) -> bool:
+        """Its review says more than "LGTM", or another person may hold the work."""
+        return self.has_words
 
 
 class Pass(Struct, frozen=True, kw_only=True, omit_defaults=True):

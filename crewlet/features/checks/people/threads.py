@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from crewlet.company import Company
-from crewlet.features.approvals.grammar import has_question, read_comment
+from crewlet.features.approvals.grammar import has_question, is_plain_yes, read_comment
 from crewlet.features.approvals.names import own_names
 from crewlet.features.checks.machine import hint
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.thread import Asked, Post, Thread, second_of
+from crewlet.features.checks.machine.yes import Remark
 from crewlet.features.checks.people.elsewhere import ForgeThreads, OnForge
 from crewlet.features.domains.seats import is_agent
 from crewlet.features.feature import Host
@@ -21,6 +23,8 @@ from crewlet.features.tracker import reviews
 from crewlet.features.tracker.queries import start_of
 from crewlet.features.tracker.results import CommentView, Detail, Entry
 from crewlet.sources.native import NODE, TRACKER
+
+TASK_FIELDS: Final = ("title", "body")
 
 
 class Record(Struct, frozen=True):
@@ -61,19 +65,34 @@ async def thread_of(host: Host, row: Landing, record: Record) -> Thread:
     def with_meaning(post: Post) -> Post:
         if post.turn or not post.position:
             return post
-        read = read_comment(comments[post.position].text, names, own_posts)
-        return replace(post, meaning=read.meaning, run_id=read.run_id)
+        text = comments[post.position].text
+        read = read_comment(text, names, own_posts)
+        says_more = read.meaning == "yes" and not is_plain_yes(text)
+        return replace(post, meaning=read.meaning, run_id=read.run_id, says_more=says_more)
 
     posts = [*map(with_meaning, whole.posts), *_unposted_answer(row)]
-    taken = {0, *(one.position for one in row.taken)}
-    is_decided = all(one.meaning == "words" or one.position in taken for one in posts)
+    taken = {one.position for one in row.taken}
+    undecided = (one for one in posts if one.meaning != "words" and one.position not in taken)
+    needs_requests = any(one.position or one.meaning == "yes" for one in undecided)
+    edits = (one for one in record.changes if one.field in TASK_FIELDS and is_persons(company, one))
     merge = spec.merge if spec else "off"
     return Thread(
         posts=tuple(posts),
         now=host.clock.now(),
-        requests=() if is_decided else await _requests(host, row, item.key),
+        requests=await _requests(host, row, item.key) if needs_requests else (),
         merge=row.pull.merge if row.pull and row.has_pull else merge,
+        has_model=host.is_agent_or_program(row.seat),
+        edits=tuple(map(remark_of, edits)),
     )
+
+
+def remark_of(change: Entry) -> Remark:
+    at = datetime.fromisoformat(change.at)
+    return Remark(by=change.by, position=start_of(change.position), at=at)
+
+
+def is_persons(company: Company, change: Entry) -> bool:
+    return not (change.turn or is_nodes(company, change))
 
 
 def is_nodes(company: Company, written: CommentView | Entry) -> bool:
