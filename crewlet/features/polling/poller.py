@@ -103,7 +103,7 @@ class RepositoryPoller:
             version = f"{fields.number(issue, 'number')}@{changed_at:.0f}"
             if version in cursor.done:
                 continue
-            found = await self._history(issue, _iso(0 if self._on_thread else cursor.since))
+            found = await self._history(issue, None if self._on_thread else cursor.since)
             for one in filter(cursor.lacks, found):
                 await self._publish(self._completed(one, repository))
                 cursor.done[one.id] = one.at
@@ -123,7 +123,7 @@ class RepositoryPoller:
     async def peek(self, issue: Payload) -> None:
         """Publish the news of one issue ahead of the next poll, which publishes them again."""
         if (cursor := await self._cursor()) is not None:
-            found = await self._history(issue, _iso(0))
+            found = await self._history(issue)
             for one in filter(cursor.lacks, found):
                 await self._publish(self._completed(one, await self._api.get(self._path)))
             await self._show_thread(found)
@@ -134,7 +134,7 @@ class RepositoryPoller:
 
     async def history(self, issue: Payload) -> list[Delivery]:
         """Return all changes of an issue, with the ids under which they are published."""
-        return [self._completed(one, {}) for one in await self._history(issue, _iso(0))]
+        return [self._completed(one, {}) for one in await self._history(issue)]
 
     def _completed(self, one: Delivery, repository: Payload) -> Delivery:
         about = {key: fields.at(repository, key) for key in ("full_name", "html_url", "private")}
@@ -154,35 +154,40 @@ class RepositoryPoller:
         if (cursor := await self._cursor()) is not None:
             await self._advance(cursor, self._clock.now().timestamp())
 
-    async def _history(self, issue: Payload, since: str) -> list[Delivery]:
-        found = await self._deliveries(issue, since)
+    async def _history(self, issue: Payload, since: float | None = None) -> list[Delivery]:
+        # The epoch cannot stand for "all": GitHub has answered it with an empty list.
+        found = await self._deliveries(issue, {} if since is None else {"since": _iso(since)})
         if self._on_change is None:
             return found
         return sorted(map(as_last_written, found), key=lambda one: one.at)
 
-    async def _deliveries(self, issue: Payload, since: str) -> list[Delivery]:
+    async def _deliveries(self, issue: Payload, query: dict[str, str]) -> list[Delivery]:
         number = fields.number(issue, "number")
         read = self._of_gitea if self._is_gitea else self._of_github
         try:
             is_pull = bool(issue.get("pull_request"))
             pull = await self._api.get(f"{self._path}/pulls/{number}") if is_pull else {}
-            return await read(issue, pull, since)
+            return await read(issue, pull, query)
         except PostFailed as failure:
             if failure.kind != "permanent":
                 raise
             return []  # deleted or moved since it was listed
 
-    async def _of_github(self, issue: Payload, pull: Payload, since: str) -> list[Delivery]:
+    async def _of_github(
+        self, issue: Payload, pull: Payload, query: dict[str, str]
+    ) -> list[Delivery]:
         number = fields.number(issue, "number")
-        lines = await self._all(f"/pulls/{number}/comments", since=since) if pull else []
+        lines = await self._all(f"/pulls/{number}/comments", **query) if pull else []
         timeline = await self._all(f"/issues/{number}/timeline")
         others = other_posts.of_github(pull, timeline) if pull and self._on_thread else ()
         return [*deliveries(issue, pull, timeline, lines), *others]
 
-    async def _of_gitea(self, issue: Payload, pull: Payload, since: str) -> list[Delivery]:
+    async def _of_gitea(
+        self, issue: Payload, pull: Payload, query: dict[str, str]
+    ) -> list[Delivery]:
         number = fields.number(issue, "number")
         # Gitea filters a page after it has cut it, so a short page would not be the last.
-        entries = await self._api.get(f"{self._path}/issues/{number}/timeline", since=since)
+        entries = await self._api.get(f"{self._path}/issues/{number}/timeline", **query)
         reviews = await self._all(f"/pulls/{number}/reviews") if pull else []
         timeline = [of_gitea(one, reviews) for one in entries]
         if self._on_thread is None:
