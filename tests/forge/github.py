@@ -1,7 +1,8 @@
 """A double of GitHub with the repository `acme/app`, written from GitHub's REST reference.
 
 `description.py` holds its requests and answers to GitHub's OpenAPI description. That
-proves their form, and not that GitHub behaves like this.
+proves their form, and not that GitHub behaves like this. The shapes of reviews and comments
+also follow the recorded pull requests of bitcoin-core/secp256k1.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import hashlib
 import json
 import re
 from collections import defaultdict
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
 from itertools import count
 
@@ -25,7 +26,11 @@ PERMISSIONS = {"ada": "admin", "fixer": "write", "reviewer": "write", "triage": 
 BOT = "critic[bot]"
 """An installed app, which is no collaborator."""
 
-TOKENS = {login: f"ghp_{login:0<36}" for login in PERMISSIONS} | {BOT: f"ghs_{0:036}"}
+COPILOT = "copilot-pull-request-reviewer[bot]"
+"""It has this login only in the list of reviews, and is `Copilot` elsewhere."""
+
+TOKENS = {login: f"ghp_{login:0<36}" for login in PERMISSIONS}
+TOKENS |= {login: f"ghs_{index:036}" for index, login in enumerate((BOT, COPILOT))}
 CLOSES = re.compile(r"(?i)\b(?:close[sd]?|fix(?:e[sd])?|resolve[sd]?):? +#(\d+)")
 VERDICTS = {"APPROVE": "APPROVED", "REQUEST_CHANGES": "CHANGES_REQUESTED", "COMMENT": "COMMENTED"}
 ROUTES = []
@@ -50,7 +55,8 @@ def route(method, path, permission="Metadata"):
 
 
 def user(login):
-    return {"login": login, "type": "Bot" if login == BOT else "User"}
+    kind = "Bot" if login.endswith("[bot]") else "User"
+    return {"login": "Copilot" if login == COPILOT else login, "type": kind}
 
 
 class Call:
@@ -64,11 +70,19 @@ class Call:
         start = (int(self.query.get("page", 1)) - 1) * size
         return list(entries)[start : start + size]
 
+    def changed(self, entries):
+        """GitHub lists no issue since the epoch (chaoss/grimoirelab-perceval#865).
+
+        The double assumes the same of each list."""
+        since = self.query.get("since", "")
+        return [one for one in entries if one["updated_at"] >= since and since[:4] != "1970"]
+
 
 class GitHub:
     """`git` has the branches. `counted` has each user's requests that use up the rate limit.
 
-    `lacks` has the permissions that tokens lack. `runs` and `checks` are by commit."""
+    `lacks` has the permissions that tokens lack. `runs` and `checks` are by commit. A review's
+    lines are created `drafting_s` before it, and updated `line_delay_s` after it."""
 
     def __init__(self, git, url="https://github.com", now=lambda: datetime.now(UTC)):
         self.git, self.url, self.now = git, url, now
@@ -82,6 +96,8 @@ class GitHub:
         self._ids = count(1000)
         self.actions = Actions(self, self._ids)
         self.method, self.queue_failure, self.open_threads = "squash", "", set()
+        self.drafting_s = self.line_delay_s = 0
+        self.dates_review_edits = False
 
     def answer(self, request):
         self.actions.finish_due()
@@ -120,8 +136,8 @@ class GitHub:
             return response
         raise Refusal(404, "Not Found")
 
-    def _time(self):
-        return f"{self.now():%Y-%m-%dT%H:%M:%SZ}"
+    def _time(self, later_s=0):
+        return f"{self.now() + timedelta(seconds=later_s):%Y-%m-%dT%H:%M:%SZ}"
 
     def _post(self, by, number, body):
         id = next(self._ids)
@@ -210,9 +226,8 @@ class GitHub:
     def list_issues(self, call):
         return call.page(
             one
-            for one in reversed(self.issues.values())
+            for one in call.changed(reversed(self.issues.values()))
             if call.query.get("state", "open") in ("all", one["state"])
-            and one["updated_at"] >= call.query.get("since", "")
         )
 
     @route("GET", "issues/{issue_number}", "Issues")
@@ -289,6 +304,7 @@ class GitHub:
         issue = self.open_issue(call, "pull")
         issue["pull_request"] = {"html_url": issue["html_url"]}
         self.pulls[issue["number"]] = {"head": head, "base": base, "draft": False, "merge": {}}
+        self.timelines[issue["number"]].append({"event": "committed", "sha": self.git.tip(head)})
         return self.pull(call, issue["number"])
 
     @route("GET", "pulls/{pull_number}", "Pull requests")
@@ -354,10 +370,14 @@ class GitHub:
         review = self._post(call.by, number, call.body.get("body", ""))
         review |= {"commit_id": self.pull(call, number)["head"]["sha"], "state": state}
         review["submitted_at"] = self._time()
+        entry = {"event": "reviewed", "state": state.lower(), "updated_at": self._time()}
+        self.timelines[number].append(review | entry | {"body": review["body"] or None})
+        review["user"] = review["user"] | {"login": call.by}
         self.reviews[number].append(review)
-        self.timelines[number].append({**review, "event": "reviewed", "state": state.lower()})
         for one in call.body.get("comments", ()):
-            line = self._post(call.by, number, "") | one | self._dates()
+            line = self._post(call.by, number, "") | one | {"original_line": one["line"]}
+            line["created_at"] = self._time(-self.drafting_s)
+            line["updated_at"] = self._time(self.line_delay_s)
             line["position"] = min(one["line"], 5)  # it counts the lines of the diff
             self.lines[number].append(line | {"pull_request_review_id": review["id"]})
             self.open_threads.add(number)
@@ -365,7 +385,11 @@ class GitHub:
 
     @route("PUT", "pulls/{pull_number}/reviews/{review_id}", "Pull requests")
     def edit_review(self, call, number, id):
-        """The reference promises no time of the edit, and no change of the pull request's."""
+        """The reference promises no time of the edit, and no change of the pull request's.
+
+        Recorded timelines do have such a time, as with `dates_review_edits`."""
+        if self.dates_review_edits:
+            _with_id(self.timelines[number], id)["updated_at"] = self._time()
         for one in (*self.timelines[number], *self.reviews[number]):
             if one.get("id") == id:
                 one["body"] = call.body["body"]
@@ -381,10 +405,11 @@ class GitHub:
 
     @route("POST", "pulls/{pull_number}/comments/{comment_id}/replies", "Pull requests")
     def reply(self, call, number, id):
-        """A reply gets a review of its own."""
+        """A reply gets a review of its own, which the timeline lacks."""
         new = self._post(call.by, number, call.body["body"]) | self._dates()
         call.body = {"event": "COMMENT"}
         new["pull_request_review_id"] = self.review(call, number).json()["id"]
+        self.timelines[number].pop()
         self.lines[number].append(_with_id(self.lines[number], id) | new | {"in_reply_to_id": id})
         return self.lines[number][-1]
 
@@ -413,8 +438,29 @@ class GitHub:
 
     @route("GET", "pulls/{pull_number}/comments", "Pull requests")
     def line_comments(self, call, number):
-        since = call.query.get("since", "")
-        return call.page(one for one in self.lines[number] if one["updated_at"] >= since)
+        return call.page(call.changed(self.lines[number]))
+
+    def outdate_lines(self, number):
+        """They keep their words, and may get a new time."""
+        for one in self.lines[number]:
+            one["line"] = None
+            one["updated_at"] = self.issues[number]["updated_at"] = self._time()
+
+    def detach_lines(self, number):
+        """Old comments on lines belong to no review, and have an entry in the timeline."""
+        for one in self.lines[number]:
+            one["pull_request_review_id"] = None
+            self.timelines[number].append({"event": "line-commented", "comments": [one]})
+
+    def delete_account(self, login):
+        """Its comments pass to `ghost`. Its reviews and their lines have no user."""
+        for posts in (*self.timelines.values(), *self.reviews.values(), *self.lines.values()):
+            for one in (one for one in posts if one.get("user") == user(login)):
+                one["user"] = user("ghost") if one.get("event") == "commented" else None
+
+    def delete_comment(self, by, number, id):
+        self.timelines[number].remove(_with_id(self.timelines[number], id))
+        self._event(by, number, "comment_deleted")
 
     def _merge_state(self, number):
         pull, rules = self.pulls[number], self.protection or {}
@@ -432,6 +478,7 @@ class GitHub:
             one["user"]["login"]: one["state"]
             for one in self.reviews[number]
             if one["state"] != "COMMENTED"
+            and one["user"]
             and PERMISSIONS.get(one["user"]["login"], "read") != "read"
         }
         if list(verdicts.values()).count("APPROVED") < rules.get("approvals", 0):

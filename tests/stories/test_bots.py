@@ -4,7 +4,7 @@ import pytest
 
 from crewlet.features.forge.links import Links
 from tests.checks.shop import work
-from tests.forge.github import BOT
+from tests.forge.github import BOT, COPILOT
 from tests.forge.team import working
 from tests.stories.test_pull_requests import forge  # noqa: F401 - a fixture
 
@@ -13,9 +13,9 @@ from tests.stories.test_pull_requests import forge  # noqa: F401 - a fixture
 pytestmark = [pytest.mark.real, pytest.mark.certifies(1405)]
 
 
-def review(forge, pull, event, text):
+def review(forge, pull, event, text, by=BOT):
     line = {"path": "a.txt", "line": 1, "body": text}
-    forge.api(BOT, "POST", f"pulls/{pull}/reviews", {"event": event, "comments": [line]})
+    forge.api(by, "POST", f"pulls/{pull}/reviews", {"event": event, "comments": [line]})
 
 
 def reviewed(team, event, *steps):
@@ -52,12 +52,13 @@ def test_comments_on_lines_go_back_once_and_an_answer_asks_no_one(forge):
         assert "Write three" not in team.requests[key][-1]
 
 
-def test_a_commit_for_a_bot_needs_a_yes_which_the_bot_cannot_give(forge):
+@pytest.mark.parametrize("bot", [BOT, COPILOT])
+def test_a_commit_for_a_bot_needs_a_yes_which_the_bot_cannot_give(forge, bot):
     with working(forge) as team:
         key, _ = team.hand_over(*work("echo one > a.txt"), *work("echo two > a.txt"))
-        review(forge, team.pull(key), "COMMENT", "Write two")
+        review(forge, team.pull(key), "COMMENT", "Write two", bot)
         team.after(key, turns=2)
-        forge.approve(BOT, team.pull(key))
+        forge.approve(bot, team.pull(key))
         team.ci(key)
         assert "after a bot's review" in team.wait(lambda: team.waiting(key))[0]["check"]
         assert team.on_main("a.txt") == ""

@@ -37,7 +37,7 @@ async def read(
 ) -> tuple[BotReview, ...]:
     """Return the standing requests for changes, and the reviews whose lines are still unheard."""
     pull = pull_of(row)
-    of_bots = [one for one in listed if is_bot(_author(one)) and not people.seat(_author(one))]
+    of_bots = [one for one in listed if _is_bots(one) and not people.seat(_author(one))]
     objections = {one.id for one in forge.verdicts_in(of_bots) if not one.approves}
     recent = [] if pull.heard.lines else list(filter(_stands, of_bots))[-MAX_REVIEWS:]
     found = []
@@ -45,8 +45,7 @@ async def read(
         id = fields.number(one, "id") or 0
         objects = id in objections
         is_news = id not in pull.heard.reviews and (objects or one in recent)
-        lines = await forge.lines_of(pull.number, id) if is_news else ()
-        lines = [line for line in lines if _author(line) == _author(one)]  # Gitea adds all replies
+        lines = await _own_lines(forge, pull.number, one) if is_news else ()
         if objects or lines:
             parts = (_text(post, forge.address.vendor) for post in (one, *lines))
             text = "\n\n".join(filter(None, parts))
@@ -61,6 +60,19 @@ async def limit_tools(links: Links, subjects: Sequence[Subject]) -> None:
     for one in subjects:
         if not one.link.has_guest:
             await links.change(one.item.id, lambda link: replace(link, has_guest=True))
+
+
+async def _own_lines(forge: Forge, number: int, review: Payload) -> Sequence[Payload]:
+    """Gitea adds each person's replies. On GitHub, Copilot's lines have another login."""
+    lines = await forge.lines_of(number, fields.number(review, "id") or 0)
+    if forge.address.vendor == "gitea":
+        return [line for line in lines if _author(line) == _author(review)]
+    return lines
+
+
+def _is_bots(review: Payload) -> bool:
+    """The login `Copilot` does not show that it is a bot's."""
+    return is_bot(_author(review)) or fields.text(review, "user", "type") == "Bot"
 
 
 def _author(review: Payload) -> str:
