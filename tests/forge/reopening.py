@@ -4,7 +4,7 @@ import threading
 
 import httpx
 
-from tests.checks.shop import PUSH, claim, run, work
+from tests.checks.shop import PUSH, call, claim, run, work
 
 SETTINGS = "printf 'timeout=5\\n\\n\\n\\nretries=1\\n\\n\\n\\nlevel=info\\n' > app.txt"
 
@@ -122,3 +122,36 @@ def shows_a_late_commit_as_not_merged(team, key):
     posts = str(team.forge.comments(team.pull(key)))
     assert posts.count(sentence) == 1, posts
     assert team.on_main("e.txt") == ""
+
+
+def answers_where_the_person_looks(team):
+    """Main needs an approval. The last words before the reopening are on the pull request."""
+    forge = team.forge
+
+    def places(text):
+        numbers = (issue, *(one["number"] for one in team.pulls(key)))
+        return team.wait(lambda: [one for one in numbers if text in str(forge.comments(one))])
+
+    key, issue = offered(team)
+    first = team.pull(key)
+    team.plans[key] = [claim(), "It is enough."]
+    forge.comment("ada", first, "Is one second enough?")
+    assert places("It is enough.") == [first]
+    team.ci(key)
+    forge.merge(first)
+    team.landing(key, "merged")
+
+    forge.comment("ada", issue, "This still happens on staging")
+    reopen(team, key, issue, call("ask_person", question="Which version runs there?"), "Asked.")
+    assert places("Which version") == [issue]
+
+    team.plans[key] = [*work(setting("timeout", 5)), "Please run the job again."]
+    forge.comment("ada", issue, "The newest")
+    head = team.ci(key, "failure")
+    second = team.pulls(key)[1]["number"]
+    assert places("run the job again") == [second]
+    forge.status(head, "success")
+    team.until_waits(key, "review")
+    forge.approve("ada", second)
+    team.until_state(key, "done")
+    assert settings(team) == "timeout=5 retries=3 level=info"

@@ -1,8 +1,12 @@
 """The person who has handed an issue over answers the agent's questions about it."""
 
+from functools import partial
+
 import pytest
+from msgspec.structs import replace
 
 from crewlet.features.forge.board import Board
+from crewlet.features.forge.links import Links
 from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.features.tracker.requesters import people_to_ask
 from crewlet.storage.statelog.envelope import SEAT, Author
@@ -34,3 +38,28 @@ def test_their_comment_answers_unless_it_mentions_another(roles, asked, by, text
         assert ((await board.item("ENG-1")).questions == []) == answers
 
     played(story, more=roles)
+
+
+@pytest.mark.parametrize("by", ["state", "label"])
+def test_after_a_reopening_the_agent_answers_on_the_issue(by):
+    async def story(scene, forge):
+        issue = await scene.labelled()
+        pull = forge.open_pull("ada", "earlier")
+        item = await scene.item()
+        spoken_there = partial(replace, pull=pull, replies_to=pull)
+        await Links(scene.host.store).change(item.id, spoken_there)
+        for state, labels in (("closed", []), ("open", ["crewlet"])):
+            await scene.polled()
+            if by == "state":
+                forge.edit_issue("ada", issue, state=state)
+            else:
+                forge.label("ada", issue, *labels)
+            await scene.polled()
+            if state == "closed":
+                forge.comment("ada", issue, "It still happens")
+                before = str(forge.comments(issue)).count("Done.")
+        await scene.polled()
+        assert forge.comments(pull) == []
+        assert str(forge.comments(issue)).count("Done.") == before + 1
+
+    played(story)

@@ -27,6 +27,12 @@ def test_main_has_what_the_agent_meant(forge, by):
         reopening.takes_back_a_part_and_merges_the_base(team, *reopening.merged(team, by), edited)
 
 
+@pytest.mark.parametrize("_method", ["squash"], indirect=True)
+def test_the_agent_answers_where_the_person_looks(forge):
+    with working(forge, protection={"approvals": 1}) as team:
+        reopening.answers_where_the_person_looks(team)
+
+
 @pytest.mark.certifies(1550)
 def test_an_item_that_the_last_release_has_merged(forge, old):
     with working(forge, env={"PYTHONPATH": f"{old / 'tests/forge/hurried'}:{old}"}) as team:

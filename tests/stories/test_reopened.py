@@ -57,6 +57,12 @@ def test_a_post_has_the_verdict_of_its_own_turn(team):
     assert "Merged" not in post
 
 
+def test_the_agent_answers_where_the_person_looks(forge):
+    forge.push("main", reopening.SETTINGS)
+    with working(forge, protection={"approvals": 1}) as team:
+        reopening.answers_where_the_person_looks(team)
+
+
 @pytest.mark.certifies(990)
 @pytest.mark.parametrize("is_continued", [False, True])
 def test_a_squashed_branch_goes_after_a_week(team, is_continued):

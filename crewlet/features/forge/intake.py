@@ -217,6 +217,8 @@ class Intake:
         comments, omitted = await self._of_writers(await self._missed(one, item))
         if any(self._people.author(_author(post)).guest for post in comments):
             await self._links.change(item.id, lambda link: replace(link, has_guest=True))
+        if (await self._links.of_item(item.id)).replies_to or comments:  # else its talk is private
+            await self._links.change(item.id, lambda link: replace(link, replies_to=number_of(one)))
         comment = issues.discussion(comments, omitted)
         await self._change(one, item, state="todo", assignee=seat, comment=comment)
 

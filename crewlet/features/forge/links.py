@@ -38,7 +38,7 @@ class Link(Struct, frozen=True, kw_only=True, omit_defaults=True):
     issue: int = 0
     pull: int = 0
     replies_to: int = 0
-    """Where a writer has last spoken."""
+    """Where a writer has last spoken or reopened, or the pull request that replaced one since."""
     is_strangers: bool = False
     has_guest: bool = False
     """The item has the words of a person without a role."""

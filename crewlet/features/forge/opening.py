@@ -125,6 +125,9 @@ async def _link(visit: Visit, found: PullRequest) -> None:
 def _with_pull(place: str, number: int, link: Link) -> Link:
     if link.place != place:
         link = replace(link, place=place, issue=0, replies_to=0)
+    if link.replies_to and link.pull not in (0, number):
+        # Red CI continues the turn that a reopening has started, and its answer belongs here.
+        link = replace(link, replies_to=number)
     return replace(link, pull=number)
 
 
