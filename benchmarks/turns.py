@@ -99,8 +99,6 @@ async def measure(report: Report, size: Size) -> None:
             continue
         compare(report, measured, DBOS, metric, unit)
         if metric == SATURATION:
-            if DBOS_WEBHOOK in measured:
-                compare(report, measured, DBOS_WEBHOOK, f"{metric}, to the webhook's", unit)
             for subject, rounds in measured.items():
                 report.add(subject, f"{metric}, slowest round", unit, min(rounds))
                 report.add(subject, f"{metric}, fastest round", unit, max(rounds))
