@@ -34,7 +34,7 @@ def test_the_agent_answers_where_the_person_looks(forge):
 
 
 @pytest.mark.certifies(1550)
-def test_an_item_that_the_last_release_has_merged(forge, old):
+def test_an_item_that_a_release_has_merged(forge, old):
     with working(forge, env={"PYTHONPATH": f"{old / 'tests/forge/hurried'}:{old}"}) as team:
         key, issue = reopening.merged(team)
         team.use(HURRIED)

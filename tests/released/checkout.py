@@ -13,7 +13,8 @@ RELEASE_WITH_AGENTS = "8a125823"
 RELEASE_WITH_PEOPLE = "f4d34cd1"
 WITH_MERGES = "078e6b54"
 WITH_LANDINGS = "e80f399e"
-LAST_RELEASE = "b84c956c"
+WITH_CALLS = "b84c956c"
+LAST_RELEASE = "dc2a5e92"
 ROOT = Path(__file__).parents[2]
 
 # The finder of an editable install supplies the subpackages that the checkout lacks, which

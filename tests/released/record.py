@@ -13,6 +13,7 @@ from tests.released.checkout import (
     LAST_RELEASE,
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
+    WITH_CALLS,
     WITH_LANDINGS,
     WITH_MERGES,
     checkout,
@@ -26,7 +27,8 @@ LATER = (
     ("0.3", RELEASE_WITH_PEOPLE, "team"),
     ("078e6b54", WITH_MERGES, "merges"),
     ("e80f399e", WITH_LANDINGS, "landings"),
-    ("0.5", LAST_RELEASE, "calls"),
+    ("0.5", WITH_CALLS, "calls"),
+    ("0.6", LAST_RELEASE, "clients"),
 )
 """The version, commit and program of each release after the first. 0.3.1 and 0.4.0 go by their
 commits."""

@@ -38,7 +38,9 @@ def names_of(version: str) -> dict[str, dict[str, str]]:
     }
 
 
-RELEASES = [names_of(version) for version in ("0.1", "0.2", "0.3", "078e6b54", "e80f399e", "0.5")]
+RELEASES = [
+    names_of(version) for version in ("0.1", "0.2", "0.3", "078e6b54", "e80f399e", "0.5", "0.6")
+]
 RELEASED: dict[str, dict[str, str]] = {}
 for release in RELEASES:
     for module, names in release.items():
@@ -107,6 +109,7 @@ def test_the_list_is_complete():
         (1385, 8723),
         (1496, 9301),
         (1538, 9530),
+        (1576, 9771),
     ]
 
 

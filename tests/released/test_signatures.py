@@ -15,6 +15,7 @@ from tests.released.checkout import (
     RELEASE,
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
+    WITH_CALLS,
     WITH_LANDINGS,
     WITH_MERGES,
     checkout,
@@ -64,7 +65,8 @@ def test_a_signature_that_refuses_a_released_call_is_found(current, fits):
 @pytest.mark.parametrize(
     ("version", "commit"),
     [
-        ("0.5", LAST_RELEASE),
+        ("0.6", LAST_RELEASE),
+        ("0.5", WITH_CALLS),
         ("e80f399e", WITH_LANDINGS),
         ("078e6b54", WITH_MERGES),
         ("0.3", RELEASE_WITH_PEOPLE),

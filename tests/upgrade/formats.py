@@ -9,6 +9,7 @@ from tests.released.checkout import (
     LAST_RELEASE,
     RELEASE,
     RELEASE_WITH_PEOPLE,
+    WITH_CALLS,
     WITH_LANDINGS,
     WITH_MERGES,
 )
@@ -29,6 +30,7 @@ FORMATS = [
     StorageFormat(number=3, commit=RELEASE_WITH_PEOPLE, protocol=3),
     StorageFormat(number=3, commit=WITH_MERGES, protocol=3),
     StorageFormat(number=3, commit=WITH_LANDINGS, protocol=3),
+    StorageFormat(number=3, commit=WITH_CALLS, protocol=3),
     StorageFormat(number=3, commit=LAST_RELEASE, protocol=3),
 ]
 

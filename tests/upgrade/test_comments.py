@@ -1,6 +1,5 @@
 """Work that waits in the data of 0.5.0 goes on, and its comments are not read anew as a yes."""
 
-# ruff: noqa: F401, F811 - a fixture of another file
 import re
 from functools import partial
 
@@ -11,10 +10,9 @@ from tests.checks.shop import claim, running, work
 from tests.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.forge.rig import HURRIED, on_github
 from tests.forge.team import working
-from tests.released.checkout import LAST_RELEASE, checkout
+from tests.released.checkout import WITH_CALLS, checkout
 from tests.stories.test_latest_word import is_asked
 from tests.upgrade.test_landings import upgrade
-from tests.upgrade.test_latest_formats import old
 
 pytestmark = [
     pytest.mark.real,
@@ -40,9 +38,14 @@ if "up" in sys.orig_argv:
 
 
 @pytest.fixture(scope="module")
+def old(tmp_path_factory):
+    return checkout(tmp_path_factory.mktemp("code"), WITH_CALLS)
+
+
+@pytest.fixture(scope="module")
 def never_acks(tmp_path_factory):
     """0.5.0, which hangs between storing a verdict and acking its message."""
-    code = checkout(tmp_path_factory.mktemp("code"), LAST_RELEASE)
+    code = checkout(tmp_path_factory.mktemp("code"), WITH_CALLS)
     with (code / "sitecustomize.py").open("a") as file:
         file.write(HANG_AFTER_VERDICT)
     return code

@@ -5,7 +5,14 @@ import sys
 
 import pytest
 
-from tests.released.checkout import LAST_RELEASE, ROOT, WITH_LANDINGS, checkout, environment
+from tests.released.checkout import (
+    LAST_RELEASE,
+    ROOT,
+    WITH_CALLS,
+    WITH_LANDINGS,
+    checkout,
+    environment,
+)
 
 pytestmark = pytest.mark.real
 
@@ -26,7 +33,7 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.parametrize("commit", [WITH_LANDINGS, LAST_RELEASE])
+@pytest.mark.parametrize("commit", [WITH_LANDINGS, WITH_CALLS, LAST_RELEASE])
 def test_named_tasks_pass_through_a_release(tmp_path, commit):
     code = {"old": checkout(tmp_path / "code", commit), "new": ROOT}
 
