@@ -31,7 +31,7 @@ class DataFolder:
         except OSError as error:
             raise NodeRefused(
                 f"the data folder {self.path} cannot be used: {error.strerror}; "
-                "choose another with --data"
+                "correct that, or choose another with --data, which has none of this one's data"
             ) from None
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -198,8 +198,9 @@ class Node(FeatureAttributes):
             await self.runtime.start()
         except IdTaken as error:
             raise NodeRefused(
-                f"{error}: two processes must not share a node id; give this one another "
-                "(`node: {id: ...}` in its node file, or CREWLET_NODE_ID)"
+                f"{error}: two processes must not share a node id. Stop one of them, or give an "
+                "additional node its own (`node.id`, or CREWLET_NODE_ID). A member of a cluster "
+                "must keep its id (docs/guide/fleet.md#replacing-a-member)"
             ) from None
         await self._start_interfaces(self.parts)
         self.edge.ready = True

@@ -349,7 +349,7 @@ def test_a_member_refuses_the_folder_of_a_single_server(tmp_path: Path) -> None:
             client = alone.client()
             await client.start()
             await client.stop()
-        with pytest.raises(BrokerRefused, match="store_dir"):
+        with pytest.raises(BrokerRefused, match="crewlet backup"):
             await cluster.servers[0].start()
 
     asyncio.run(play())

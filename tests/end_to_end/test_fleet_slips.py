@@ -1,134 +1,17 @@
 """An operator's slips on the fleet of examples/fleet, and the guide's ways to one node."""
 
+# ruff: noqa: F811 - an imported fixture
+
 import json
-import re
-import shlex
 import shutil
 import subprocess
-import sys
 
 import pytest
 
-from benchmarks.peers.servers import free_port
-from tests.docs.pages import section
-from tests.end_to_end.harness import COMPANY, Company, until
-from tests.end_to_end.test_examples import ROOT
-from tests.end_to_end.test_web_hosts import kill
+from tests.end_to_end.example_fleet import ALL, fleet  # noqa: F401
+from tests.end_to_end.harness import until
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
-
-ALL = (1, 2, 3)
-WAITING = ["t1", "t2", "t3", "t4"]
-
-
-class Fleet:
-    """Folders and node files by number. All nodes write their turns into one file."""
-
-    def __init__(self, folder):
-        self.folder = folder
-        self.nodes = {}
-        self.choose_ports()
-        self.companies = {n: Company(folder, f"{COMPANY}project: ENG\n") for n in (*ALL, "single")}
-        for n, company in self.companies.items():
-            company.data = folder / ("single" if n == "single" else f"node-{n}")
-            company.log = folder / f"{n}.log"
-
-    def choose_ports(self):
-        ports = {f"630{n}": str(free_port()) for n in ALL}
-        for n in ALL:
-            text = (ROOT / "examples" / "fleet" / f"node-{n}.yaml").read_text()
-            self.file(n).write_text(re.sub(r"630\d", lambda port: ports[port[0]], text))
-
-    def file(self, n):
-        return self.folder / f"node-{n}.yaml"
-
-    def data(self, n):
-        return self.companies[n].data
-
-    def launch(self, n, file=None):
-        self.nodes[n] = self.companies[n].start("--node", str(file or self.file(n)), wait=False)
-        return self.nodes[n]
-
-    def start(self, *numbers):
-        for node in [self.launch(n) for n in numbers]:
-            node.wait_until_up(180)
-
-    def kill(self, *numbers):
-        for n in numbers:
-            kill(self.nodes[n])
-
-    def cli(self, *words, code=0, cwd=None):
-        command = [sys.executable, "-m", "crewlet", *map(str, words)]
-        options = {"capture_output": True, "text": True, "input": "", "timeout": 90}
-        done = subprocess.run(command, cwd=cwd or self.folder, **options)
-        assert done.returncode == code, done.stdout + done.stderr
-        return done.stdout + done.stderr
-
-    def refusal(self, n, *words, cwd=None):
-        before = stored(self.data(n))
-        text = self.cli("up", "--port", 0, "--data", self.data(n), *words, code=3, cwd=cwd)
-        assert stored(self.data(n)) == before
-        return text
-
-    def fill(self):
-        """Leave an item, a finished task and four that wait."""
-        self.start(*ALL)
-        self.cli("work", "new", "the item", "--data", self.data(1))
-        self.cli("send", "dev", "t0", "--id", "t0", "--wait", "--data", self.data(1))
-        self.nodes[1].call("seat.pause", handle="dev")
-        for text in WAITING:
-            self.nodes[1].send("dev", text)
-
-    def settle(self, n):
-        def is_settled():
-            nodes = [one for one in self.nodes[n].call("node.ls") if one["state"] != "gone"]
-            running = sum(one.process.poll() is None for one in self.nodes.values())
-            return len(nodes) == running and sum(one["seats"] for one in nodes) == 3
-
-        until(is_settled, 120)
-
-    def check_whole(self, n):
-        def turns():
-            return [line["text"] for line in self.companies[n].lines(seat="dev")]
-
-        self.settle(n)
-        data = ("--data", self.data(n))
-        assert "the item" in self.cli("work", "ls", *data)
-        self.cli("work", "new", "a later item", *data)
-        self.cli("seat", "resume", "dev", *data)
-        assert "done: t0" in self.cli("send", "dev", "other", "--id", "t0", "--wait", *data)
-        until(lambda: WAITING[-1] in turns(), 90)
-        assert turns() == ["t0", *WAITING]
-
-    def follow_the_guide(self, title):
-        """Run the section's commands. `crewlet up` stays in the background."""
-        (script,) = re.findall(r"(?s)```sh\n(.*?)```", section("guide/fleet.md", title))
-        for line in script.splitlines():
-            match shlex.split(line, comments=True):
-                case ["crewlet", "up", "--node", file, "--data", data]:
-                    (n,) = (n for n in self.companies if self.data(n).name == data)
-                    self.launch(n, self.folder / file).wait_until_up(120)
-                case ["crewlet", *words]:
-                    self.cli(*words)
-                case [] if "stop all" in line:
-                    self.kill(*self.nodes)
-                case _:
-                    subprocess.run(line, shell=True, check=True, cwd=self.folder)
-
-
-def stored(data):
-    """The lock files hold only a process id."""
-    files = (one for one in data.rglob("*") if one.is_file() and not one.name.endswith("lock"))
-    return {one: one.read_bytes() for one in files if one.parent.name != "run"}
-
-
-@pytest.fixture
-def fleet(tmp_path, monkeypatch):
-    monkeypatch.setenv("CREWLET_CLUSTER_SECRET", "only-for-these-tests")
-    monkeypatch.setenv("T_SECRET", "only for tests")
-    fleet = Fleet(tmp_path)
-    yield fleet
-    fleet.kill(*fleet.nodes)
 
 
 @pytest.mark.quick
@@ -173,7 +56,8 @@ def test_after_a_kill_each_wrong_start_is_refused_and_nothing_is_lost(fleet):
     subprocess.run(["cp", "-a", fleet.data(2), fleet.data(1)], check=True)
     fleet.start(2)
     assert "empty data folder" in fleet.refusal(1, "--node", fleet.file(1))
-    assert "already called" in fleet.refusal(1, "--node", fleet.file(2))
+    advice = fleet.refusal(1, "--node", fleet.file(2))
+    assert "already called" in advice and "A replacement keeps the id" in advice
     shutil.rmtree(fleet.data(1))
     fleet.start(1)
     fleet.check_whole(1)
@@ -226,9 +110,13 @@ def test_the_guides_way_from_one_members_disk(fleet):
 @pytest.mark.long
 @pytest.mark.certifies(1610, 1611)
 def test_an_unmarked_members_store_opens_alone_with_a_warning(fleet):
-    fleet.start(*ALL)
-    fleet.kill(*ALL)
+    fleet.fill()
+    fleet.kill(1)
     (fleet.data(1) / "stream" / "member.json").unlink()
     with fleet.companies[1].running():
         assert "broker_member_runs_alone" in fleet.companies[1].log.read_text()
-    assert "without its cluster" in fleet.refusal(1, "--node", fleet.file(1))
+    advice = fleet.refusal(1, "--node", fleet.file(1))
+    assert "without its cluster" in advice and "tokens and pauses of that time" in advice
+    fleet.data(1).rename(fleet.folder / "kept")
+    fleet.start(1)
+    fleet.check_whole(1)

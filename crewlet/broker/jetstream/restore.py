@@ -145,8 +145,9 @@ class Restore:
             log.warning("restore_kept_the_broker", note="it is newer than the backup")
             return False
         raise BrokerRefused(
-            f"the broker has {what}, and a restore overwrites nothing: stop all nodes, empty the "
-            f"broker and start this node first; or delete {self._folder} to keep the broker"
+            f"the broker has {what}, and a restore overwrites nothing. To lose all that the "
+            "broker holds, stop all nodes, empty the broker and start this node first. To keep it "
+            f"and go without the backup, move away {self._folder} and the folder `state` beside it"
         )
 
     async def _claim(self, last: int) -> bool:

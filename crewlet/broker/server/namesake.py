@@ -26,8 +26,10 @@ async def refuse_namesake(member: ClusterMember) -> None:
         if (greeting.get("cluster"), greeting.get("server_name")) == (settings.name, member.server):
             raise NodeRefused(
                 f"the member at {peer} is already called {member.server!r}: two processes must not "
-                "share a node id; give this one another (`node: {id: ...}` in its node file, or "
-                "CREWLET_NODE_ID)"
+                "share a node id. Start each member once, with its own id (`node.id`, or "
+                "CREWLET_NODE_ID). A replacement keeps the id of the member that it replaces: "
+                "with a new one, the fleet no longer survives a failure "
+                "(docs/guide/fleet.md#replacing-a-member)"
             )
 
 

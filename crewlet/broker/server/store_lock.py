@@ -61,7 +61,8 @@ class StoreLock:
             if _alive(holder) or time.monotonic() > deadline:
                 raise NodeRefused(
                     f"the broker's folder {self._path.parent} is held by process "
-                    f"{holder or 'unknown'}: stop it, or give this node another folder"
+                    f"{holder or 'unknown'}: stop it. Only a separate node needs another folder, "
+                    "which has none of this one's data"
                 )
             await asyncio.sleep(0.02)
 

@@ -19,6 +19,10 @@ from crewlet.errors import BrokerRefused
 
 MARK: Final = "member.json"
 GUIDE: Final = "docs/guide/fleet.md"
+_EMPTY: Final = (
+    "an empty data folder while the other members run. Keep the old folder, because the others "
+    f"lack its unpushed commits and its history ({GUIDE})"
+)
 
 log = structlog.get_logger(__name__)
 
@@ -57,21 +61,20 @@ def check_member(folder: Path, wanted: Mark | None = None) -> None:
     found = _read(folder) or Mark()
     if found.ran_alone:
         raise BrokerRefused(
-            f"{folder} has run without its cluster, which would drop what it has taken since. If "
-            "the other members run, let it finish its messages alone, then start this member with "
-            f"an empty data folder. To join anyway and lose that work, delete its {MARK}"
+            f"{folder} has run without its cluster, which would drop "
+            "the tasks, answers, items, tokens and pauses of that time. To give those up, start "
+            f"this member with {_EMPTY}. If all members have run alone, delete the {MARK} of each"
         )
     if not _has_cluster_files(folder):
         raise BrokerRefused(
-            f"{folder} has the messages of a standalone broker, and a cluster would start without "
-            "them: process them with the old settings, then "
-            "give this member another stream.store_dir"
+            f"{folder} has the data of a standalone broker, and a cluster would start without it: "
+            "start the node with its old settings, run `crewlet backup`, and `crewlet restore` "
+            f"that into a new data folder for this member ({GUIDE}#from-one-node-to-a-fleet)"
         )
     if found.node and wanted and found != wanted:
         raise BrokerRefused(
             f"{folder} belongs to {found}, but this node is {wanted}: give --node and --data of "
-            f"the same member. If the folder is a copy, start {wanted.node} with an empty data "
-            f"folder while the other members run ({GUIDE})"
+            f"the same member. If the folder is a copy, start {wanted.node} with {_EMPTY}"
         )
 
 
@@ -82,8 +85,8 @@ def note_alone(folder: Path) -> None:
     if _has_cluster_files(folder):
         note = (
             "this store was a cluster member's, and now runs alone, without some of its streams. "
-            "If its fleet still runs, this is a second company: stop it, and start the member "
-            f"with --node and an empty data folder ({GUIDE})"
+            "If its fleet still runs, this is a second company, whose work the fleet never gets: "
+            f"stop it, and start the member with --node and {_EMPTY}"
         )
         log.warning("broker_member_runs_alone", folder=str(folder), note=note)
         write(folder, Mark(ran_alone=True))

@@ -190,7 +190,7 @@ class Writer:
     def _give_up(self, day: int, error: BaseException) -> None:
         detail = (
             f"{self._days.path(day)} cannot be used ({error}); give it and its folder to the "
-            "node's user, or move it away"
+            "node's user, or move it away, with that day's history"
         )
         if day not in self._unusable:
             log.error("record_unwritable", detail=detail)
