@@ -80,6 +80,7 @@ WORDS: Final[Mapping[str, Mapping[str, str]]] = {
     "alarm": {
         "broker_away": "broker unreachable",
         "storage_full": "disk full",
+        "spare_lost": "spare copy lost",
         "seats_unplaceable": "no node fits",
         "handler_stuck": "turn stuck",
         "run_stalled": "program without progress",

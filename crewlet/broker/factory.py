@@ -23,10 +23,12 @@ from crewlet.broker.jetstream.connection import DOMAIN, NoResponders
 from crewlet.broker.jetstream.credentials import address_of
 from crewlet.broker.logs import LogRefused
 from crewlet.broker.port import CompanyBroker
+from crewlet.broker.replication import Replication
 from crewlet.broker.server import store_mark
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.server.leaf_monitor import LinkWatch
 from crewlet.broker.server.log_monitor import LogTail
+from crewlet.broker.server.voters import read_voters
 from crewlet.broker.settings import STORE, StreamSettings, checked, leaf_link, membership
 from crewlet.broker.snapshots import STAGED
 from crewlet.errors import BrokerRefused
@@ -92,6 +94,9 @@ class EmbeddedBroker(JetStreamBroker):
 
     def trouble(self) -> Trouble | None:
         return self._server.trouble()
+
+    async def replication(self) -> Replication:
+        return replace(await super().replication(), voters=read_voters(self._server.folder))
 
     async def publish(
         self, topic: str, body: bytes, *, message_id: str, within_s: float = PUBLISH_S

@@ -8,7 +8,14 @@ import pytest
 
 from crewlet.broker.health import SERVER_DOWN, STORAGE_FULL, Trouble
 from crewlet.features.alarms import CODES
-from crewlet.features.alarms.facts import Backlog, DeadLetters, FleetFacts, NodeFacts, Refusal
+from crewlet.features.alarms.facts import (
+    Absent,
+    Backlog,
+    DeadLetters,
+    FleetFacts,
+    NodeFacts,
+    Refusal,
+)
 from crewlet.features.alarms.rules import dated, fleet_alarms, node_alarms
 from crewlet.storage.record.rows import EventRow, Gap, RecordHealth
 from crewlet.storage.statelog.status import CopyStatus
@@ -23,7 +30,7 @@ def ago(minutes):
 
 
 def alarms_of(**facts):
-    if facts.keys() <= {"silent", "missed", "unplaceable", "dead"}:
+    if facts.keys() <= {"silent", "missed", "absent", "unplaceable", "dead"}:
         return fleet_alarms(FleetFacts(now=NOW, **facts))
     return node_alarms(NodeFacts(node="n1", now=NOW, **facts))
 
@@ -58,6 +65,9 @@ RAISED = [
     ("storage_full", NOW, {"trouble": Trouble(STORAGE_FULL, "full", "free space")}),
     ("node_silent", NOW, {"silent": ("n2",)}),
     ("node_gone", NOW, {"missed": ("n2",)}),
+    ("node_gone", ago(9), {"missed": ("n2",), "absent": (Absent(server="n2", since=ago(9)),)}),
+    ("node_silent", NOW, {"silent": ("n2",), "absent": (Absent(server="n2", since=ago(9)),)}),
+    ("spare_lost", ago(9), {"absent": (Absent(server="", since=ago(9)),) * 2}),
     ("node_behind", NOW, {"behind": "3: no module x"}),
     ("seats_unplaceable", NOW, {"unplaceable": {"dev": "n1: no gpu"}}),
     ("handler_stuck", ago(9), {"turns": (RunningTurn("t", "dev", "c", ago(9), "timed out"),)}),

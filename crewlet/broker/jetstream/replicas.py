@@ -1,4 +1,4 @@
-"""Waits until every server that holds a stream has applied a change of its configuration."""
+"""Finds the replicas of streams that are not current, and waits until they are."""
 
 from __future__ import annotations
 
@@ -6,17 +6,43 @@ import asyncio
 import contextlib
 import secrets
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from actors.ports import Unavailable
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.api import WAIT_S, Api, ApiError
+from crewlet.broker.jetstream.snapshots import OURS
 from crewlet.broker.jetstream.streams import SECOND
+from crewlet.broker.replication import Replica, Replication, peer_id
 
 POLL_S: Final = 0.05
 UNUSED_S: Final = 30
 """After this time the server deletes the probe of a client that was killed."""
+
+
+def replication_of(streams: Iterable[Mapping[str, Any]]) -> Replication:
+    """Read a listing of streams. Only a leader knows its followers; raises Unavailable without."""
+    behind = []
+    holders = set()
+    for info in streams:
+        stream = info["config"]["name"]
+        cluster = info.get("cluster", {})
+        if not stream.startswith(OURS) or not cluster.get("leader"):
+            continue
+        holders.add(cluster["leader"])
+        followers = cluster.get("replicas") or []
+        for one in followers:
+            if _is_current(one):
+                holders.add(one["name"])
+            else:  # a server that was not seen since a restart has a sentence as its name
+                is_known = peer_id(one["name"]) == one["peer"]
+                behind.append(Replica(stream, one["peer"], one["name"] if is_known else ""))
+        if len(followers) < info["config"]["num_replicas"] - 1:
+            behind.append(Replica(stream, ""))
+    if not holders:
+        raise Unavailable("no stream has a leader")
+    return Replication(behind=tuple(behind), holders=tuple(sorted(holders)))
 
 
 def check_replicas(info: Mapping[str, Any], replicas: int) -> None:

@@ -121,6 +121,10 @@ class EmbeddedServer:
         return f"nats://{'127.0.0.1' if host in _ANYWHERE else host}:{self._port}"
 
     @property
+    def folder(self) -> Path:
+        return self._folder
+
+    @property
     def log(self) -> Path:
         """The path of the server's log file."""
         return self._folder / LOG

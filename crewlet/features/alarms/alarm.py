@@ -14,6 +14,7 @@ CODES: Final = (
     "storage_full",
     "node_silent",
     "node_gone",
+    "spare_lost",
     "node_behind",
     "seats_unplaceable",
     "handler_stuck",

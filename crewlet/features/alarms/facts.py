@@ -50,6 +50,19 @@ class DeadLetters(Struct, frozen=True, kw_only=True):
     more: bool = False
 
 
+class Absent(Struct, frozen=True, kw_only=True):
+    """A server that its cluster lacks. `server` is empty if its name is unknown.
+
+    `holders` have current copies. `gone`: it is that of a node without a session. `surplus`: more
+    servers have joined the cluster than the node file lists."""
+
+    server: str
+    since: datetime
+    holders: tuple[str, ...] = ()
+    gone: bool = False
+    surplus: bool = False
+
+
 class NodeFacts(Struct, frozen=True, kw_only=True):
     """A node and the seats that it runs. `backlogs` is None if the broker does not answer.
 
@@ -76,11 +89,12 @@ class FleetFacts(Struct, frozen=True, kw_only=True):
     """What is the same on every node. `unplaceable` says for each seat why no node may run it.
 
     `backlogs` are those of the router and of seats without a node. `silent` are the nodes whose
-    session has run out, and `missed` those that have died."""
+    session has run out, and `missed` those that have died. `absent` may repeat a server."""
 
     now: datetime
     silent: tuple[str, ...] = ()
     missed: tuple[str, ...] = ()
+    absent: tuple[Absent, ...] = ()
     unplaceable: Mapping[str, str] = field(default_factory=dict)
     backlogs: tuple[Backlog, ...] = ()
     dead: DeadLetters | None = None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 from datetime import datetime
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
@@ -12,9 +13,13 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
+from actors.ports import BrokerError
+from actors.tasks import Tasks
 from crewlet.broker.health import trouble_of
+from crewlet.broker.replication import Replicated
 from crewlet.features.alarms import Alarm, rules
-from crewlet.features.alarms.facts import FleetFacts, NodeFacts
+from crewlet.features.alarms.absences import LOOK_S, Absences
+from crewlet.features.alarms.facts import Absent, FleetFacts, NodeFacts
 from crewlet.features.alarms.lasting import Lasting
 from crewlet.features.feature import Host, Parts
 from crewlet.features.operation import Nothing, Rows, Verbs
@@ -35,13 +40,17 @@ class Report(Struct, frozen=True):
     """A node's alarms as one row, so that a node without alarms differs from a silent one."""
 
     alarms: tuple[Alarm, ...]
+    absent: tuple[Absent, ...] = ()
+    """For a node that has not run long enough to know them itself."""
 
 
 class NodeAlarms:
-    """Runs no task: a node that is not asked spends nothing on alarms."""
+    """Apart from `watch`, a node that is not asked spends nothing on alarms."""
 
     def __init__(self, host: Host) -> None:
         self.host = host
+        cluster = host.settings.stream.cluster
+        self.absences = Absences(len(cluster.peers) if cluster else 0)
         self._lasting: list[Lasting] = []
         self._last: dict[str, list[Alarm]] = {}
 
@@ -50,6 +59,14 @@ class NodeAlarms:
         from crewlet.features.alarms.survey import Survey  # a node that is not asked never needs it
 
         return Survey(self.host)
+
+    async def watch(self, broker: Replicated) -> None:
+        """Look at the replicas until cancelled. A look that fails changes nothing."""
+        while True:
+            await asyncio.sleep(LOOK_S)
+            with suppress(BrokerError):
+                found = await broker.replication()
+                self.absences.see(found, await self.host.fleet.states(), self.host.clock.now())
 
     def lasting(self, code: str, what: str, fix: str) -> Lasting:
         """Return an alarm that a later feature raises by reporting its failures."""
@@ -72,6 +89,7 @@ class NodeAlarms:
         return self._dated("broker", rules.node_alarms(facts), facts.now)
 
     def of_fleet(self, facts: FleetFacts) -> list[Alarm]:
+        facts = replace(facts, absent=(*facts.absent, *self.absences.lasting))
         return self._dated("fleet", rules.fleet_alarms(facts), facts.now)
 
     def of_unanswered(self, nodes: Iterable[str]) -> list[Alarm]:
@@ -89,13 +107,17 @@ VERBS: Final = Verbs[NodeAlarms]()
 
 async def setup(host: Host) -> Parts:
     alarms = NodeAlarms(host)
+    if host.settings.stream.replicas > 1 and isinstance(host.broker, Replicated):
+        tasks = Tasks()
+        host.closers.push_async_callback(tasks.stop)
+        tasks.start(alarms.watch(host.broker), name="replicas")
     return Parts(verbs=VERBS.bound(alarms), provides=(alarms,))
 
 
 @VERBS.add("alarms.local", Nothing)
 async def local(alarms: NodeAlarms, _: Nothing, caller: Caller) -> Rows:
     facts = await alarms.survey.of_node(await alarms.survey.mail())
-    yield Report(tuple(alarms.of_node(facts)))
+    yield Report(tuple(alarms.of_node(facts)), alarms.absences.lasting if facts.connected else ())
 
 
 @VERBS.add("alarms", Nothing, route="GET /alarms", about="The alarms of the fleet", row=Alarm)
@@ -114,14 +136,17 @@ async def alarms_of_fleet(alarms: NodeAlarms, caller: Caller) -> tuple[list[Alar
     host = alarms.host
     asked = [id for id in await host.fleet.alive() if id != host.node_id]
     replies = asyncio.gather(*(_ask(host, peer, caller) for peer in asked))
-    found, reports = await asyncio.gather(_known_here(alarms), replies)
+    (found, fleet), reports = await asyncio.gather(_known_here(alarms), replies)
+    if fleet is not None:
+        absent = tuple(server for report in reports for one in report for server in one.absent)
+        found += alarms.of_fleet(replace(fleet, absent=absent))
     missing = [peer for peer, report in zip(asked, reports, strict=True) if not report]
     of_peers = [alarm for report in reports for one in report for alarm in one.alarms]
     # A node before 0.4.0 advises only in words.
     found += [replace(one, remedies=one.remedies or remedies_in(one.fix)) for one in of_peers]
     named = {alarm.node for alarm in found if alarm.code in ("node_silent", "node_gone")}
     found += alarms.of_unanswered(peer for peer in missing if peer not in named)
-    return rules.ordered(found), missing
+    return rules.ordered(rules.without_echoes(found)), missing
 
 
 async def _ask(host: Host, peer: str, caller: Caller) -> list[Report]:
@@ -132,9 +157,8 @@ async def _ask(host: Host, peer: str, caller: Caller) -> list[Report]:
     )
 
 
-async def _known_here(alarms: NodeAlarms) -> list[Alarm]:
+async def _known_here(alarms: NodeAlarms) -> tuple[list[Alarm], FleetFacts | None]:
     """Without its broker, a node's view of the fleet is stale and raises nothing."""
     mail = await alarms.survey.mail()
     own = alarms.of_node(await alarms.survey.of_node(mail))
-    shared = [] if mail is None else alarms.of_fleet(await alarms.survey.of_fleet(mail))
-    return [*own, *shared]
+    return own, None if mail is None else await alarms.survey.of_fleet(mail)

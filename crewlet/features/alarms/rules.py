@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from crewlet.broker.health import STORAGE_FULL
 from crewlet.features.alarms.alarm import CODES, Alarm
-from crewlet.features.alarms.facts import Backlog, FleetFacts, NodeFacts, Refusal
+from crewlet.features.alarms.facts import Absent, Backlog, FleetFacts, NodeFacts, Refusal
 from crewlet.features.alarms.state_logs import log_alarms
 from crewlet.remedies import remedy
 from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
@@ -45,6 +45,8 @@ _HOLDS: Final = {
 }
 
 _NODES: Final = remedy("node", "ls")
+
+_REPAIR: Final = "restore a new backup into empty folders (docs/guide/fleet.md#repairing-a-cluster)"
 
 _RECORD: Final = {
     "full": "the event store has stopped writing, to leave the disk to the broker",
@@ -88,6 +90,12 @@ def ordered(alarms: Iterable[Alarm]) -> list[Alarm]:
     """Sort by importance. Codes of a newer version come last."""
     rank = {code: index for index, code in enumerate(CODES)}
     return sorted(alarms, key=lambda one: (rank.get(one.code, len(rank)), one.node, one.since))
+
+
+def without_echoes(alarms: Sequence[Alarm]) -> list[Alarm]:
+    """A node that is gone is missing from the history reads of each other node. Say it once."""
+    is_explained = any(one.code == "node_gone" for one in alarms)
+    return [one for one in alarms if not (is_explained and one.code == "history_partial")]
 
 
 def dated(alarms: Iterable[Alarm], before: Iterable[Alarm], now: datetime) -> list[Alarm]:
@@ -273,15 +281,42 @@ def _history(facts: NodeFacts) -> Iterator[Alarm]:
 
 
 def _gone(facts: FleetFacts) -> Iterator[Alarm]:
-    for node in facts.missed:
+    """One alarm for each node or server. Its code stays, so that a person is told once."""
+    absent = {one.server: one for one in sorted(facts.absent, key=lambda one: one.surplus)}
+    for one in absent.values():
+        if one.server not in facts.silent:
+            yield _absent(one, gone=one.gone or one.server in facts.missed)
+    for node in set(facts.missed) - absent.keys():
         yield Alarm(
             code="node_gone",
             since=facts.now,
             node=node,
             text=f"{node} is gone without a drain: it has died or lost its network",
-            fix=f"check its machine, and start it with its own `--node` and `--data` ({_NODES})",
+            fix=f"check its machine, and start it with its own `--node` and `--data` ({_NODES}); "
+            "a machine that replaces a member must keep its id",
             remedies=(_NODES,),
         )
+
+
+def _absent(one: Absent, *, gone: bool) -> Alarm:
+    server = one.server or "a server of the cluster"
+    what = "is gone" if gone else "is down or behind"
+    if one.surplus:
+        fix = (
+            "the cluster counts more members than `peers` lists, as after a new id. Going back to "
+            f"the old id does not help: {_REPAIR}"
+        )
+    else:
+        check = "" if gone else "if it runs, check its disk and network; otherwise "
+        fix = f"{check}start it with the id that it had, also on a new machine. Or else {_REPAIR}"
+    return Alarm(
+        code="node_gone" if gone else "spare_lost",
+        since=one.since,
+        node=one.server,
+        text=f"{server} {what}, so one more failure can stop all work; "
+        f"copies are on {_listed(one.holders)}",
+        fix=fix,
+    )
 
 
 def _unplaceable(facts: FleetFacts) -> Iterator[Alarm]:
