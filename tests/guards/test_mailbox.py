@@ -1,0 +1,374 @@
+"""What the owner of a mailbox leaves to the next one, wherever it is stopped."""
+
+from asyncio import create_task, gather, sleep
+
+import pytest
+from msgspec.structs import replace
+
+from actors.consumer import leased_mailbox
+from actors.delivery import Dead, Done, FreeRequeue, FreeRetry, Mailbox, Requeue, Retry
+from actors.machines.mailbox_order import Attempts
+from actors.ports import NoMailbox, NotLive, StoredMessage, Unavailable
+from tests.conformance.scripted_log import MAILBOX, ScriptedLog, Storage
+from tests.guards.virtual import now, virtual
+
+DEAD = Dead("broken")
+
+
+class Owner(ScriptedLog):
+    """`writes` names those that were confirmed, in order. `slow` has the seconds of each kind."""
+
+    def __init__(self, storage):
+        super().__init__(storage)
+        self.writes = []
+        self.reads = []
+        self.dead = []
+        self.slow = {}
+        self.has_mailbox = True
+
+    async def exists(self, mailbox):
+        return self.has_mailbox
+
+    async def read(self, mailbox, after, most, *, leader, wait_s):
+        self.reads.append(now())
+        return await super().read(mailbox, after, most, leader=leader, wait_s=wait_s)
+
+    async def dead_letter(self, delivery, reason):
+        await sleep(self.slow.get("bury", 0))
+        self.storage.fail_at("bury_fails")
+        self.dead.append(delivery.position)
+        self.writes.append("bury")
+
+    async def save_attempts(self, mailbox, record):
+        await sleep(self.slow.get("save", 0))
+        await super().save_attempts(mailbox, record)
+        self.writes.append("save")
+
+    async def remove(self, mailbox, removal):
+        await sleep(self.slow.get("remove", 0))
+        await super().remove(mailbox, removal)
+        self.writes.append("remove")
+
+    async def attach(self, epoch=1):
+        self.announce()
+        self.attachment = await self.leased.attach(MAILBOX, epoch)
+        return self
+
+    async def fetch(self, most=10, wait_s=1):
+        return await self.leased.fetch(self.attachment, most, wait_s)
+
+    async def work(self, most=10):
+        await self.leased.begin(deliveries := await self.fetch(most))
+        self.writes.clear()
+        return deliveries
+
+    async def successor(self):
+        self.leased.close()
+        return await Owner(self.storage).attach(self.attachment.epoch + 1)
+
+
+async def owner_of(messages):
+    """Their positions are 2, 4, 6 and so on."""
+    storage = Storage()
+    for _ in range(messages):
+        storage.publish()
+    return await Owner(storage).attach()
+
+
+def counts(deliveries):
+    return {one.position: one.count for one in deliveries}
+
+
+@pytest.mark.parametrize("slow", ["bury", "save", "remove"])
+@pytest.mark.parametrize("other", [DEAD, Done(), Requeue(), Retry(0.5)], ids=repr)
+@virtual
+async def test_a_crash_between_any_two_writes_loses_no_dead_letter(slow, other):
+    for crash_s in range(12):
+        owner = await owner_of(2)
+        first, second = await owner.work()
+        owner.slow = {"bury": 1, "save": 1, "remove": 1, slow: 4}
+        settling = create_task(owner.leased.settle([(first, other), (second, DEAD)]))
+        await sleep(crash_s + 0.5)
+        settling.cancel()
+        heir = await owner.successor()
+        kept = {*owner.dead, *counts(await heir.fetch()), *counts(await heir.fetch())}
+        assert kept >= ({4} if other == Done() else {2, 4}), crash_s
+
+
+@virtual
+async def test_a_message_stays_while_its_dead_letter_cannot_be_stored():
+    owner = await owner_of(1)
+    (one,) = await owner.work()
+    owner.storage.faults["bury_fails"] = 1
+    with pytest.raises(Unavailable):
+        await owner.leased.settle([(one, DEAD)])
+    await sleep(10)
+    assert owner.storage.stored == (2,)
+    await owner.leased.settle([(one, DEAD)])
+    assert (owner.dead, owner.storage.stored) == ([2], ())
+
+
+@pytest.mark.parametrize("failed_saves", [0, 2])
+@pytest.mark.parametrize(
+    ("verdict", "limit", "is_released", "writes"),
+    [
+        (Done(), 25, False, ["remove"]),
+        (Done(), 1, False, ["save", "remove"]),
+        (Done(), 25, True, ["save", "remove"]),
+        (DEAD, 25, False, ["bury", "save", "remove"]),
+    ],
+)
+@virtual
+async def test_an_end_that_must_not_be_undone_is_recorded_before_the_deletion(
+    verdict, limit, is_released, writes, failed_saves
+):
+    owner = await owner_of(1)
+    (one,) = await owner.work()
+    if is_released:
+        await owner.leased.release(owner.attachment)
+        owner.writes.clear()
+    owner.storage.faults["save_fails"] = failed_saves
+    await owner.leased.settle([(replace(one, limit=limit), verdict)])
+    assert bool(owner.writes) == (is_released or verdict == DEAD), "only those are waited for"
+    await sleep(1)
+    assert owner.writes == writes
+    assert (owner.leased.get(MAILBOX) is None) == is_released
+
+
+@pytest.mark.parametrize("is_confirmed", [True, False])
+@pytest.mark.parametrize(
+    ("verdict", "count", "wait_s"),
+    [(Requeue(), 2, 0), (FreeRequeue(), 1, 0), (Retry(5), 2, 5), (FreeRetry(5), 1, 0)],
+)
+@virtual
+async def test_the_next_owner_goes_on_with_the_count_and_the_backoff(
+    verdict, count, wait_s, is_confirmed
+):
+    owner = await owner_of(2)
+    first, second = await owner.work()
+    verdicts = [(first, verdict), (second, Done())]
+    if is_confirmed:
+        owner.storage.faults["send_lost"] = 9
+        await owner.leased.settle(verdicts)
+    else:
+        owner.leased.say(verdicts)
+    began = now()
+    heir = await owner.successor()
+    assert counts(await heir.fetch(wait_s=60)) == {2: count}
+    assert now() - began == pytest.approx(wait_s)
+
+
+@virtual
+async def test_a_release_records_what_is_settled_before_it_waits_for_the_deletion():
+    owner = await owner_of(1)
+    (one,) = await owner.work()
+    owner.slow["remove"] = 60
+    owner.leased.say([(one, Done())])
+    releasing = create_task(owner.leased.release(owner.attachment))
+    await sleep(1)
+    assert releasing.cancel()
+    assert await (await owner.successor()).fetch() == []
+
+
+@pytest.mark.parametrize("connected", [True, False])
+@pytest.mark.parametrize("is_released", [True, False])
+@virtual
+async def test_a_stop_waits_for_its_deletions_unless_the_broker_is_gone(connected, is_released):
+    owner = await owner_of(1)
+    (one,) = await owner.work()
+    if is_released:
+        await owner.leased.release(owner.attachment)
+    owner.slow = {"save": 0.5, "remove": 2}
+    owner.connected = connected
+    owner.leased.say([(one, Done())])
+    began = now()
+    await owner.leased.flush()
+    assert (owner.storage.stored == (), now() > began) == (connected, connected)
+
+
+@virtual
+async def test_a_record_that_cannot_be_written_stops_neither_a_turn_nor_a_release():
+    owner = await owner_of(1)
+    owner.storage.faults["save_fails"] = 2
+    assert counts(await owner.work()) == {2: 1}
+    await owner.leased.release(owner.attachment)
+    await owner.leased.release(owner.attachment)
+    assert owner.writes == []
+    with pytest.raises(NotLive):
+        await owner.fetch()
+
+
+@pytest.mark.parametrize("loss", ["lease", "epoch", "reset", "mailbox"])
+@pytest.mark.parametrize("verdict", [Done(), Requeue()], ids=repr)
+@virtual
+async def test_a_verdict_from_before_a_loss_does_not_touch_the_new_delivery(loss, verdict):
+    owner = await owner_of(1)
+    (old,) = await owner.fetch()
+    if loss == "lease":
+        owner.leased.abandon(owner.attachment)
+    elif loss == "reset":
+        owner.leased.on_reset()
+    elif loss == "mailbox":
+        await owner.leased.release(owner.attachment)
+        owner.leased.on_deleted(MAILBOX.topic)
+    await owner.attach(2 if loss == "epoch" else 1)
+    assert counts(await owner.fetch()) == {2: 1}
+    owner.writes.clear()
+    await owner.leased.begin([old])
+    await owner.leased.settle([(old, verdict)])
+    assert (await owner.fetch(), owner.writes, owner.storage.stored) == ([], [], (2,))
+
+
+@virtual
+async def test_an_owner_that_lost_its_lease_deletes_and_fetches_nothing_more():
+    owner = await owner_of(1)
+    (one,) = await owner.work()
+    owner.leased.say([(one, Done())])
+    owner.leased.abandon(owner.attachment)
+    await sleep(10)
+    assert (owner.writes, owner.leased.get(MAILBOX)) == ([], None)
+    with pytest.raises(NotLive):
+        await owner.fetch()
+
+
+@virtual
+async def test_a_new_lease_does_not_run_again_what_the_same_node_has_just_settled():
+    owner = await owner_of(1)
+    owner.leased.say([(one, Done()) for one in await owner.work()])
+    assert await (await owner.attach(2)).fetch() == []
+
+
+@pytest.mark.parametrize("is_reset", [True, False])
+@virtual
+async def test_a_reader_learns_that_its_mailbox_is_gone(is_reset):
+    owner = await owner_of(0)
+    owner.has_mailbox = False
+    if is_reset:
+        owner.leased.on_reset()
+    else:
+        owner.leased.on_deleted(MAILBOX.topic)
+    with pytest.raises(NoMailbox):
+        await owner.fetch()
+    with pytest.raises(NoMailbox):
+        await owner.attach()
+
+
+@pytest.mark.parametrize("is_inherited", [True, False])
+@virtual
+async def test_only_a_message_that_may_have_crashed_a_node_waits_for_its_count(is_inherited):
+    owner = await owner_of(1)
+    deliveries = await owner.fetch()
+    if not is_inherited:
+        owner.storage.publish()
+        owner.announce()
+        deliveries = await owner.fetch()
+    await owner.leased.begin(deliveries)
+    assert owner.writes == ["save"] * is_inherited
+    assert owner.storage.attempts == [Attempts(deliveries[0].position, 1, 1)]
+
+
+async def after_crashes(crashes, limit=25):
+    owner = await owner_of(3)
+    owner.storage.attempts = [Attempts(one, crashes, crashes) for one in owner.storage.stored]
+    return owner, [replace(one, limit=limit) for one in await owner.fetch()]
+
+
+@pytest.mark.parametrize(
+    ("crashes", "limit", "is_alone"),
+    [(2, 25, False), (3, 25, True), (1, 3, False), (2, 3, True), (0, 1, False), (1, 1, True)],
+)
+@virtual
+async def test_a_message_that_crashes_nodes_does_not_use_up_its_neighbour(crashes, limit, is_alone):
+    owner, (first, second, third) = await after_crashes(crashes, limit)
+    await owner.leased.begin([first])
+    waiting = create_task(owner.leased.begin([second]))
+    owner.leased.say([(third, Requeue())])
+    await sleep(60)
+    assert waiting.done() != is_alone
+    owner.leased.say([(first, Done())])
+    await waiting
+    assert (2 not in owner.storage.stored) == is_alone
+
+
+@virtual
+async def test_a_turn_that_ends_while_it_waits_to_run_alone_blocks_no_other():
+    owner, (first, second, third) = await after_crashes(3)
+    for _ in range(2):
+        await owner.leased.begin([first])
+    waiting = gather(owner.leased.begin([second]), owner.leased.begin([third]))
+    await sleep(1)
+    owner.leased.say([(second, Done()), (first, Done())])
+    await waiting
+    assert owner.storage.attempts == [Attempts(6, 4, 4)]
+
+
+@pytest.mark.parametrize("is_requeued", [True, False])
+@virtual
+async def test_a_fetch_of_large_messages_is_bounded(is_requeued, monkeypatch):
+    owner = await owner_of(4)
+    if is_requeued:
+        await owner.leased.settle([(one, Requeue()) for one in await owner.fetch()])
+    monkeypatch.setattr(leased_mailbox, "MAX_FETCH_BYTES", 2)
+    assert [list(counts(await owner.fetch())) for _ in range(2)] == [[2, 4], [6, 8]]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "fetched"), [(0, 0, [4]), (1, 0, [4, 6]), (0, 1, [4, 6])]
+)
+@virtual
+async def test_a_nodes_own_message_saves_a_read_but_passes_no_other(before, after, fetched):
+    owner = await owner_of(1)
+    await owner.fetch()
+    owner.reads.clear()
+    fetching = create_task(owner.fetch())
+    await sleep(0.5)
+    own = [owner.storage.publish() for _ in range(before + 1 + after)][before]
+    owner.leased.on_published(MAILBOX.topic, StoredMessage(own, "id", b""), own - 2)
+    owner.announce()
+    assert list(counts(await fetching)) == fetched
+    assert len(owner.reads) == before + after
+
+
+@virtual
+async def test_a_nodes_own_message_does_not_pass_one_that_was_requeued():
+    owner = await owner_of(1)
+    (first,) = await owner.fetch()
+    fetching = create_task(owner.fetch())
+    await sleep(0.5)
+    owner.leased.on_published(MAILBOX.topic, StoredMessage(owner.storage.publish(), "id", b""), 2)
+    owner.announce()
+    owner.leased.say([(first, Retry(0))])
+    assert list(counts(await fetching)) == [2, 4]
+
+
+@virtual
+async def test_a_message_that_is_announced_and_gone_is_not_looked_for_without_end():
+    owner = await owner_of(1)
+    owner.leased.say([(one, Done()) for one in await owner.work()])
+    owner.storage.history.append((10, ()))
+    owner.announce()
+    began = now()
+    assert await owner.fetch(wait_s=600) == []
+    assert sorted({round(at - began, 1) for at in owner.reads}) == [0, 0.1, 2.1, 17.1]
+
+
+@pytest.mark.parametrize(("limit", "purges"), [(25, range(3, 6)), (1, [30])])
+@virtual
+async def test_a_busy_inbox_is_purged_once_a_second_and_a_last_attempt_at_once(limit, purges):
+    owner = await owner_of(30)
+    for one in await owner.work(30):
+        owner.leased.say([(replace(one, limit=limit), Done())])
+        await sleep(0.1)
+    await sleep(1)
+    assert owner.writes.count("remove") in purges
+    assert owner.storage.stored == ()
+
+
+@virtual
+async def test_a_listing_counts_no_settled_message_and_none_of_another_group():
+    owner = await owner_of(6)
+    first, *_ = await owner.work(3)
+    owner.leased.say([(first, Done())])
+    states = map(owner.leased.get(MAILBOX).state, (6, 1))
+    assert [(one.waiting, one.in_flight) for one in states] == [(3, 2), (0, 1)]
+    assert owner.leased.get(Mailbox(MAILBOX.topic, "other")) is None

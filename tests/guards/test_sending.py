@@ -1,0 +1,111 @@
+"""A caller who repeats an id gets exactly one turn, and is told when a repeat is needed."""
+
+import asyncio
+
+import pytest
+
+from crewlet.client import call
+from crewlet.client.call import Call, Sent, Task
+from crewlet.client.transport import Cause, Miss
+from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable, TaskTimeout
+from crewlet.events.ids import named_id
+from crewlet.node.task_rows import TaskRows
+from tests.client.test_call import (
+    BUSY,
+    DOWN,
+    LIMITED,
+    OLD,
+    REPEATED,
+    REVOKED,
+    SILENT,
+    WAITING,
+    Nodes,
+)
+from tests.node.conversing import talking
+
+
+@pytest.mark.parametrize("step", ["get", "publish", "add"])
+@pytest.mark.parametrize("takes_effect", [False, True])
+def test_a_send_that_is_cut_at_any_step_and_repeated_runs_once(step, takes_effect, monkeypatch):
+    async def test(talk):
+        owner = talk.node.queue if step == "publish" else TaskRows
+        whole = getattr(owner, step)
+
+        async def cut(*args, **options):
+            if takes_effect:
+                await whole(*args, **options)
+            if step == "publish":
+                await asyncio.sleep(60)
+            raise StoreUnavailable("no answer")
+
+        with monkeypatch.context() as patch, pytest.raises(PublishUnknown):
+            patch.setattr(owner, step, cut)
+            await talk.node.send("dev", "hello", id="one", within_s=1)
+        await asyncio.sleep(130)  # the broker has forgotten the id
+        await talk.node.send("dev", "hello", id="one")
+        await asyncio.sleep(5)
+        assert len(talk.turns) == 1
+
+    talking(test)
+
+
+@pytest.mark.parametrize(
+    ("first", "may_be_stored"),
+    [(DOWN, False), (LIMITED, False), (SILENT, True), (BUSY, True), ([], True), (None, True)],
+)
+@pytest.mark.parametrize("last", [REVOKED, OLD, [{"of": "another server"}]])
+def test_a_refusal_says_whether_the_task_may_run_all_the_same(first, may_be_stored, last):
+    nodes = Nodes(a=[None, first, last])
+    nodes.call("send")
+    with pytest.raises(NodeRefused) as raised:
+        nodes.call(id="one")
+    assert ("may have stored" in str(raised.value), raised.value.id) == (may_be_stored, "one")
+
+
+def test_each_call_has_its_own_id_unless_the_caller_gives_one():
+    nodes = Nodes(a=[None, REPEATED])
+    sent = [nodes.call("send", id=id) for id in ("one", "one", None, None)]
+    assert sent[:2] == [Sent("one", "e", repeated=False), Sent("one", "e", repeated=True)]
+    assert len(nodes.ids) == 3
+
+
+@pytest.mark.parametrize(
+    ("names", "limit_s", "asked_at", "ends_at"),
+    [("ab", 40, [0, 15, 30], 40), ("abc", 12, [0, 4, 8], 12), ("ab", 1, [0], 2), ("a", 3, [0], 3)],
+)
+def test_a_silent_node_leaves_time_for_the_others(names, limit_s, asked_at, ends_at):
+    nodes = Nodes(**{name: [SILENT] for name in names})
+    nodes.targets[0].has_replied = True
+    with pytest.raises(PublishUnknown, match="id='one' is safe to repeat") as raised:
+        nodes.call(limit_s=limit_s, id="one")
+    assert (nodes.times, nodes.now) == (asked_at, ends_at)
+    assert raised.value.message_id == named_id("dev", "one")
+
+
+def test_a_stored_task_is_waited_for_until_the_limit_and_never_sent_again():
+    nodes = Nodes(a=[BUSY, None, WAITING])
+    with pytest.raises(TaskTimeout, match=r"waits for it again$"):
+        nodes.call(limit_s=50)
+    assert nodes.asked == ["a send"] * 2 + ["a answer"] * 3
+    assert nodes.now == pytest.approx(50)
+
+
+@pytest.mark.parametrize(("asked_s", "wait_s"), [(0, 0.2), (5, 5), (9999, 60)])
+def test_a_repeat_comes_neither_at_once_nor_too_late(asked_s, wait_s):
+    nodes = Nodes(a=[Miss(Cause.LIMITED, "too many", asked_s), None])
+    nodes.call("send")
+    assert wait_s <= nodes.now <= wait_s + 0.21
+
+
+def test_a_turn_without_an_answer_gives_an_empty_text():
+    assert Nodes(a=[None, [{"outcome": "ack", "final": True}]]).call() == ""
+
+
+def test_a_call_that_cannot_succeed_is_not_sent(monkeypatch):
+    monkeypatch.setattr(call, "MAX_TASK_BYTES", 100)
+    assert Task("dev", "x" * 34).checked() == Task("dev", "x" * 34)
+    with pytest.raises(NodeRefused, match="101 bytes"):
+        Task("dev", "x" * 35).checked()
+    for limit_s in (0, float("nan")):
+        with pytest.raises(ValueError, match="time limit"):
+            Call([], Task("dev", "hi"), limit_s)
