@@ -74,9 +74,8 @@ async def read(
     if (spec := host.company().workspaces.get(row.seat)) is None:
         raise Stale("the seat's `workspace` was changed")
     now = host.clock.now()
-    is_checked = row.check and retries.still_holds(
-        row.check, row.head, base, settings_of(spec), now
-    )
+    settings = settings_of(spec)
+    is_checked = row.check and retries.still_holds(row.check, row.head, base, settings, now)
     seen = Seen(
         at=now,
         found=found,
@@ -93,7 +92,7 @@ async def read(
         spoken=max((one.position for one in remarks), default=0),
         doubt=doubt,
         retries=spec.check_retries if can_mend(host.company(), row.seat) else 0,
-        has_new_settings=row.check is not None and row.check.settings != settings_of(spec),
+        has_new_settings=row.check is not None and row.check.settings != settings,
         bots=bots,
         approvals=await _approvals(people, verdicts),
         required_approvals=protection.required_approvals,
