@@ -256,7 +256,7 @@ def test_thanks_after_a_discussion_and_an_approval_end_nothing(forge):
 
 
 @pytest.mark.certifies(1505)
-@pytest.mark.parametrize(("approvals", "text"), [(0, "yes"), (1, "merge it")])
+@pytest.mark.parametrize(("approvals", "text"), [(0, "ok"), (1, "merge it")])
 def test_the_pull_request_shows_the_step_that_merges_it(forge, approvals, text):
     with working(forge, merge="ask", protection={"approvals": approvals}) as team:
         key, _, pull, head = opened(team)

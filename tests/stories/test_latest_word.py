@@ -89,7 +89,7 @@ def test_another_writer_is_told_once_that_only_a_review_is_their_yes(forge):
     with working(forge, merge="ask") as team:
         key, _, pull, head = opened(team)
         for _ in range(2):
-            forge.comment("reviewer", pull, "yes")
+            forge.comment("reviewer", pull, "approve")
             team.after_reads(pull)
         forge.status(head, "success")
         assert is_asked(team, key, pull)

@@ -113,6 +113,8 @@ def test_a_move_while_ci_runs_ends_the_claim_and_the_review(forge, by):
 
         next_second(team)
         forge.approve("reviewer", pull)
+        assert stays_open(team, pull)
+        forge.comment("ada", pull, "approve")
         team.until_state(key, "done")
 
 
@@ -151,9 +153,9 @@ def test_the_request_after_a_persons_commit_names_that_commit(shop):
     assert "not called it finished" not in why
 
 
-@pytest.mark.certifies(1532)
+@pytest.mark.certifies(1532, 1535)
 @pytest.mark.parametrize("then", ["nothing", "agent", "person"])
-def test_a_review_merges_work_that_was_put_on_hold(forge, then):
+def test_a_review_merges_work_that_its_own_author_has_put_on_hold(forge, then):
     """`then` is who adds a commit, which no claim follows."""
     with working(forge, merge="ask") as team:
         steps = unclaimed("echo two > a.txt") if then == "agent" else ["I will wait."]
@@ -166,8 +168,12 @@ def test_a_review_merges_work_that_was_put_on_hold(forge, then):
         forge.status(forge.pull(pull)["head"]["sha"], "success")
         next_second(team)
         forge.approve("reviewer", pull)
+        assert stays_open(team, pull)
+
+        next_second(team)
+        forge.approve("ada", pull)
         team.wait(lambda: team.item(key)["state"] == "done", 60)
-        assert team.work(key)["reason"] == "reviewer said yes"
+        assert team.work(key)["reason"] == "ada said yes"
 
 
 def test_a_comment_just_before_a_closing_holds_nothing_after_the_reopening(shop):
