@@ -4,6 +4,7 @@
 import pytest
 
 from crewlet.features.checks.machine.hint import BY_COMMENT
+from crewlet.features.checks.store import LandingStore
 from tests.checks.embedded import embedded
 from tests.checks.shop import call, claim, mend, work
 from tests.forge.team import working
@@ -16,6 +17,8 @@ pytestmark = pytest.mark.real
 OFFER = "Let me know if you'd like me to restrict it to admins first."
 WITH_OFFER = (*work("echo one > a.txt")[:-1], OFFER)
 SET_BACK = call("work_update", key="ENG-1", state="doing")
+HANDLER = {"python": "tests.stories.test_comments:adds_a_file"}
+PYTHON = {**ASK, "push": ["refs/*"], "role": {"handler": HANDLER}}
 PROTECTED = {"approvals": 1}
 
 
@@ -44,11 +47,26 @@ def test_a_second_yes_does_not_end_the_first(shop):
 
 @pytest.mark.certifies(1501)
 def test_yes_please_still_merges_the_work_of_a_python_handler():
-    python = {"handler": {"python": "tests.stories.test_comments:adds_a_file"}}
-    with embedded({"dev": {**ASK, "push": ["refs/*"], "role": python}}) as shop:
+    with embedded({"dev": PYTHON}) as shop:
         key = offered(shop)
         ada_says(shop, key, "Yes please")
         shop.reaches(key, "done")
+
+
+@pytest.mark.certifies(1535)
+@pytest.mark.parametrize("by_request", [True, False], ids=["request", "commit"])
+@pytest.mark.parametrize("is_code", [False, True], ids=["agent", "python"])
+def test_a_refusal_ends_only_the_claim_of_a_model(is_code, by_request):
+    with embedded({"dev": PYTHON if is_code else ASK}) as shop:
+        key = offered(shop)
+        if by_request:
+            shop.say(key, "no")
+        else:
+            head = shop.branch(key)["head"]
+            shop.call("workspace.decide", handle="dev", of=key, commit=head, text="no")
+        shop.landing(key, "declined")
+        (row,) = shop.on_node(LandingStore(shop.host.store).open())
+        assert row.is_claimed == is_code
 
 
 @pytest.mark.certifies(1501)

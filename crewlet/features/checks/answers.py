@@ -28,7 +28,10 @@ async def take(keeper: Keeper, run: Run) -> None:
         row = await upgrade.row_of_request(keeper, run, asked)
         if verdict is not None:
             heard = await Holds(keeper.host, keeper.seat, exact=True).heard_before(row, verdict)
-            decided = inputs.Decided(asked.commit, asked.base, verdict, run.run_id, heard)
+            has_model = keeper.host.is_agent_or_program(keeper.seat)
+            decided = inputs.Decided(
+                asked.commit, asked.base, verdict, run.run_id, heard, has_model
+            )
             row = await keeper.apply(row, decided)
         if row.request == run.run_id and row.state in ("waiting", "approved"):
             return

@@ -146,6 +146,8 @@ class Decided(Input, frozen=True):
     run_id: str = ""
     heard: int = 0
     """As in `Yes`."""
+    has_model: bool = True
+    """An `agent` or a `program` has done the work. Other handlers claim an item only once."""
 
 
 class Heard(Input, frozen=True):

@@ -36,7 +36,9 @@ def decided(row: Landing, given: Decided) -> Landing:
         _expect_offer(row, given)
         return _declined(row, verdict)
     row = replace(row, needs_person=row.needs_person or sentences.ASKED_BEFORE)
-    return _accepted(row, given) if verdict.answer == "yes" else _refused(row, verdict)
+    if verdict.answer == "yes":
+        return _accepted(row, given)
+    return _refused(replace(row, claim="") if given.has_model else row, verdict)
 
 
 def heard(row: Landing, given: Heard) -> Landing:
@@ -82,7 +84,7 @@ def _refused(row: Landing, verdict: Verdict) -> Landing:
     """A no counts in every open state, also if the agent has just pushed another commit."""
     if row.state in ENDED:
         raise Stale(f"the work is {row.state}")
-    row = replace(row, yes=None, claim="", refused_at=verdict.at)
+    row = replace(row, yes=None, refused_at=verdict.at)
     if warning := sentences.still_queued(row):
         row = posted(row, warning)
     if verdict.text:
