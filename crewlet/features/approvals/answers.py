@@ -189,8 +189,7 @@ class TakeVerdicts:
             state.apply(position, row)
         if not state.event_ids:
             return chat.LastTurn()
-        replies = (one.arguments for one in state.writes.values() if one.tool == "reply")
-        return chat.LastTurn(state.event_ids[-1], (*replies, state.answer or state.draft or ""))
+        return chat.LastTurn(state.event_ids[-1], state.answer or state.draft or "")
 
     async def _note_question(self, handle: str, event: Event, fence: Fence | None) -> None:
         """After a person's question, the bare `yes` of any other person may answer that."""

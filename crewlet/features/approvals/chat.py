@@ -13,10 +13,10 @@ from crewlet.features.approvals.grammar import has_question, is_plain_yes
 
 
 class LastTurn(Struct, frozen=True):
-    """The agent's latest turn in the chat: the id of its last message, and what it has `said`."""
+    """The agent's latest turn in the chat: the id of its last message, and its whole answer."""
 
     message: str = ""
-    said: tuple[str, ...] = ()
+    answer: str = ""
 
 
 def merges(yes: str, last: LastTurn, offered_for: Collection[str], *, is_next: bool) -> bool:
@@ -24,4 +24,4 @@ def merges(yes: str, last: LastTurn, offered_for: Collection[str], *, is_next: b
 
     The yes `is_next` if no earlier message still waits for the agent."""
     has_no_news = is_next and last.message in offered_for
-    return is_plain_yes(yes) and has_no_news and not any(map(has_question, last.said))
+    return is_plain_yes(yes) and has_no_news and not has_question(last.answer)
