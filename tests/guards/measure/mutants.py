@@ -41,7 +41,9 @@ def mutants_of(file: str) -> Iterator[Mutant]:
                 name = f"{file}:{function.name.value}:{kind}"
                 seen[name] += 1
                 lines = list(range(statement.start_pos[0], line + 1))
-                yield Mutant(f"{name}:{seen[name]}", file, kind, occurrence, lines)
+                # `if not a := b` does not compile.
+                if kind != "AddNot" or node.children[1].type != "namedexpr_test":
+                    yield Mutant(f"{name}:{seen[name]}", file, kind, occurrence, lines)
 
 
 def difference(source: str, mutated: str) -> str:
