@@ -58,7 +58,7 @@ class Tunnels:
             async with asyncio.timeout(CONNECT_S):
                 (reader, writer), proxied = await self._connect(host, port, is_tunnel=is_tunnel)
         except (OSError, ValueError, EOFError, asyncio.LimitOverrunError) as error:
-            raise Refusal(502, f"cannot reach {host}: {error or 'no answer'}") from None
+            raise Refusal(502, f"cannot reach {host}: {str(error) or 'no answer'}") from None
         try:
             if is_tunnel:
                 await exchange.skip_body()

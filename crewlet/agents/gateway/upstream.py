@@ -59,9 +59,9 @@ class Upstream:
             if network.setup_error(error):
                 # Not 502, which a program would retry for minutes.
                 raise NotSent(400, network.describe(error)) from None
-            raise NotSent(502, f"connection failed: {error or type(error).__name__}") from None
+            raise NotSent(502, f"connection failed: {str(error) or type(error).__name__}") from None
         except (httpx.HTTPError, httpx.InvalidURL) as error:
-            raise Refusal(502, f"connection error: {error or type(error).__name__}") from None
+            raise Refusal(502, f"connection error: {str(error) or type(error).__name__}") from None
 
     async def _pool(self, url: str) -> httpx.AsyncHTTPTransport:
         route = await asyncio.to_thread(network.route, url)
