@@ -196,6 +196,7 @@ class GitHub:
 
     @route("GET", "collaborators/{username}/permission")
     def permission(self, call, login):
+        login = str(login)  # it may have only digits
         if login not in PERMISSIONS:
             raise Refusal(404, f"{login} is not a user")
         return {"permission": PERMISSIONS[login]}
