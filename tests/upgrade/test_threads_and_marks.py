@@ -1,7 +1,6 @@
 """Today's code goes on with the formats that 0.6.0 has brought, as that version wrote them."""
 
 # ruff: noqa: F401, F811 - a fixture of another file
-import json
 import subprocess
 import sys
 
@@ -18,7 +17,6 @@ from tests.forge.rig import HURRIED, on_github
 from tests.forge.team import working
 from tests.released.checkout import LAST_RELEASE, checkout, environment
 from tests.stories.test_latest_word import is_asked
-from tests.upgrade.test_agent_data import like
 from tests.upgrade.test_comments import AGAIN, as_ada
 from tests.upgrade.test_landings import upgrade
 from tests.upgrade.test_latest_formats import hurried
@@ -26,6 +24,7 @@ from tests.upgrade.test_latest_formats import hurried
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 
 NEW_FIELDS = """
+import sys
 from datetime import UTC, datetime
 import msgspec
 from crewlet.features.checks.machine import stored
@@ -53,7 +52,12 @@ link = Link(
     copying=("ada", Copy(1, at, number=2)), login="fixer", ahead_s=3.0, told=("hint-a",),
     uncopied=tuple(Post(by="bob", at=at, meaning=one) for one in meanings),
 )
-for value in (stored.encode(row), *map(msgspec.json.encode, (link, Wording("abc", 1.0)))):
+wording = Wording("abc", 1.0)
+if sys.argv[1:]:
+    row = stored.decode(sys.argv[1])
+    link = msgspec.json.decode(sys.argv[2], type=Link)
+    wording = msgspec.json.decode(sys.argv[3], type=Wording)
+for value in (stored.encode(row), *map(msgspec.json.encode, (link, wording))):
     print(value.decode())
 """
 
@@ -66,13 +70,13 @@ def old(tmp_path_factory):
 def test_each_new_field_is_kept_when_its_row_is_written_again(old):
     command = [sys.executable, "-c", NEW_FIELDS]
     row, link, wording = subprocess.check_output(command, env=environment(old)).splitlines()
-    written = {
-        row: stored.encode(stored.decode(row)),
-        link: msgspec.json.encode(msgspec.json.decode(link, type=Link)),
-        wording: msgspec.json.encode(msgspec.json.decode(wording, type=Wording)),
-    }
-    for before, after in (map(json.loads, pair) for pair in written.items()):
-        assert like(after, before) == before
+    written = (
+        stored.encode(stored.decode(row)),
+        msgspec.json.encode(msgspec.json.decode(link, type=Link)),
+        msgspec.json.encode(msgspec.json.decode(wording, type=Wording)),
+    )
+    read_back = subprocess.check_output([*command, *written], env=environment(old))
+    assert read_back.splitlines() == [row, link, wording]
 
 
 @pytest.mark.certifies(1317)
