@@ -25,6 +25,7 @@ def check_task(
     such as a UUID."""
     if not isinstance(handle, str):
         raise NodeRefused(f"a seat's handle is a str, not {type(handle).__name__}")
+    _encoded("handle", str(handle))
     _encoded("text", text)
     if sender is not None and not _encoded("sender", sender).startswith(b'"'):
         raise _wrong_type("sender", sender)

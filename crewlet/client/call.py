@@ -94,6 +94,10 @@ class Target:
     avoid_until: float = -math.inf
     trouble: str = ""
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """A copy starts anew, because the times mean nothing on another machine."""
+        return Target, (self.transport,)
+
 
 class Ask(Struct, frozen=True):
     transport: Transport
@@ -123,7 +127,7 @@ class _Progress(Struct):
 
 
 class Call:
-    """One `send` or `request`. Raises NodeRefused or ValueError for a wrong argument."""
+    """One `send` or `request`. Raises NodeRefused for a wrong task."""
 
     def __init__(
         self,
@@ -132,8 +136,6 @@ class Call:
         limit_s: float,
         now: Callable[[], float] = time.monotonic,
     ) -> None:
-        if not limit_s > 0:
-            raise ValueError(f"the time limit {limit_s!r} must be a positive number of seconds")
         task = task.checked()
         self._handle = task.handle
         self._id = task.id or new_id()

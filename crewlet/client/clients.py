@@ -6,6 +6,7 @@ import asyncio
 import os
 import re
 import threading
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar, cast
 
@@ -42,7 +43,7 @@ class Client:
         wrong token, seat, argument or address, StorageFull if the broker's disk has no room, and
         PublishUnknown if no node confirms within `within_s`. An error has the task's `id`."""
         task = Task(handle, text, sender, conversation, id)
-        return _run(Call(self._targets, task, within_s).send())
+        return _run(Call(self._targets, task, _seconds("within_s", within_s)).send())
 
     def request(
         self,
@@ -59,7 +60,7 @@ class Client:
         Raises the errors of `send`, and TaskFailed if the task ends without an answer. After
         `timeout_s` it raises TaskTimeout, a TimeoutError; a call with the same `id` waits again."""
         task = Task(handle, text, sender, conversation, id)
-        return _run(Call(self._targets, task, timeout_s).request())
+        return _run(Call(self._targets, task, _seconds("timeout_s", timeout_s)).request())
 
 
 class AsyncClient:
@@ -80,7 +81,7 @@ class AsyncClient:
     ) -> Sent:
         """See `Client.send`."""
         task = Task(handle, text, sender, conversation, id)
-        return await _run_async(Call(self._targets, task, within_s).send())
+        return await _run_async(Call(self._targets, task, _seconds("within_s", within_s)).send())
 
     async def request(
         self,
@@ -94,7 +95,9 @@ class AsyncClient:
     ) -> str:
         """See `Client.request`."""
         task = Task(handle, text, sender, conversation, id)
-        return await _run_async(Call(self._targets, task, timeout_s).request())
+        return await _run_async(
+            Call(self._targets, task, _seconds("timeout_s", timeout_s)).request()
+        )
 
 
 def _run(steps: Steps[T]) -> T:
@@ -123,6 +126,13 @@ async def _run_async(steps: Steps[T]) -> T:
         return cast(T, end.value)
 
 
+def _seconds(name: str, value: float) -> float:
+    with suppress(TypeError, ArithmeticError):
+        if value > 0:
+            return float(value)
+    raise ValueError(f"the time limit {name}={value!r} must be a positive number of seconds")
+
+
 def _targets(nodes: tuple[str | os.PathLike[str], ...], token: str | None) -> list[Target]:
     return [Target(_transport(node, token)) for node in nodes or (".crewlet",)]
 
@@ -136,4 +146,18 @@ def _transport(node: str | os.PathLike[str], token: str | None) -> Transport:
         raise ValueError(f"write the URL as http://{node}, or the folder as ./{node}")
     if isinstance(node, str) and re.fullmatch(r"crewlet_[^/]{40,}", node):  # errors name each node
         raise ValueError("pass the token as `token=`")
-    return SocketTransport(Path(node))
+    return SocketTransport(_folder(node))
+
+
+def _folder(node: str | os.PathLike[str]) -> Path:
+    """An error does not quote the value, which may be a URL with a password."""
+    try:
+        folder = Path(node).expanduser()
+        with suppress(OSError):  # a node may start there later
+            folder.stat()
+    except TypeError:
+        wrong = f"each of `nodes` is a str or a Path, not {type(node).__name__}"
+        raise ValueError(f"{wrong}; pass several as `*nodes`") from None
+    except (ValueError, RuntimeError) as error:
+        raise ValueError(f"one of `nodes` is not a valid path: {error}") from None
+    return folder

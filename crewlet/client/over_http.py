@@ -32,6 +32,9 @@ class HttpTransport:
 
     def __init__(self, url: str, token: str | None) -> None:
         _check_url(url)
+        if not isinstance(token or "", str):
+            raise ValueError(f"`token` is a str, not {type(token).__name__}")
+        self._token = token
         self.name = url.rstrip("/")
         self._route = network.route(url)
         self._has_served = False
@@ -40,6 +43,10 @@ class HttpTransport:
             if not (token.isascii() and token.isprintable()):
                 raise ValueError("a token is one line, as `crewlet token create` prints it")
             self._headers["authorization"] = f"Bearer {token}"
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """A copy takes the proxy and the authorities of its own process."""
+        return HttpTransport, (self.name, self._token)
 
     def call(self, verb: Verb, args: Mapping[str, Any], within_s: float) -> Reply:
         deadline = time.monotonic() + within_s
@@ -126,10 +133,11 @@ class HttpTransport:
 
 
 def _check_url(url: str) -> None:
-    with suppress(httpx.InvalidURL):
+    with suppress(httpx.InvalidURL, UnicodeError):
         parts = httpx.URL(url)
         has_more = parts.userinfo or parts.query or parts.fragment
-        if parts.scheme in ("http", "https") and parts.host and not has_more:
+        has_address = parts.host and 0 <= (parts.port or 0) < 2**16
+        if parts.scheme in ("http", "https") and has_address and not has_more:
             return
     raise ValueError("a node's URL is like http://127.0.0.1:18400, without a login, `?` or `#`")
 
