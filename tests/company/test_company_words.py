@@ -105,3 +105,29 @@ def test_the_default_batch_options() -> None:
     company = parse_company("name: Octo\nroles: [name: Dev]\n", env={})
     assert company.notification_rate_limit == 0
     assert (company.batch_options.max_batch, company.batch_options.linger_s) == (20, 0.0)
+
+
+@pytest.mark.parametrize(
+    ("name", "handle"),
+    [("José", "jose"), ("Zoë Müller", "zoe-muller"), ("Nguyễn", "nguyen"), ("ÉVA™", "eva")],
+)
+def test_a_handle_drops_the_accents_of_a_name(name: str, handle: str) -> None:
+    assert only_seat(f"name: {name}").handle == handle
+
+
+@pytest.mark.parametrize(("name", "handle"), [("Rene\u0301e", "rene-e"), ("İpek", "i-pek")])
+def test_a_name_that_had_a_handle_keeps_it(name: str, handle: str) -> None:
+    assert only_seat(f"name: {name}").handle == handle
+
+
+@pytest.mark.parametrize(
+    ("roles", "said"),
+    [
+        ("name: Søren", "add a `handle:`"),
+        ("name: José 李", "add a `handle:`"),
+        ("name: Jose, name: José", "already used"),
+    ],
+)
+def test_other_letters_and_namesakes_need_a_handle(roles: str, said: str) -> None:
+    [problem] = check_text(f"name: Octo\nroles: [{roles}]", env={})
+    assert said in problem.message
