@@ -171,8 +171,10 @@ async def _model(spec: ModelSpec, offline: bool) -> Finding:
     except TimeoutError:
         return Finding("failed", check, f"no answer within {WAIT_S:g} s", "check the network")
     if isinstance(reply, ModelError):
-        fix = reply.fix or "check its `base_url` and the network, then try again"
-        return Finding("failed", check, redaction.redacted(reply.reason), fix)
+        fix = "check the account and the model, because even a short test is refused"
+        if reply.kind == "outage":
+            fix = "try again later; if it cannot be reached, check its `base_url` and the network"
+        return Finding("failed", check, redaction.redacted(reply.reason), reply.fix or fix)
     tokens = reply.usage.input_tokens + reply.usage.output_tokens
     answered = f"{spec.endpoint.model} answered a test of {tokens} tokens"
     async with model.connected():  # after the test, which has made the server load the model

@@ -19,7 +19,7 @@ from msgspec import structs
 
 from crewlet.agents.models.connections import Connections, too_large
 from crewlet.agents.models.ending import Arrival, was_sent
-from crewlet.agents.models.errors import FIX_KEY, naming_the_tool
+from crewlet.agents.models.errors import FIX_KEY, FIX_WORKSPACE, naming_the_tool
 from crewlet.agents.models.exceptions import classified
 from crewlet.agents.models.openai.wire import Completion, normalised
 from crewlet.agents.models.parts import thinking_budget
@@ -152,9 +152,10 @@ class BaseClient(ABC):
                     self._endpoint = structs.replace(self._endpoint, stream=False)
         names = [tool["function"]["name"] for tool in tools]
         if isinstance(found, ModelError):
-            if found.fix == FIX_KEY and endpoint.key is not None and endpoint.key.variable:
+            step = {FIX_KEY: "check `key`", FIX_WORKSPACE: FIX_WORKSPACE}.get(found.fix)
+            if step and endpoint.key is not None and endpoint.key.variable:
                 name = endpoint.key.variable
-                fix = f"check `key`; `crewlet secret set {argument(name)}` replaces it"
+                fix = f"{step}; `crewlet secret set {argument(name)}` replaces it"
                 found = structs.replace(found, fix=fix, secrets=(name,))
             return naming_the_tool(without_key(found, self._key), names)
         return normalised(found, names, len(messages))

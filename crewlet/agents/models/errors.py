@@ -28,6 +28,7 @@ RETRY_STATUS: Final = frozenset({408, 425, 429})
 """Statuses that, like 5xx, mean 'try later' and are not the message's fault."""
 
 FIX_KEY: Final = "check `key`, or the vendor's own variable; `crewlet secret ls` names it"
+FIX_WORKSPACE: Final = "make a key for one workspace"
 FIX_CREDIT: Final = "add credit to the account"
 FIX_MODEL: Final = "check `model` and `base_url`"
 FIX_TOOLS: Final = "turn on tool calls at the server, or set `tools: false`"
@@ -106,6 +107,7 @@ _RULES: Final = (
         r"|function.?declaration|toolConfig\.tools",
         cause="tools",
     ),
+    _Rule("setup", FIX_WORKSPACE, r"anthropic-workspace-id"),
     _Rule("setup", FIX_KEY, r"security token .{0,40}(expired|invalid)"),
     _Rule("setup", FIX_KEY, r"(invalid|incorrect)[_ ]api[_ ]key|api key (not valid|expired)"),
     _Rule(
