@@ -23,7 +23,12 @@ import structlog
 from actors import syscalls
 from crewlet import disk
 from crewlet.agents.workspaces.clone import HEADS
-from crewlet.agents.workspaces.durable import flush_repository, flush_settings, git_dir_of
+from crewlet.agents.workspaces.durable import (
+    common_dir,
+    flush_repository,
+    flush_settings,
+    git_dir_of,
+)
 from crewlet.agents.workspaces.git import (
     TIMEOUT_S,
     GitFailed,
@@ -279,12 +284,22 @@ async def checkouts_of(url: str) -> list[OwnCheckout]:
     if not is_checkout(url) and not (folder / "worktrees").exists():
         return []
     listing = await git(None, "-C", str(folder), "worktree", "list", "--porcelain")
-    found = []
+    found: list[OwnCheckout] = []
     for entry in listing.split("\n\n"):
         facts = dict(line.partition(" ")[::2] for line in entry.split("\n"))
         branch = facts.get("branch", "").removeprefix(HEADS)
-        found.append(OwnCheckout(Path(facts["worktree"]), branch))
+        listed = Path(facts["worktree"])
+        found.append(OwnCheckout(listed if found else await _main_tree(folder, listed), branch))
     return found
+
+
+async def _main_tree(repo: Path, listed: Path) -> Path:
+    """Git derives its first entry from the git folder's path, also if the files are elsewhere."""
+    git_dir = common_dir(repo)
+    if git_dir_of(repo).resolve() == git_dir:
+        return repo
+    named = await git(git_dir, "config", "--local", "--default=", "core.worktree")
+    return (git_dir / named).resolve() if named else listed
 
 
 def _take(lock: int) -> bool:
