@@ -37,6 +37,7 @@ from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.lost import Split
 from crewlet.agents.workspaces.markers import added_markers
 from crewlet.agents.workspaces.merged import MergedWork, copy_glob, copy_name, rewritten_note
+from crewlet.agents.workspaces.pointers import Pointer
 from crewlet.agents.workspaces.replay import replay
 from crewlet.agents.workspaces.snapshot import SNAPSHOT, Snapshot
 from crewlet.agents.workspaces.tree import (
@@ -314,7 +315,7 @@ class Checkout:
         tree = await self._reclaimed()
         has_submodules = await self._index.has_submodules(tree)
         found = (
-            (await tree.changed_files(), "changed file"),
+            (await submodules.changed_files(tree), "changed file"),
             (await self._unpushed_commits(tree, with_copies=with_copies), "commit"),
             (await submodules.with_work(tree) if has_submodules else 0, "submodule"),
             (len(await self._ignored(tree)), "ignored file"),
@@ -410,6 +411,12 @@ class Checkout:
     async def files(self) -> list[str]:
         """Return a line with the name and the object of each file that git tracks."""
         return await self._index.entries(await self._reclaimed())
+
+    async def left_behind(self) -> list[Pointer]:
+        """Return the pointers of submodules that a commit of all changes must leave alone."""
+        if not (self.path / ".gitmodules").exists():
+            return []
+        return await submodules.left_behind(await self._reclaimed())
 
     async def commit_edits(self, message: str) -> None:
         """Commit all changed and new files. An unfinished merge or rebase stays as it is."""

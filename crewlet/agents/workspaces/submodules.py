@@ -16,6 +16,7 @@ from urllib.parse import unquote
 from msgspec import Struct, structs
 
 from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.pointers import Pointer, moved_pointer
 from crewlet.agents.workspaces.tree import PUSHED, Damaged, Tree, remove_tree
 from crewlet.errors import SeatBlocked
 
@@ -109,9 +110,29 @@ async def with_work(parent: Tree, depth: int = 1) -> int:
         await _reclaim(one.tree)
         own = ("--exclude=refs/tags/*", "--all", "--not", "--remotes", f"--glob={PUSHED}*")
         commits = int(await one.tree.git("rev-list", "--count", *own))
-        changed = commits or await one.tree.changed_files()
+        changed = commits or await changed_files(one.tree)
         count += bool(changed or await with_work(one.tree, depth + 1))
     return count
+
+
+async def left_behind(parent: Tree) -> list[Pointer]:
+    """Return the pointers of a reclaimed tree that have moved on without their submodules."""
+    if not (parent.path / ".gitmodules").exists():
+        return []
+    found = []
+    for one in await registered(parent):
+        if one.tree is not None and one.tree.git_dir.exists() and (one.path / ".git").exists():
+            await _reclaim(one.tree)
+            found.append(await moved_pointer(parent, one.tree, one.commit))
+    return [pointer for pointer in found if pointer]
+
+
+async def changed_files(tree: Tree) -> int:
+    """Count the changes of a reclaimed tree. A submodule that is left behind is none."""
+    count = await tree.changed_files()
+    behind = await left_behind(tree) if count else []
+    unchanged = [one.name for one in behind if not one.is_staged]
+    return await tree.changed_files(but=unchanged) if unchanged else count
 
 
 async def filled(parent: Tree, depth: int = 1) -> AsyncIterator[Tree]:

@@ -130,10 +130,11 @@ class Tree(Struct, frozen=True, kw_only=True):
                 return False
         return True
 
-    async def changed_files(self) -> int:
+    async def changed_files(self, but: Iterable[str] = ()) -> int:
         # `dirty` keeps git from running in a submodule, under that submodule's configuration.
         status = ("status", "--porcelain", "--untracked-files=normal", "--ignore-submodules=dirty")
-        return len((await self.git(*status)).splitlines())
+        left_out = (f":(exclude,literal){name}" for name in but)
+        return len((await self.git(*status, "--", *left_out)).splitlines())
 
     async def status(self, untracked: str = "-uall") -> list[str]:
         """Each entry is two letters, a space and a name. A nested repository's ends in a slash."""

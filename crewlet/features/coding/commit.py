@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 from collections.abc import Sequence
 from itertools import combinations
 from typing import Final
 
 from crewlet.agents.processes.run import Ended
+from crewlet.agents.workspaces.pointers import Pointer
 from crewlet.features.coding.files import Refusal
 from crewlet.features.coding.shell import Shell, output_of
 from crewlet.turns.contract.branch import listed, shown
@@ -19,7 +21,10 @@ COMMIT_S: Final = 300.0
 _OBSTACLES: Final = """
 git ls-files --unmerged | cut -f2 | sed 's/^/conflict /'
 for step in merge apply; do [ -d .git/rebase-$step ] && echo "rebase $step"; done
-git ls-files --others --exclude-standard | sed -n 's,^\\(.*\\)/$,nested \\1,p'
+git ls-files --others --exclude-standard | sed -n 's,/$,,p' | while IFS= read -r name; do
+  grep -qs '^gitdir: .*[.]git/modules/' "./$name/.git" && kind=removed || kind=nested
+  printf '%s %s\\n' $kind "$name"
+done
 git diff --cached --raw --no-renames --diff-filter=A --merge-base "$1" -- 2>/dev/null |
   grep '^:000000 160000' | cut -f2 | sed 's/^/nested /'
 git config --file .gitmodules --get-regexp '[.]path$' | sed 's/^.*[.]path /submodule /'
@@ -31,7 +36,6 @@ git ls-files --others --ignored --directory --no-empty-directory --exclude-stand
   grep -v __pycache__ | sed 's/^/ignored /'
 """
 _COMMIT: Final = """
-git add --all || exit 1
 git diff --cached --quiet && [ ! -e .git/MERGE_HEAD ] && exit 0
 [ -n "$1" ] || exit 3
 git commit --quiet --message "$1" || exit 1
@@ -65,8 +69,20 @@ _TOOL_MISSING: Final = re.compile(
 """The end of the error output of a hook that could not start its tool, and so judged nothing."""
 
 
+def staging(kept: Sequence[Pointer]) -> str:
+    """Return a script that stages all changes, but for these pointers."""
+    back = (("git", "update-index", "--cacheinfo", "160000", one.commit, one.name) for one in kept)
+    return "".join(f"\n{step} || exit 1" for step in ("git add --all", *map(shlex.join, back)))
+
+
 async def commit_all(
-    shell: Shell, base: str, message: str, *, hooks: bool, may_skip: bool = False
+    shell: Shell,
+    base: str,
+    message: str,
+    *,
+    hooks: bool,
+    may_skip: bool = False,
+    kept: Sequence[Pointer] = (),
 ) -> list[str]:
     """Return sentences on what was left out. Raises Refusal.
 
@@ -87,7 +103,13 @@ async def commit_all(
             f"Not pushed: git would leave out the files in {listed(nested)}, because of a .git "
             "there. Run `rm -rf FOLDER/.git; git rm -f --cached FOLDER`, and push again."
         )
-    script = _COMMIT if hooks else _git_with("core.hooksPath=/dev/null") + _COMMIT
+    if removed := sorted(set(found("removed")) - set(found("submodule"))):
+        raise Refusal(
+            f"Not pushed: git has left {listed(removed)} behind, which is no longer a submodule. "
+            "Delete that folder, and push again. To commit its files, delete only its .git."
+        )
+    commit = staging(kept) + _COMMIT
+    script = commit if hooks else _git_with("core.hooksPath=/dev/null") + commit
     ended = await shell.run(
         script, message.strip(), timeout_s=COMMIT_S, by="agent" if hooks else "node"
     )
@@ -99,7 +121,7 @@ async def commit_all(
         if not may_skip:
             raise Refusal(f"Not pushed. {lacks}\nInstall it, or ask for it in `workspace.setup`.")
         notes.append(lacks)
-        ended, left_out = await _without_fewest(shell, message, of_commit) or (ended, ())
+        ended, left_out = await _without_fewest(shell, commit, message, of_commit) or (ended, ())
     if ended.code == _NO_MESSAGE:
         raise Refusal("There are changes, so `message` is needed for their commit.")
     if ended.code != 0:
@@ -109,17 +131,23 @@ async def commit_all(
         notes.append(f"These hooks of the repository did not run: {listed(skipped)}.")
     if ignored := found("ignored"):
         notes.append(f"Ignored by git, and left out: {listed(ignored)}.")
+    if kept:
+        notes.append(
+            "These submodules still have the files of their earlier commit here, which was not "
+            f"committed: {listed([shown(one.name) for one in kept])}. Do not `git add` them, "
+            "unless you mean to go back to that commit."
+        )
     return notes
 
 
 async def _without_fewest(
-    shell: Shell, message: str, hooks: Sequence[str]
+    shell: Shell, commit: str, message: str, hooks: Sequence[str]
 ) -> tuple[Ended, Sequence[str]] | None:
     """Commit without the hooks that lack their tool, which git does not name. Also return them."""
     for count in range(1, len(hooks) + 1):
         for names in combinations(hooks, count):
             arguments = (message.strip(), " ".join(names))
-            ended = await shell.run(_OTHER_HOOKS + _COMMIT, *arguments, timeout_s=COMMIT_S)
+            ended = await shell.run(_OTHER_HOOKS + commit, *arguments, timeout_s=COMMIT_S)
             if not _missing_tool(ended):
                 return ended, names
     return None

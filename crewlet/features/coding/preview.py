@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import Final
 
 from crewlet.agents.workspaces.branch import changes_in
 from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.pointers import Pointer
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.company.sections.forge import CI_FILES
-from crewlet.features.coding.commit import COMMIT_S
+from crewlet.features.coding.commit import COMMIT_S, staging
 from crewlet.features.coding.files import Refusal
 from crewlet.features.coding.shell import Shell, output_of
 from crewlet.turns.contract.branch import shown
@@ -21,15 +23,18 @@ _SNAPSHOT: Final = """
 export GIT_INDEX_FILE="$HOME/index"
 cp -p .git/index "$GIT_INDEX_FILE" 2>/dev/null
 git() { command git -c core.hooksPath=/dev/null "$@"; }
-git add --all && git write-tree
 """
 
 
 async def preview_of(
-    shell: Shell, workspace: Workspace, repository: Repository, head: str
+    shell: Shell,
+    workspace: Workspace,
+    repository: Repository,
+    head: str,
+    kept: Sequence[Pointer] = (),
 ) -> Publication:
     """Raises Refusal and GitFailed."""
-    ended = await shell.run(_SNAPSHOT, timeout_s=COMMIT_S)
+    ended = await shell.run(f"{_SNAPSHOT}{staging(kept)}\ngit write-tree", timeout_s=COMMIT_S)
     if ended.code != 0 or not (
         said := re.search(rb"([0-9a-f]{40,64})\n\Z", ended.stdout + ended.tail)
     ):
