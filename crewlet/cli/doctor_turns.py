@@ -9,7 +9,7 @@ import asyncio
 import json
 import shlex
 import shutil
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -23,6 +23,7 @@ from crewlet.agents.turn_workspace import open_workspace, spec_of
 from crewlet.agents.workspaces.bases import copy_bases
 from crewlet.agents.workspaces.toolchains import search_path
 from crewlet.broker.memory import MemoryBroker
+from crewlet.cli.data_place import how_to_move, temporary_data, unusual_names
 from crewlet.cli.doctor_programs import try_budgets
 from crewlet.cli.doctor_sandbox import try_sandbox
 from crewlet.cli.local_repository import CommittedFiles
@@ -55,6 +56,9 @@ TURN_S: Final = 7200.0
 SHOWN_CHARS: Final = 300
 SHOWN_LINES: Final = 10
 
+_TURN: Final = "turn of {}"
+_CHECK: Final = "check of {}"
+
 _COMMIT: Final = "git commit-tree $(git write-tree) <<END\nTest\nEND"
 """Models write messages as here-documents, for which a shell needs a temporary file."""
 
@@ -72,30 +76,68 @@ async def try_turns(
     tried = replace(cut_off(company, lambda spec: spec.agent is None), workspaces=workspaces)
     apps = {} if offline else company.posting.apps
     tried = replace(tried, posting=replace(tried.posting, apps=apps))
-    probe = _Probe(company, add)
-    with (
-        TemporaryDirectory(prefix="crewlet-doctor-", ignore_cleanup_errors=True) as data,
-        standing_in(ScriptedModel(lambda request: "OK")),
-    ):
+    names = unusual_names(node_data) if node_data else []
+    depends_on_path = dict(_running_scripts(workspaces)) if names else {}
+    doubted: list[Finding] = []
+
+    def add_unless_doubted(found: Finding) -> None:
+        is_doubted = found.state == "failed" and found.check in depends_on_path
+        (doubted.append if is_doubted else add)(found)
+
+    probe = _Probe(company, add_unless_doubted)
+    async with _node(tried, folder, node_data, names, probe) as node:
+        for name in apps:
+            add(await _app(node, name))
+        for seat in company.agents():
+            handler = company.handler_of(seat)
+            if handler is not None and (handler.agent or seat.handle in workspaces):
+                spec = workspaces.get(seat.handle)
+                add_unless_doubted(await _turn(node, probe, seat.handle, spec))
+    for found in doubted:
+        note(f"the {found.check} has failed; trying whether the data folder's path is the cause")
+        handle = depends_on_path[found.check]
+        again: list[Finding] = []
+        probe = _Probe(company, again.append)
+        async with _node(tried, folder, node_data, [], probe) as node:
+            again.append(await _turn(node, probe, handle, workspaces[handle]))
+        passes = any((one.state, one.check) == ("ok", found.check) for one in again)
+        add(_blaming_the_path(found, node_data, folder) if passes and node_data else found)
+    if not offline:
+        async for found in try_budgets(company, folder):
+            add(found)
+
+
+def _running_scripts(workspaces: Mapping[str, WorkspaceSpec]) -> Iterator[tuple[str, str]]:
+    """Yield the name of each finding that `setup` or `check` can fail, and its seat."""
+    for handle, spec in workspaces.items():
+        yield _CHECK.format(handle), handle
+        if spec.setup:
+            yield _TURN.format(handle), handle
+
+
+def _blaming_the_path(found: Finding, data: Path, folder: Path) -> Finding:
+    names = " and ".join(f"`{name}`" for name in unusual_names(data))
+    why = f"it fails with {names} in the checkout's path, as on the node, and passes without"
+    return replace(found, detail=f"{why}\n{found.detail}", fix=how_to_move(data, folder))
+
+
+@asynccontextmanager
+async def _node(
+    tried: Company, folder: Path, node_data: Path | None, names: list[str], probe: _Probe
+) -> AsyncIterator[Node]:
+    """It has the bases of `node_data`, and the folders `names` in the path of its own data."""
+    with temporary_data(names) as data, standing_in(ScriptedModel(lambda request: "OK")):
         if node_data is not None:
-            copy_bases(node_data, Path(data))
+            copy_bases(node_data, data)
         broker = MemoryBroker().client("doctor")
         node = Node(tried, folder=folder, broker=broker, data=data, web=False)
         node.features.remove(polling.setup)
         node.features.append(probe.setup)
         async with node:
             try:
-                for name in apps:
-                    add(await _app(node, name))
-                for seat in company.agents():
-                    handler = company.handler_of(seat)
-                    if handler is not None and (handler.agent or seat.handle in workspaces):
-                        add(await _turn(node, probe, seat.handle, workspaces.get(seat.handle)))
+                yield node
             finally:
                 await node.drain(0.0)
-    if not offline:
-        async for found in try_budgets(company, folder):
-            add(found)
 
 
 async def _app(node: Node, name: str) -> Finding:
@@ -126,7 +168,7 @@ async def _turn(node: Node, probe: _Probe, handle: str, spec: WorkspaceSpec | No
     sent = await node.send(handle, "This only tests the set-up.")
     async with aclosing(progress_of(node.parts, Awaited(sent.event.id, TURN_S))) as rows:
         end = await anext(rows)
-    check = f"turn of {handle}"
+    check = _TURN.format(handle)
     if end.outcome != "ack":
         held = probe.holds.get(handle) or Misconfigured(end.reason or end.outcome)
         return Finding("failed", check, held.reason, held.fix)
@@ -212,7 +254,7 @@ def _advice(handle: str, spec: WorkspaceSpec, proposal: Proposal) -> Iterator[Fi
     if not spec.check and spec.per != "seat":
         why = "there is none, so no work is tested or merged"
         command = scalar(proposal.check or "THE COMMAND THAT RUNS YOUR TESTS")
-        yield Finding("warning", f"check of {handle}", why, f"{add} check: {command}")
+        yield Finding("warning", _CHECK.format(handle), why, f"{add} check: {command}")
     if spec.merge == "auto" and spec.tests is None:
         why = "each change of a test waits for a person"
         fix = f"{add} tests: {json.dumps(proposal.tests)}"
@@ -237,7 +279,7 @@ async def _tool(shell: Shell, tool: str, check: str) -> Finding:
 async def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace) -> Finding:
     trials = Trials(job_of(turn, is_trusted=True), spec)
     ran = await trials.run_on_base(await trials.fetch(workspace.branch))
-    check = f"check of {turn.seat.handle}"
+    check = _CHECK.format(turn.seat.handle)
     lines = [line.rstrip()[:SHOWN_CHARS] for line in ran.output.split("\n") if line.strip()]
     output = "\n".join(lines[-SHOWN_LINES:]) or "no output"
     if lacking := " ".join(workspaces_of(turn).checkout_of(workspace).unfilled.values()):

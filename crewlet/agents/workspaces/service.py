@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import os
 import re
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -115,6 +116,7 @@ class Workspaces:
         self._has_runner = has_runner
         self._reveal = reveal
         self._root = data.resolve() / "workspaces"
+        self._links = _links_to(data, folder)
         self.caches = Caches(self._root / "caches", clock, has_runner)
         self.folder = folder
         self._clock = clock
@@ -192,7 +194,7 @@ class Workspaces:
                     own_notes=len(own),
                     loss=loss,
                     env={"CREWLET_WORKSPACE": str(path), "CREWLET_WORKSPACE_NOTES": told, **env},
-                    readable=(self._clone(url).path, *_local(url)),
+                    readable=self._readable(url),
                     writable=(path, *([] if spec.limits_pushes else _written_by_a_push(url))),
                 )
                 if loss and not is_adopted:
@@ -513,6 +515,11 @@ class Workspaces:
         path = clone_path(self._root.parent, url)
         return self._clones.setdefault(path, BareClone(path))
 
+    def _readable(self, url: str) -> tuple[Path, ...]:
+        """A sandbox shows the links on the way, which a `.venv` from before a move still uses."""
+        linked = (clone_path(link, url) for link in self._links)
+        return (self._clone(url).path, *_local(url), *linked)
+
     def _checkout(self, path: Path, record: Record) -> Checkout:
         return Checkout(path, self._clone(record.origin.url), record.origin)
 
@@ -597,6 +604,13 @@ def branch_of(handle: str, conversation: str) -> str:
 
 def _digest(text: str) -> str:
     return hashlib.sha256(text.encode("utf-8", "replace")).hexdigest()[:10]
+
+
+def _links_to(data: Path, folder: Path) -> list[Path]:
+    """Other paths of the data folder. A service is given the real one, so the usual is tried."""
+    real = data.resolve()
+    others = {data.absolute(), folder.absolute() / ".crewlet"} - {real}
+    return sorted(path for path in others if os.path.realpath(path) == str(real))
 
 
 def _local(url: str) -> tuple[Path, ...]:

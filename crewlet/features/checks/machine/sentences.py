@@ -184,6 +184,11 @@ def for_person(found: Finding, seat: str) -> str:
     if len(output) > QUESTION_CHARS:
         output = f"[cut; `crewlet work show` has more]\n{output[-QUESTION_CHARS:]}"
     facts = code_block(f"{found.text}\n\n{output}".strip())
+    if found.reason == "base" and not found.on_forge:
+        facts += (
+            "\nIf the base passes in your shell, run `crewlet doctor`. The cause may be the "
+            "sandbox, or the path of the node's data folder."
+        )
     return f"The work did not pass its check. What should {seat} do?\n{facts}"
 
 
