@@ -13,8 +13,10 @@ from typing import Final
 import click
 
 from crewlet.agents.secrets import PROGRAM_KEYS, PROVIDER_KEYS
+from crewlet.cli.data_place import about_a_checkout
 from crewlet.cli.exits import USAGE, Failed
 from crewlet.cli.local_repository import CommittedFiles, base_of, git_output
+from crewlet.cli.options import DEFAULT_DATA
 from crewlet.cli.terminal import visible
 from crewlet.company import env_file, proposals
 from crewlet.company.starter import handles_for
@@ -147,3 +149,14 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
             is_confined("required")
         except SeatBlocked as error:
             yield f"{error}: {error.fix}"
+        repo = os.path.relpath((folder / team.repo).resolve()) if is_local else team.repo
+        yield from _about_the_place(folder, NEW if new_repo else repo)
+
+
+def _about_the_place(folder: Path, repo: str) -> Iterator[str]:
+    """A repository that only keeps the company's files is a good place."""
+    top = Path(git_output(folder, "rev-parse", "--show-toplevel"))
+    data = folder / (os.environ.get("CREWLET_DATA") or DEFAULT_DATA)
+    is_inside = top in data.resolve().parents
+    if is_inside and (top == Path(repo).resolve() or proposals.propose(files_of(top)).check):
+        yield from about_a_checkout(top, data, repo)
