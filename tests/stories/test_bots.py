@@ -52,6 +52,20 @@ def test_comments_on_lines_go_back_once_and_an_answer_asks_no_one(forge):
         assert "Write three" not in team.requests[key][-1]
 
 
+@pytest.mark.quick
+def test_one_bots_lines_do_not_silence_another_bot(forge):
+    with working(forge) as team:
+        key, _ = team.hand_over(*work("echo one > a.txt"), "It is right.", "That too.")
+        review(forge, team.pull(key), "COMMENT", "Write two", COPILOT)
+        team.after(key, turns=2)
+        review(forge, team.pull(key), "COMMENT", "Write three", COPILOT)
+        review(forge, team.pull(key), "COMMENT", "Write four")
+        team.ci(key)
+        team.until_state(key, "done")
+        assert "Write four" in team.requests[key][-1]
+        assert "Write three" not in team.requests[key][-1]
+
+
 @pytest.mark.parametrize("bot", [BOT, COPILOT])
 def test_a_commit_for_a_bot_needs_a_yes_which_the_bot_cannot_give(forge, bot):
     with working(forge) as team:

@@ -39,7 +39,9 @@ async def read(
     pull = pull_of(row)
     of_bots = [one for one in listed if _is_bots(one) and not people.seat(_author(one))]
     objections = {one.id for one in forge.verdicts_in(of_bots) if not one.approves}
-    recent = [] if pull.heard.lines else list(filter(_stands, of_bots))[-MAX_REVIEWS:]
+    heard = {_author(one) for one in of_bots if one.get("id") in pull.heard.reviews}
+    wanted = (one for one in of_bots if not (pull.heard.lines and _author(one) in heard))
+    recent = list(filter(_stands, wanted))[-MAX_REVIEWS:]
     found = []
     for one in of_bots:
         id = fields.number(one, "id") or 0
@@ -50,7 +52,14 @@ async def read(
             parts = (_text(post, forge.address.vendor) for post in (one, *lines))
             text = "\n\n".join(filter(None, parts))
             found.append(
-                BotReview(id=id, by=_author(one), text=text, objects=objects, has_lines=bool(lines))
+                BotReview(
+                    id=id,
+                    by=_author(one),
+                    text=text,
+                    objects=objects,
+                    has_lines=bool(lines),
+                    is_first=_author(one) not in heard,
+                )
             )
     return tuple(found)
 

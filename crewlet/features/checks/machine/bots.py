@@ -23,10 +23,12 @@ ADVICE: Final = (
 
 
 def unheard(row: Landing, seen: Seen) -> list[BotReview]:
-    """Comments on lines go back only once, because a bot finds more in each new commit."""
+    """A bot's comments on lines go back only once, because it finds more in each new commit."""
     heard = row.pull.heard if row.pull else Heard()
     new = (one for one in seen.bots if one.id not in heard.reviews)
-    return [one for one in new if one.objects or (one.has_lines and not heard.lines)]
+    return [
+        one for one in new if one.objects or (one.has_lines and (one.is_first or not heard.lines))
+    ]
 
 
 def sent_back(row: Landing, seen: Seen) -> Landing | None:

@@ -68,6 +68,8 @@ class BotReview(Struct, frozen=True, kw_only=True):
     text: str
     objects: bool = False
     has_lines: bool = False
+    is_first: bool = False
+    """No review of this bot has gone back yet."""
 
 
 class ReviewRequest(Struct, frozen=True):
