@@ -41,6 +41,7 @@ def test_their_comment_answers_unless_it_mentions_another(roles, asked, by, text
 
 
 @pytest.mark.parametrize("by", ["state", "label"])
+@pytest.mark.certifies(1575)
 def test_after_a_reopening_the_agent_answers_on_the_issue(by):
     async def story(scene, forge):
         issue = await scene.labelled()

@@ -57,6 +57,7 @@ def test_a_post_has_the_verdict_of_its_own_turn(team):
     assert "Merged" not in post
 
 
+@pytest.mark.certifies(1575)
 def test_the_agent_answers_where_the_person_looks(forge):
     forge.push("main", reopening.SETTINGS)
     with working(forge, protection={"approvals": 1}) as team:
