@@ -6,7 +6,7 @@ from tests.checks.embedded import embedded
 from tests.checks.shop import make_repository, work
 from tests.workspaces.conftest import sh
 
-pytestmark = [pytest.mark.real, pytest.mark.long]
+pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.certifies(1673)]
 
 SUBMODULE = "git init -q top; git -C top -c protocol.file.allow=always submodule -q add ../app"
 LAYOUTS = {

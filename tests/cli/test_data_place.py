@@ -61,6 +61,7 @@ def doctor(company, keys, **variables):
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("as_service", [False, True])
+@pytest.mark.certifies(1672)
 def test_the_remedy_keeps_all_that_a_company_has(folder, vendor, as_service):
     # As a script in a virtual environment, it has the checkout's path of before the move.
     edit = 'echo kept > draft; echo "cp $PWD/draft copy" > ignored.sh'

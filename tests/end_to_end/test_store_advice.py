@@ -10,6 +10,7 @@ import pytest
 from tests.end_to_end.example_fleet import ALL, fleet  # noqa: F401
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark += [pytest.mark.certifies(1670)]
 
 ONE = "single"
 

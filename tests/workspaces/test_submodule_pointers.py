@@ -8,7 +8,7 @@ from tests.checks.test_own_work import go_on
 from tests.workspaces.conftest import needs_bwrap, sh
 from tests.workspaces.test_following import LOCAL
 
-pytestmark = [pytest.mark.real, pytest.mark.long, needs_bwrap]
+pytestmark = [pytest.mark.real, pytest.mark.long, needs_bwrap, pytest.mark.certifies(1674)]
 
 LIB = "'vendor/[l] ä'"
 MERGE = "git merge -q --no-edit origin/main"
