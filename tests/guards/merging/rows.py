@@ -1,0 +1,72 @@
+"""A landing of the commit `a` in each state, and a short way to say what has become of it."""
+
+from datetime import timedelta
+from operator import attrgetter
+
+import pytest
+from msgspec.structs import replace
+
+from crewlet.features.checks.machine.inputs import Stale
+from crewlet.features.checks.machine.pull import Comparison, Head, Pull
+from crewlet.features.checks.machine.row import NEVER, Item, Source
+from crewlet.features.checks.machine.rules import step
+from crewlet.features.checks.machine.yes import Pass, Remark, Yes
+from tests.checks.exploration import HOLD, ITEM, START, finding, work
+
+
+def at(seconds):
+    return NEVER + timedelta(seconds=seconds)
+
+
+def remark(seconds, by="bob", position=9, **more):
+    return Remark(by=by, position=position, at=at(seconds), **more)
+
+
+DONE = replace(ITEM, claim="done")
+SECOND = Item("ENG-2", "id-2")
+PASS = finding("passed", "a")
+FAILURE = finding("failed", "a", reason="check")
+REQUEST = "approval-0123456789"
+YES = Yes(by="ada", commit="a", at=at(100), heard=5)
+BY_REVIEW = Yes(by="ada", commit="a", at=at(100), review=7)
+WITH_WORDS = replace(BY_REVIEW, has_words=True)
+CHAT = Source(conversation="slack:a", posts=True)
+PULL = Pull(
+    state="open",
+    number=2,
+    merge="auto",
+    head=Head(commit="a"),
+    compared=Comparison(head="a", base="m"),
+)
+
+PUSHED = replace(START, work=work("a"), items=(DONE,), claim="a", starts=("m",))
+PASSED = replace(
+    PUSHED,
+    state="passed",
+    work=replace(PUSHED.work, check=PASS),
+    passed=Pass(at=at(10), turn="first", shown_at=at(10)),
+)
+UNCLAIMED = replace(PASSED, items=(ITEM,), claim="")
+HELD = replace(PASSED, state="held", hold=HOLD, claim="")
+WAITING = replace(PASSED, state="waiting", request=REQUEST, requests=1)
+DECLINED = replace(PASSED, state="declined", claim="", refused_at=at(50))
+APPROVED = replace(PASSED, state="approved", yes=YES)
+SUBMITTED = replace(PASSED, state="submitted", pull=PULL)
+FAILED = replace(PUSHED, state="failed", work=replace(PUSHED.work, check=FAILURE))
+MERGED = replace(UNCLAIMED, state="merged", work=replace(work("a"), check=PASS.merged("main", "n")))
+WITHDRAWN = replace(UNCLAIMED, state="withdrawn")
+
+
+def expect(row, owes=None, **fields):
+    """`owes` names the row's effects in their order. `yes__by` stands for `yes.by`."""
+    __tracebackhide__ = True
+    found = {name: attrgetter(name.replace("__", "."))(row) for name in fields}
+    assert found == fields, f"found {found}"
+    effects = " ".join(type(one).__name__ for one in row.effects)
+    assert owes in (None, effects), f"it owes {effects}"
+
+
+def expect_stale(row, given):
+    __tracebackhide__ = True
+    with pytest.raises(Stale):
+        step(row, given)

@@ -1,0 +1,120 @@
+"""A verdict on a tool call or a question serves that one, in its conversation and for a day."""
+
+from asyncio import sleep
+from datetime import timedelta
+
+from crewlet.agents.models.reply import Call
+from crewlet.features.approvals import approvals as module
+from crewlet.turn import Suspend
+from crewlet.turns.context import fence_of
+from tests.approvals.office import MERGE, approvals, in_office
+
+
+def test_a_call_that_is_too_long_to_show_is_refused(monkeypatch):
+    monkeypatch.setattr(module, "LARGEST_QUESTION", len("{}"))
+
+    async def handler(office, turn):
+        await office.call(turn)
+        return await office.call(turn, Call("c", "merge", "{}"))
+
+    async def test(office):
+        await office.say("bob", "@dev merge it")
+        assert len(await office.waiting()) == 1
+        assert ["too long" in one for one in office.told] == [True]
+
+    in_office(test, handler)
+
+
+def test_a_call_with_the_id_of_another_does_not_get_its_approval(monkeypatch):
+    monkeypatch.setattr(module, "run_id_of", lambda *_: "approval-0123456789")
+
+    async def handler(office, turn):
+        if "approved" in turn.text:
+            await office.call(turn, Call("c", "merge", "{}"))
+            await office.call(turn, Call("c", "delete", MERGE.arguments))
+        return await office.call(turn)
+
+    async def test(office):
+        await office.say("bob", "@dev merge it")
+        await office.say("bob", "@dev merge it", issue=8)
+        await office.answer("yes")
+        assert office.made == [("dev", MERGE.arguments)]
+        assert ["another run" in one for one in office.told] == [True] * 3
+
+    in_office(test, handler)
+
+
+def test_an_old_approval_releases_no_call(monkeypatch):
+    monkeypatch.setattr(module, "KEPT", timedelta(seconds=1))
+
+    async def handler(office, turn):
+        await sleep(2)
+        return await office.call(turn)
+
+    async def test(office):
+        await office.say("bob", "@dev merge it")
+        await office.answer("yes")
+        assert not office.made and await office.waiting()
+
+    in_office(test, handler)
+
+
+def test_a_refusal_stands_for_its_turn_and_no_longer():
+    async def handler(office, turn):
+        await office.call(turn, key="first")
+        return await office.call(turn, key="second")
+
+    async def test(office):
+        await office.say("bob", "@dev merge it")
+        await office.answer("no")
+        assert len(office.told) == 2 and not await office.waiting()
+        await office.say("bob", "@dev ask again")
+        assert len(office.told) == 2 and not office.made and await office.waiting()
+
+    in_office(test, handler)
+
+
+def test_a_request_names_its_own_task_and_the_seats_owner():
+    async def test(office):
+        for issue in (7, 8):
+            await office.say("bob", "@dev merge it", issue=issue, wait_s=2)
+        for text in ("one", "two"):
+            await office.first.one("send", handle="dev", text=text)
+            await sleep(2)
+        origins = {one.origin.turn_id: one.origin for one in office.first.node.parts.runs.of("dev")}
+        assert len(origins) == 4
+        turn = office.turns[0]
+        origin = origins[turn.turn_id]
+        assert origin.triggers == (turn.events[0].id,)
+        assert origin.partition_key == turn.conversation.partition_key
+        assert origin.epoch > 0 and origin.agent_id == office.company.seat("dev").agent_id
+
+    in_office(test)
+
+
+def test_a_question_is_asked_once_and_its_answer_is_never_made_up():
+    async def handler(office, turn):
+        if "which port" not in turn.text:
+            return "done"
+        parked = await approvals(turn).ask_person(turn, "Port?", fence=fence_of(turn))
+        office.service = approvals(turn)
+        return Suspend(parked.run_id)
+
+    async def test(office):
+        await office.say("bob", "@dev which port")
+        await office.say("bob", "@dev which port")
+        service, turn = office.service, office.turns[0]
+        (id,) = (one["run_id"] for one in await office.waiting())
+        assert await service.answer_of(turn, id) is await service.verdict_of(turn, id) is None
+        await office.answer("8080")
+        assert "8080" in await service.answer_of(turn, id)
+        assert (await service.verdict_of(turn, id)).text == "8080"
+        assert "no longer known" in await service.answer_of(turn, "gone")
+        assert (await service.verdict_of(turn, "gone")).answer == "expired"
+
+        assert (await service.ask_person(turn, "Port?", fence=None)).run_id == id
+        assert not await office.waiting()
+        await office.say("bob", "@dev which port now")
+        assert await office.waiting()
+
+    in_office(test, handler)

@@ -1,0 +1,309 @@
+"""What on an item holds its work, read from the tracker of a node whose seats are paused."""
+
+from asyncio import sleep
+from datetime import datetime
+from functools import partial
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+from msgspec.structs import replace
+
+from actors.system import run_virtual
+from crewlet.features.a2a.store import ChannelStore
+from crewlet.features.checks.machine import sentences
+from crewlet.features.checks.machine.row import Hold, Item
+from crewlet.features.checks.machine.thread import Post
+from crewlet.features.checks.machine.yes import Pass, Remark, Taken
+from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.people.items import ItemWriter
+from crewlet.features.checks.people.threads import thread_of
+from crewlet.features.tracker.lookup import note_id
+from crewlet.features.tracker.queries import ItemHistory, start_of
+from crewlet.features.tracker.schema import token
+from crewlet.sources.native import POSITION, TRACKER
+from crewlet.turns.runs.request import Verdict
+from tests.checks.exploration import SOURCE
+from tests.checks.test_keeper import in_shop, keeper_of
+from tests.guards.merging.rows import CHAT, PASSED, PULL, REQUEST, UNCLAIMED, YES, at
+from tests.wakes.scene import ADA, ROOT, seat
+
+DEV, LEAD, OPS = (replace(seat(name), turn="t1") for name in ("dev", "lead", "ops"))
+
+
+class Board:
+    """`row` is passed work for the newest item. Writes to that item return their position."""
+
+    def __init__(self, team):
+        self.team, self.host, self.count = team, keeper_of(team).host, 0
+        self.holds = Holds(self.host, "dev", exact=True)
+
+    async def new(self, **fields):
+        await self.team.new(wait_s=0, assignee="dev", **fields)
+        self.count += 1
+        self.key = f"ENG-{self.count}"
+        item = Item(self.key, (await self.team.item(self.key)).id, "done", await self.position())
+        now = self.host.clock.now()
+        self.row = replace(PASSED, items=(item,), passed=Pass(at=now, shown_at=now))
+        return self.row
+
+    async def position(self):
+        return start_of((await self.holds.record(self.key)).changes[-1].position)
+
+    async def say(self, by, text, **fields):
+        await self.team.comment(text, self.key, by, wait_s=0, **fields)
+        return await self.position()
+
+    async def set(self, by, **fields):
+        await self.team.set(self.key, by, wait_s=0, **fields)
+        return await self.position()
+
+    async def note(self, position):
+        """A running turn has got these words."""
+        facts = {"turn_id": "t", "node": "n1", "at": self.host.clock.now(), "fence": None}
+        await self.host.ledger.record("dev", [note_id(position)], **facts)
+
+
+def turn_on(key, *events):
+    conversation = SimpleNamespace(conversation_identity=f"tracker:{key}")
+    return SimpleNamespace(conversation=conversation, events=events)
+
+
+def on_board(test):
+    async def main(team):
+        for handle in ("dev", "lead", "ops"):
+            await team.first.ask("seat.pause", handle=handle)
+        board = Board(team)
+        await test(board, board.holds)
+
+    in_shop(main)
+
+
+def test_no_work_is_merged_for_an_item_that_no_longer_asks_for_it():
+    async def test(board, holds):
+        for change in ({"state": "dropped"}, {"assignee": "ops"}):
+            row = await board.new()
+            assert await holds.lost(row) == ()
+            await board.set(ADA, **change)
+            assert await holds.lost(row) == (board.key,)
+        await board.new()
+        purged = replace(row, items=(Item(board.key, "earlier"), Item("ENG-9", "gone", "done")))
+        assert await holds.lost(purged) == (board.key, "ENG-9")
+        assert await holds.finished_goals(purged) == ()
+        assert await holds.heard_before(purged, Verdict(answer="yes", at=at(0))) == 0
+
+    on_board(test)
+
+
+def test_the_reads_before_a_merge_are_never_stale():
+    async def test(board, holds):
+        row, logs = await board.new(), board.host.state_logs
+        spy = AsyncMock(wraps=logs.read)
+        spied = SimpleNamespace(read=spy, domains=logs.domains)
+        holds = Holds(SimpleNamespace(state_logs=spied), "dev", exact=True)
+        for read in (holds.lost, holds.finished_goals, holds.doubt, holds.on_items):
+            await read(row)
+        assert spy.called and all(one.kwargs == {"surface": "seat"} for one in spy.await_args_list)
+
+    on_board(test)
+
+
+def test_auto_merges_no_work_for_an_outsider_or_a_dropped_goal():
+    async def test(board, holds):
+        goal = await board.new(by=replace(LEAD, outsider=True))
+        assert await holds.doubt(goal) == sentences.filed_for_outsider("ENG-1")
+        row = await board.new(parent="ENG-1")
+        await board.team.set("ENG-1", ADA, wait_s=0, state="dropped")
+        (drop,) = await holds.remarks(row, row.items[0].read)
+        assert drop.by == "ada" and await holds.remarks(row, drop.position) == []
+        node = ItemWriter(board.host.state_logs, "dev", "", outsider=False)
+        for answer, doubt in [("no", sentences.goal_dropped("ENG-2", "ENG-1")), ("yes", "")]:
+            await node.ask("ENG-2", "ada", "Go on?", "")
+            await board.say(
+                ADA, answer, answers=(await holds.thread("ENG-2")).questions[-1].comment
+            )
+            assert await holds.doubt(row) == doubt
+
+    on_board(test)
+
+
+def test_an_agent_cannot_finish_a_goal_by_closing_its_parts_itself():
+    async def test(board, holds):
+        goal = await board.new()
+        for by, state, finished in [
+            (seat("dev"), "done", ()),
+            (ADA, "dropped", ()),
+            (ADA, "done", ("ENG-1",)),
+            (ADA, "doing", ()),
+        ]:
+            await board.new(parent="ENG-1")
+            await board.set(by, state=state)
+            assert await holds.finished_goals(goal) == finished
+
+    on_board(test)
+
+
+def test_the_agents_question_holds_its_work_until_it_is_answered():
+    async def test(board, holds):
+        for asked, by, text, more, is_open in [
+            ("ada", ADA, "@Dev 90", {}, False),
+            ("ada", ADA, "@ops do you know?", {}, True),
+            ("ada", ROOT, "90", {}, True),
+            ("ada", ROOT, "90", {"answers": 2}, False),
+            ("ada", ROOT, "90", {"answers": 1}, True),
+            ("ada", OPS, "90", {}, True),
+            ("ops", OPS, "90, says @lead", {}, False),
+        ]:
+            row = await board.new()
+            await board.say(ADA if asked == "ada" else OPS, "When?", ask="lead")
+            await board.say(DEV, "How much?", ask=asked)
+            await board.say(DEV, "With VAT?", ask=asked)
+            await board.say(by, text, **more)
+            hold = await holds.first(row)
+            assert (hold is not None and hold.code == "question") == is_open, (by, text, more)
+        row = await board.new(blocked_by=("ENG-1",))
+        assert await holds.first(row) == Hold("blocked", "ENG-1")
+        assert await holds.first(replace(row, items=(replace(row.items[0], claim=""),))) is None
+
+    on_board(test)
+
+
+def test_a_question_to_a_colleague_holds_the_work_until_the_agent_has_the_answer(monkeypatch):
+    asked = {"asker": "dev", "target": "ops", "asked_in": SOURCE.conversation, "turn_id": "t"}
+    asked |= {"state": "open", "opened_at": at(0), "reply": None}
+
+    async def main():
+        for change, is_held in [
+            ({"asked_in": "other"}, True),
+            ({"turn_id": "other"}, True),
+            ({"asked_in": "other", "turn_id": "other"}, False),
+            ({"state": "closed"}, False),
+            ({"state": "closed", "opened_at": at(1)}, True),
+            ({"state": "closed", "reply": SimpleNamespace(at=at(1))}, True),
+        ]:
+            channels = [SimpleNamespace(**asked | one) for one in ({"asker": "lead"}, change)]
+            stored = [SimpleNamespace(channel=one) for one in channels]
+            monkeypatch.setattr(ChannelStore, "all", AsyncMock(return_value=stored))
+            hold = await Holds(SimpleNamespace(store=None), "dev", exact=True).first(UNCLAIMED)
+            assert hold == (Hold("question", "an answer from ops") if is_held else None), change
+
+    run_virtual(main)
+
+
+def test_each_word_for_the_agent_holds_the_work_until_it_is_read(monkeypatch):
+    monkeypatch.setattr(f"{Holds.__module__}.ItemHistory", partial(ItemHistory, limit=2))
+
+    async def test(board, holds):
+        row = await board.new()
+        (item,) = row.items
+        await board.say(DEV, "Which port?", ask="ops")
+        await board.say(LEAD, "When?", ask="ops")
+        await board.say(OPS, "Today", answers=2)
+        await board.set(ADA, state="doing")
+        words = [await board.say(OPS, "80", answers=1), await board.set(LEAD, title="Mend it")]
+        words.append(await board.say(ADA, "Thanks"))
+        assert await holds.words(item.key, item.read) == words
+        assert [await holds.comment_at(item.key, one) for one in words[1:]] == ["", "5"]
+        assert await holds.comment_at(item.key, words[2] + 1) == ""
+
+        turn = turn_on(item.key)
+        for noted, read in [(words[1], item.read), (words[0], words[1]), (words[2], words[2])]:
+            assert (await holds.first(row)).code == "unread"
+            await board.note(noted)
+            assert await holds.read_by(turn, item, at(0)) == read
+        assert await holds.first(row) is None
+
+    on_board(test)
+
+
+def test_a_turn_has_read_only_what_woke_it_or_came_before_its_start():
+    async def test(board, holds):
+        (item,) = (await board.new()).items
+        began = datetime.fromisoformat((await holds.record(item.key)).changes[-1].at)
+        await sleep(2)
+        first, _ = await board.say(ADA, "It is 90"), await board.say(ADA, "It is 80")
+        for key, source, read in [
+            ("ENG-1", TRACKER, first),
+            ("ENG-2", TRACKER, item.read),
+            ("ENG-1", "slack", item.read),
+        ]:
+            event = SimpleNamespace(source=source, metadata={POSITION: token(first)})
+            turn = turn_on(key, event)
+            assert await holds.read_by(turn, replace(item, read=0), began) == read
+
+    on_board(test)
+
+
+def test_only_what_a_person_writes_after_a_yes_ends_it():
+    async def test(board, holds):
+        row = await board.new()
+        assert await holds.since_yes(row) == ()
+        heard = await board.say(ADA, "Is it 90")
+        row = replace(row, yes=replace(YES, heard=heard, at=board.host.clock.now()))
+        await board.say(ADA, "Thanks")
+        await board.say(ADA, "approve")
+        await board.say(LEAD, "Wait")
+        await board.set(ADA, state="review")
+        words = [await board.say(ADA, "Wait"), await board.set(ADA, title="Mend it")]
+        for pull, found in [(None, words), (replace(PULL, state="wanted"), words), (PULL, [])]:
+            assert [one.position for one in await holds.since_yes(replace(row, pull=pull))] == found
+
+        for text, effect, is_yes, is_bare in [
+            ("yes", "yes", True, True),
+            (f"yes {REQUEST}", "answer", True, False),
+            ("no", "answer", False, False),
+        ]:
+            taken = (Taken(await board.say(ADA, text), effect, "e"),)
+            last = (await holds.remarks(replace(row, taken=taken)))[-1]
+            assert (last.is_yes, last.is_bare) == (is_yes, is_bare)
+
+    on_board(test)
+
+
+def test_a_yes_that_is_taken_late_has_not_heard_the_words_after_it():
+    async def test(board, holds):
+        row = await board.new()
+        own = await board.say(ADA, "approve")
+        await board.say(ADA, "Wait")
+        last = await board.say(LEAD, "Why?")
+        written = datetime.fromisoformat((await holds.record(board.key)).changes[-1].at)
+        command = Verdict(answer="yes", by="ada", at=written)
+        comment = replace(command, event_id="e")
+        await sleep(2)
+        await board.say(ADA, "approve")
+        for change, verdict, heard in [
+            ({}, command, last),
+            ({}, replace(command, answer="no"), 0),
+            ({}, comment, own),
+            ({}, replace(comment, by="bob"), 0),
+            ({"source": CHAT}, comment, last),
+            ({"taken": (Taken(1, "yes", "other"), Taken(2, "yes", "e"))}, comment, 2),
+        ]:
+            assert await holds.heard_before(replace(row, **change), verdict) == heard, verdict
+
+    on_board(test)
+
+
+def test_auto_merges_over_no_words_on_the_pull_request(monkeypatch):
+    posts = []
+
+    async def with_the_forges_posts(*args):
+        return replace(await thread_of(*args), posts=tuple(posts))
+
+    async def test(board, holds):
+        row = replace(await board.new(by=LEAD), pull=replace(PULL, state="wanted"), yes=YES)
+        post = Post(by="carol", at=board.host.clock.now(), place=PULL.number)
+        for change, doubt in [
+            ({"meaning": "courtesy"}, ""),
+            ({"place": 0}, ""),
+            ({"position": 9}, sentences.DISCUSSED),
+            ({}, sentences.unknown_wrote("carol")),
+        ]:
+            posts[:] = [replace(post, **change)]
+            assert await holds.doubt(row) == doubt
+        assert await holds.remarks(row) == [
+            Remark(by="carol", position=0, at=post.at, is_copied=True)
+        ]
+        assert await holds.since_yes(row) == ()
+
+    monkeypatch.setattr(f"{Holds.__module__}.thread_of", with_the_forges_posts)
+    on_board(test)

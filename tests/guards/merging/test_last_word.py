@@ -1,0 +1,197 @@
+"""A yes, a no, a move of the item and a deleted branch: the latest of them decides."""
+
+from msgspec.structs import replace
+
+from crewlet.features.checks.machine import inputs, sentences
+from crewlet.features.checks.machine.person_rules import MAX_TAKEN
+from crewlet.features.checks.machine.row import Move
+from crewlet.features.checks.machine.rules import step
+from crewlet.features.checks.machine.snapshot import with_head
+from crewlet.features.checks.machine.transitions import with_check
+from crewlet.features.checks.machine.yes import Taken, objection
+from crewlet.turns.runs.request import Verdict
+from tests.checks.exploration import HOLD, ITEM, SOURCE, answered, work
+from tests.guards.merging.rows import (
+    APPROVED,
+    BY_REVIEW,
+    DECLINED,
+    DONE,
+    FAILED,
+    HELD,
+    MERGED,
+    PASS,
+    PASSED,
+    PULL,
+    PUSHED,
+    REQUEST,
+    SECOND,
+    SUBMITTED,
+    UNCLAIMED,
+    WAITING,
+    WITH_WORDS,
+    WITHDRAWN,
+    YES,
+    at,
+    expect,
+    expect_stale,
+    remark,
+)
+
+TAKEN = Taken(5, "yes", "e")
+
+
+def said(answer, seconds=100, run_id="", by="ada", **more):
+    verdict = Verdict(answer=answer, at=at(seconds), by=by, **more)
+    return inputs.Decided("a", "main", verdict, run_id, heard=5)
+
+
+def move(seconds, key="ENG-1", turn=""):
+    return Move(key, "bob", at(seconds), turn)
+
+
+def test_a_yes_counts_only_for_the_work_that_its_giver_saw():
+    for row in (PASSED, WAITING, DECLINED, APPROVED, UNCLAIMED):
+        expect(step(row, said("yes")), state="approved", yes=YES, in_turn=False, items=(DONE,))
+    for given in (said("yes"), said("expired")):
+        expect_stale(WAITING, replace(given, head="z"))
+        expect_stale(WAITING, replace(given, base="next"))
+        for row in (PUSHED, FAILED, MERGED, WITHDRAWN):
+            expect_stale(row, given)
+    row = with_check(replace(WAITING, pull=PULL), PASS.held_by("It asks."))
+    expect(step(row, said("yes")), state="submitted", check=PASS)
+
+
+def test_a_yes_that_arrives_again_or_late_undoes_no_later_word():
+    row = step(step(WAITING, said("yes", run_id=REQUEST)), said("no"))
+    assert step(row, said("yes", run_id=REQUEST)) == row
+    expect_stale(DECLINED, said("yes", 49))
+    expect(step(DECLINED, said("yes", 50)), approved_by="ada")
+    for row, seconds, by in [
+        (APPROVED, 99, "ada"),
+        (APPROVED, 100, "bob"),
+        (replace(HELD, yes=WITH_WORDS), 99, "bob"),
+    ]:
+        heard = inputs.Heard(TAKEN, said("yes", seconds, by="bob"))
+        expect(step(row, heard), approved_by=by, taken=(TAKEN,))
+
+
+def test_each_of_the_latest_comments_has_one_effect():
+    row = replace(WAITING, taken=tuple(Taken(n, "words", "") for n in range(MAX_TAKEN)))
+    expect(step(row, inputs.Heard(TAKEN)), taken=(*row.taken[:5], *row.taken[6:], TAKEN))
+    newest = replace(TAKEN, position=999)
+    expect(step(row, inputs.Heard(newest)), taken=(*row.taken[1:], newest), yes=None)
+
+
+def test_a_yes_overrides_only_the_hold_and_the_trouble_that_were_shown():
+    row = with_head(replace(HELD, pull=PULL, taken=(TAKEN,)), waiver="slow")
+    shown = replace(YES, despite=HOLD.code, waives="slow")
+    comment = said("yes", event_id="e")
+    expect(step(row, said("yes")), yes=shown)
+    expect(step(replace(row, yes=YES), said("yes")), yes=shown)
+    expect(step(replace(row, state="submitted"), said("yes")), yes__despite="")
+    expect(step(row, comment), yes=replace(YES, is_comment=True))
+    expect(step(row, replace(comment, run_id=REQUEST)), yes=replace(shown, is_comment=True))
+    expect(step(replace(row, yes=shown), comment), yes=replace(shown, is_comment=True))
+
+
+def test_a_no_stops_the_merge_in_every_open_state():
+    for row, state, owes in [
+        (WAITING, "declined", "EndRequest Comment"),
+        (APPROVED, "declined", "Comment"),
+        (DECLINED, "declined", ""),
+        (with_head(SUBMITTED, queued_since=at(1), is_stuck=True), "declined", "Comment Comment"),
+        (replace(PASSED, state="pushed"), "pushed", "Comment"),
+        (FAILED, "failed", "Comment"),
+        (replace(APPROVED, work=work("b")), "held", "Comment"),
+    ]:
+        after = step(row, said("no"))
+        expect(after, owes, state=state, yes=None, claim="", refused_at=at(100))
+        expect(after, needs_person=sentences.ASKED_BEFORE)
+    expect(step(replace(WAITING, needs_person="Odd."), said("no")), needs_person="Odd.")
+    expect(step(WAITING, said("expired")), state="declined", refused_at=None, claim="a")
+    expect_stale(MERGED, said("no"))
+
+
+def test_the_reason_for_a_no_is_on_the_item_before_the_agent_wakes():
+    for row in (replace(APPROVED, items=(DONE, SECOND)), UNCLAIMED):
+        after = step(row, said("no", text="Add VAT"))
+        expect(after, "Comment SetState Wake", state="pushed", send_backs=1, yes=None)
+
+
+def test_words_after_a_yes_stop_a_merge_that_is_under_way():
+    words = inputs.Remarked((remark(101),))
+    for row, state in [(APPROVED, "held"), (SUBMITTED, "held"), (FAILED, "failed")]:
+        expect(step(replace(row, yes=YES), words), state=state, yes=None)
+    assert step(APPROVED, inputs.Remarked((remark(99, position=5),))) == APPROVED
+
+
+def test_if_their_order_is_in_doubt_the_words_end_the_yes():
+    def copy(seconds, position, **more):
+        return remark(seconds, position=position, is_copied=True, **more)
+
+    on_item = remark(100, position=5, is_yes=True)
+    copied, bare = copy(60, 5, is_yes=True), copy(60, 5, is_yes=True, is_bare=True)
+    for yes, others, words, ends in [
+        (YES, [], copy(96, 6), False),
+        (YES, [], copy(97, 6), True),
+        (YES, [], copy(99, 0, read_at=at(100)), True),
+        (YES, [copy(60, 5)], copy(70, 6), False),
+        (YES, [copy(60, 4, is_yes=True)], copy(70, 6), False),
+        (YES, [on_item], remark(50), True),
+        (YES, [on_item], copy(50, 6), False),
+        (YES, [replace(on_item, is_bare=True)], copy(50, 6), True),
+        (YES, [copied], copy(60, 0), True),
+        (YES, [copied], copy(60, 4), False),
+        (YES, [copied], copy(60, 5), False),
+        (YES, [copied], copy(60, 6), True),
+        (YES, [copied], copy(59, 6), False),
+        (YES, [bare], copy(59, 4), False),
+        (YES, [bare], copy(59, 5), False),
+        (BY_REVIEW, [], copy(100, 9, review=6), False),
+        (BY_REVIEW, [], copy(101, 9, review=6), True),
+        (replace(BY_REVIEW, at=at(100.5)), [], remark(100), True),
+    ]:
+        assert objection(yes, [*others, words]) == (words if ends else None), (others, words)
+
+
+def test_moving_the_item_back_ends_the_claim_and_an_earlier_yes():
+    back = inputs.MovedBack(move(100))
+    row = step(APPROVED, back)
+    expect(row, state="passed", yes=None, claim="", claims={}, refused_at=at(100))
+    expect(row, needs_person=sentences.moved_after_yes(back.move, "ada"))
+    expect(step(APPROVED, inputs.MovedBack(move(99))), state="approved", yes=YES, claim="")
+    for row in (PUSHED, FAILED, DECLINED):
+        expect(step(row, back), state=row.state, claims={}, needs_person="", refused_at=at(100))
+    both = replace(WAITING, items=(DONE, replace(SECOND, claim="done")))
+    expect(step(both, back), "EndRequest", state="held", claims={"ENG-2": "done"})
+    expect(step(replace(APPROVED, work=work("b")), back), state="held")
+    assert step(MERGED, back) == MERGED
+
+
+def test_a_move_that_is_read_again_takes_back_no_later_refusal():
+    assert step(DECLINED, inputs.MovedBack(move(50))) == DECLINED
+    row = replace(WAITING, refused_at=at(50), moves=(move(40), move(41)))
+    expect(step(row, inputs.MovedBack(move(40))), claim="", refused_at=at(50), moves=(move(41),))
+
+
+def test_only_a_claim_in_the_same_turn_undoes_the_agents_own_move():
+    first, second, again = move(1, turn="s"), move(2, "ENG-2", "s"), move(3, turn="s")
+    row = step(WAITING, inputs.TakingBack(first))
+    thrice = step(step(row, inputs.TakingBack(second)), inputs.TakingBack(again))
+    expect(thrice, state="waiting", moves=(second, again))
+    expect(step(row, inputs.TakingBack(move(2, turn="next"))), state="passed", refused_at=at(1))
+
+    claim = replace(answered("done"), source=replace(SOURCE, step="s"))
+    for state, owes in [("waiting", "SetState"), ("submitted", "SetState"), ("held", "")]:
+        expect(step(replace(row, state=state), claim), owes, state=state, moves=(), refused_at=None)
+    for other in (answered("done"), replace(claim, items=(ITEM,))):
+        expect(step(row, other), state="passed", moves=(), refused_at=at(1))
+
+
+def test_deleting_the_branch_ends_a_yes_but_not_the_next_one():
+    gone = inputs.Passed(PASS, "auto", in_turn=False, is_deleted=True)
+    row = step(APPROVED, gone)
+    expect(row, state="waiting", yes=None, claim="", needs_person=sentences.BRANCH_DELETED)
+    row = step(row, said("yes"))
+    expect(step(row, gone), state="approved")
+    expect(step(step(row, replace(gone, is_deleted=False)), gone), state="waiting")

@@ -1,0 +1,87 @@
+"""The rule for a merge, with one fact changed at a time."""
+
+from msgspec.structs import replace
+
+from crewlet.features.checks.machine import sentences
+from crewlet.features.checks.machine.reason import Facts, Keep, Merge, Offer, ruling
+from crewlet.features.checks.machine.row import PAUSED, Hold, Move
+from tests.checks.exploration import HOLD
+from tests.guards.merging.rows import (
+    APPROVED,
+    CHAT,
+    DONE,
+    FAILURE,
+    HELD,
+    PASS,
+    PASSED,
+    SECOND,
+    UNCLAIMED,
+    WITH_WORDS,
+    YES,
+    at,
+)
+
+CLAIM_MERGES = Merge(sentences.called_finished(PASSED))
+YES_MERGES = Merge(sentences.said_yes(APPROVED))
+
+
+def ruled(row, **facts):
+    return ruling(row, Facts(**{"merge": "auto", "found": PASS, **facts}))
+
+
+def test_not_even_a_yes_merges_a_commit_that_has_not_passed():
+    for found in (FAILURE, replace(PASS, head="b"), replace(PASS, verdict="unchanged")):
+        assert ruled(APPROVED, found=found) == Hold("check", "its check")
+
+
+def test_nothing_is_merged_without_a_claim_or_a_yes_for_this_commit():
+    assert ruled(PASSED) == CLAIM_MERGES
+    assert ruled(PASSED, merge="ask") == Offer("", is_lasting=True)
+    assert ruled(APPROVED, merge="ask") == YES_MERGES
+    assert ruled(APPROVED, merge="off") == Keep()
+    assert ruled(UNCLAIMED) == Keep(sentences.UNCLAIMED)
+    assert ruled(replace(UNCLAIMED, yes=YES)) == YES_MERGES
+    assert ruled(replace(PASSED, yes=replace(YES, commit="z")), merge="ask") == Offer()
+    assert ruled(replace(PASSED, claim="z")) == Offer(sentences.NOT_CLAIMED_AGAIN)
+    assert ruled(replace(UNCLAIMED, source=CHAT)) == Offer(sentences.NOT_CLAIMED, is_lasting=False)
+
+
+def test_only_a_later_plain_yes_merges_work_that_its_agent_is_taking_back():
+    for yes, moved, merges in [(None, 99, 0), (YES, 99, 1), (YES, 100, 0), (WITH_WORDS, 99, 0)]:
+        moves = (Move("ENG-2", "dev", at(0)), Move("ENG-1", "dev", at(moved)))
+        assert isinstance(ruled(replace(PASSED, yes=yes, moves=moves)), Merge if merges else Hold)
+
+
+def test_on_a_forge_a_yes_merges_over_no_hold_that_its_giver_has_not_seen():
+    assert ruled(PASSED, hold=HOLD) == HOLD
+    assert ruled(replace(HELD, yes=WITH_WORDS), hold=HOLD) == HOLD
+    assert ruled(APPROVED, hold=HOLD) == YES_MERGES
+    for seen, then in [("", HOLD), ("blocked", HOLD), (HOLD.code, YES_MERGES)]:
+        row = replace(PASSED, yes=replace(YES, despite=seen))
+        assert ruled(row, hold=HOLD, on_forge=True) == then
+
+
+def test_a_pause_stops_auto_but_no_person():
+    assert ruled(PASSED, is_paused=True).code == PAUSED
+    assert ruled(PASSED, is_paused=True, merge="ask") == Offer()
+    assert ruled(APPROVED, is_paused=True, doubt="Odd.") == YES_MERGES
+
+
+def test_auto_merges_no_doubtful_work_and_says_why():
+    ended = replace(PASSED, yes_ended="Bob wrote.")
+    assert ruled(ended, doubt="Odd.") == Offer("Bob wrote. Odd.")
+    assert ruled(ended, doubt=sentences.DISCUSSED) == Offer("Bob wrote.")
+    assert ruled(PASSED, doubt="Odd.") == Offer("Odd.")
+    assert ruled(PASSED, found=replace(PASS, doubt="Odd.")) == Offer()
+    assert ruled(replace(PASSED, needs_person="Asked.")) == Offer("Asked.")
+    assert ruled(replace(PASSED, needs_person="Asked."), merge="ask") == Offer()
+    for_review = replace(PASSED, items=(DONE, replace(SECOND, claim="review")))
+    assert ruled(for_review) == Offer(sentences.WANTS_REVIEW)
+
+
+def test_the_agent_is_not_blamed_for_the_commit_of_a_person():
+    row, offer = replace(PASSED, foreign="a"), Offer(sentences.pushed_by_person("a"))
+    assert ruled(replace(row, claim="z")) == offer
+    assert ruled(row, doubt=sentences.FOREIGN) == offer
+    assert ruled(row, doubt="Odd.") == Offer("Odd.")
+    assert ruled(row) == CLAIM_MERGES

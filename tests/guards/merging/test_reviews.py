@@ -1,0 +1,114 @@
+"""When an approving review is a yes, and when it stops being one."""
+
+from msgspec.structs import replace
+
+from crewlet.features.checks.machine import sentences
+from crewlet.features.checks.machine.approvals import MAX_USED, may_be_held, with_reviews
+from crewlet.features.checks.machine.pull import PullRequest, Review
+from crewlet.features.checks.machine.pull_inputs import Seen
+from crewlet.features.checks.machine.row import Move
+from crewlet.features.checks.machine.snapshot import with_pull
+from crewlet.features.checks.machine.yes import Pass
+from tests.checks.exploration import ITEM, work
+from tests.guards.merging.rows import (
+    BY_REVIEW,
+    DONE,
+    PULL,
+    SUBMITTED,
+    WITH_WORDS,
+    YES,
+    at,
+    expect,
+    remark,
+)
+
+ADAS = Review(by="ada", commit="a", approves=True, id=7, at=at(100))
+BOBS = Review(by="bob", commit="a", approves=True, id=8, at=at(110))
+REVIEWED = with_pull(replace(SUBMITTED, yes=BY_REVIEW), used_reviews=(7,))
+LAPSED = replace(SUBMITTED, claim="")
+
+
+def read(row, *reviews, **facts):
+    found = PullRequest(number=2, head="a", base="main")
+    return with_reviews(
+        row, Seen(at=at(200), found=found, base="m", reviews=reviews, **facts), ("a",)
+    )
+
+
+def test_only_a_persons_approval_of_this_commit_is_a_yes():
+    assert read(SUBMITTED, BOBS, ADAS) == REVIEWED
+    for other in ({"approves": False}, {"is_agents": True}, {"commit": "z"}):
+        assert read(SUBMITTED, replace(ADAS, **other)) == SUBMITTED
+    by_command = replace(SUBMITTED, yes=YES)
+    assert read(by_command, BOBS) == by_command
+
+
+def test_an_approval_that_has_ended_does_not_return():
+    expect(read(read(REVIEWED), ADAS), yes=None)
+    expect(read(read(SUBMITTED, past_approvals=(ADAS,)), ADAS), yes=None)
+    expect(read(REVIEWED, past_approvals=(ADAS,)), pull__used_reviews=(7,))
+    expect(read(replace(SUBMITTED, refused_at=at(100)), ADAS), yes=None)
+    expect(read(replace(SUBMITTED, refused_at=at(99)), ADAS), approved_by="ada")
+    full = with_pull(SUBMITTED, used_reviews=(1,) * MAX_USED)
+    expect(read(full, ADAS), pull__used_reviews=(*[1] * (MAX_USED - 1), 7))
+    assert read(full, past_approvals=(ADAS,)) == full
+
+
+def test_auto_merges_over_no_words_after_an_approval_however_that_has_ended():
+    words, why = (remark(101),), sentences.yes_ended("ada", "bob")
+    for row, reviews in [(SUBMITTED, [ADAS]), (REVIEWED, [ADAS]), (REVIEWED, [])]:
+        expect(read(row, *reviews, remarks=words), yes=None, yes_ended=why, needs_person=why)
+    expect(read(SUBMITTED, replace(ADAS, commit="z"), remarks=words), needs_person=why)
+    past = {"past_approvals": (replace(ADAS, approves=False),), "remarks": words}
+    expect(read(SUBMITTED, **past), needs_person=sentences.yes_ended("ada", "bob", "review"))
+    expect(read(replace(SUBMITTED, needs_person="Odd."), **past), needs_person="Odd.")
+    expect(read(replace(SUBMITTED, yes=replace(YES, heard=9)), **past), needs_person="")
+
+
+def test_an_approval_with_words_waits_for_the_agents_claim():
+    own = (remark(100, "ada", review=7),)
+    expect(read(REVIEWED, ADAS, remarks=own), yes=WITH_WORDS, approved_by="ada")
+    row = read(LAPSED, ADAS, remarks=own)
+    expect(row, yes=WITH_WORDS, approved_by="")
+    expect(read(row, ADAS, replace(BOBS, at=at(99)), remarks=own), yes=WITH_WORDS)
+
+
+def test_an_approval_moves_resting_work_on_and_no_other():
+    for state in ("passed", "reviewing", "declined"):
+        row = replace(LAPSED, state=state, items=(ITEM,), yes_ended="Bob wrote.")
+        expect(read(row, ADAS, has_model=False), state="submitted", items=(DONE,), yes_ended="")
+        expect(read(row, ADAS), state=state, items=(ITEM,))
+    expect(read(replace(SUBMITTED, state="failed"), ADAS), state="failed")
+    expect(read(replace(SUBMITTED, state="reviewing", work=work("a")), ADAS), state="reviewing")
+
+
+def test_a_review_lifts_its_authors_hold_and_no_other():
+    wait = (remark(50),)
+    expect(read(LAPSED, ADAS, remarks=wait), approved_by="")
+    expect(read(LAPSED, ADAS, BOBS, remarks=wait), approved_by="bob")
+    expect(read(LAPSED, replace(BOBS, by="b0b", person="bob"), remarks=wait), approved_by="b0b")
+
+
+def test_whose_words_and_refusals_may_be_a_hold():
+    row = with_pull(replace(LAPSED, passed=Pass(at=at(50.5))), first_try=at(20.5))
+    own = remark(60, "ada")
+    for change, remarks, is_held in [
+        ({}, [], False),
+        ({}, [remark(60, is_yes=True)], False),
+        ({}, [remark(19)], False),
+        ({}, [remark(20)], True),
+        ({}, [remark(49), own], False),
+        ({}, [remark(50), own], True),
+        ({"pull": replace(PULL, first_try=at(55))}, [remark(50)], True),
+        ({"pull": None}, [remark(1)], True),
+        ({"passed": None, "changed_at": at(40)}, [remark(49), own], True),
+        ({"refused_at": at(19)}, [], False),
+        ({"refused_at": at(20)}, [], True),
+        ({"refused_at": at(70)}, [own], False),
+        ({"refused_at": at(70)}, [remark(30), own], True),
+        ({"refused_at": at(40)}, [remark(30), own], False),
+        ({"items": (ITEM,)}, [], True),
+        ({"items": (ITEM,)}, [own], False),
+        ({"moves": (Move("ENG-1", "dev", at(70)),)}, [], True),
+    ]:
+        assert may_be_held(replace(row, **change), "ada", remarks) == is_held, (change, remarks)

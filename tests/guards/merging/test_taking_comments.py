@@ -1,0 +1,88 @@
+"""How a person's short comment gets from the mailbox of a paused seat to the work that waits."""
+
+from asyncio import sleep
+from datetime import timedelta
+
+import pytest
+from msgspec.structs import replace
+
+from crewlet.errors import StoreUnavailable
+from crewlet.features.approvals.answers import decide
+from crewlet.features.checks import comments
+from crewlet.features.checks.keeper import Keeper
+from crewlet.features.checks.machine import inputs
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import IllegalInput
+from tests.checks.exploration import START
+from tests.checks.test_keeper import in_shop, keeper_of, offer, say
+from tests.wakes.scene import ADA, ROOT
+
+
+async def after(team, row, text, by=ADA):
+    await sleep(2)
+    await team.comment(text, by=by, wait_s=6)
+    await comments.take_ahead(keeper_of(team))
+    await sleep(1)
+    return await keeper_of(team).apply(row)
+
+
+def test_refused_work_is_merged_only_by_an_approvers_go_ahead():
+    async def test(team):
+        row = await after(team, await offer(team), "no")
+        assert row.state == "declined"
+        assert not (await after(team, row, "approve", ROOT)).yes
+        assert not (await after(team, row, "yes")).yes
+        assert (await after(team, row, "approve")).approved_by == "ada"
+
+    in_shop(test)
+
+
+def test_a_go_ahead_that_may_mean_two_branches_merges_neither():
+    async def test(team):
+        row = await offer(team)
+        await say(team, row, "no")
+        keeper = keeper_of(team)
+        other = replace(row, work=replace(row.work, branch="other"), state="declined", request="")
+        await keeper.apply(replace(START, work=other.work), inputs.Adopted(other))
+        assert not (await after(team, row, "approve")).yes
+        assert not (await keeper.apply(other)).yes
+
+    in_shop(test)
+
+
+@pytest.mark.parametrize("write", ["row", "verdict", "ledger"])
+def test_a_no_is_not_lost_if_one_of_its_writes_fails(write, monkeypatch):
+    owner, name = {
+        "row": (Keeper, "_write"),
+        "verdict": (comments, "decide"),
+        "ledger": (comments, "_record"),
+    }[write]
+
+    async def down(*_):
+        raise StoreUnavailable("down")
+
+    async def test(team):
+        row = await offer(team)
+        await sleep(2)
+        await team.comment("no", by=ADA, wait_s=0.1)
+        with monkeypatch.context() as patch, pytest.raises(StoreUnavailable):
+            patch.setattr(comments, "LEFT_TO_SEAT", timedelta(0))
+            patch.setattr(owner, name, down)
+            await comments.take_ahead(keeper_of(team))
+        await team.first.ask("seat.resume", handle="dev")
+        await sleep(5)
+        row = await keeper_of(team).apply(row)
+        assert (row.state, [one.effect for one in row.taken]) == ("declined", ["no"])
+        assert await team.first.ask("inbox.peek", handle="dev") == []
+
+    in_shop(test)
+
+
+def test_a_yes_does_not_count_once_its_request_has_expired():
+    async def test(team):
+        row, runs = await offer(team), keeper_of(team).host.runs
+        run = await runs.get("dev", row.request)
+        with pytest.raises(IllegalInput, match="expired"):
+            await decide(runs, run, Verdict(answer="yes", by="ada", at=run.request.expires_at))
+
+    in_shop(test)

@@ -1,0 +1,178 @@
+"""The real `Merger` and the real rules, with stand-ins for git, the check and the tracker."""
+
+import asyncio
+from collections import defaultdict
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+from msgspec.structs import replace
+
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.checks import merge
+from crewlet.features.checks.bases import Base
+from crewlet.features.checks.git.own_work import OwnWork
+from crewlet.features.checks.git.trial import Tips
+from crewlet.features.checks.machine.rules import step
+from tests.checks.exploration import work
+from tests.guards.merging.rows import PASS, at
+from tests.guards.virtual import now
+
+SPEC = WorkspaceSpec(repo="app", check="make test", merge="auto")
+CHECK_S = 10
+
+
+class World:
+    """The base is at `m` and the branch at `a`. Their merge is the commit `m+a`.
+
+    `steps` lists what the merger did. Each takes the next change or error of `during[step]`."""
+
+    url, clone = "app", SimpleNamespace(path=None)
+    seat = SimpleNamespace(name="Dev", email="dev@example.com")
+    spec, base, head, found = SPEC, "m", "a", PASS
+    lost = remarks = moves = goals = missing = ()
+    hold, doubt, is_paused, notice, replayed = None, "", False, "", ""
+
+    def __init__(self, monkeypatch, row, *, in_turn=False, **facts):
+        self.row, self.steps, self.reports, self.during, self.own = row, [], [], {}, {}
+        self.bases = defaultdict(Base)
+        vars(self).update(facts)
+        self._lock = asyncio.Lock()
+        self.host = SimpleNamespace(
+            clock=SimpleNamespace(now=lambda: at(now())),
+            workspaces=lambda: None,
+            is_paused=self._reader("is_paused"),
+            state_logs=None,
+        )
+        for name in (
+            "Trials",
+            "Judge",
+            "Holds",
+            "own_work",
+            "land",
+            "git",
+            "moves_of",
+            "work_on",
+            "read_item",
+        ):
+            monkeypatch.setattr(merge, name, getattr(self, f"_{name.lower()}"))
+        monkeypatch.setattr(merge, "changes_between", AsyncMock(return_value=()))
+        self.merger = merge.Merger(
+            self, self, row, in_turn=in_turn, report=self.reports.append, confirm=self._confirm
+        )
+
+    async def attempt(self):
+        self.verdict = await self.merger.attempt(await self.merger.fetch("main"), self.row.check)
+        return self
+
+    @property
+    def checks(self):
+        return self.steps.count("check")
+
+    def _did(self, name):
+        self.steps.append(name)
+        change = self.during[name].pop(0) if self.during.get(name) else {}
+        if isinstance(change, Exception):
+            raise change
+        vars(self).update(change)
+
+    async def _confirm(self):
+        self._did("confirm")
+
+    # -- the keeper --------------------------------------------------------------------
+
+    @property
+    def rows(self):
+        return {self.row.id: self.row}
+
+    async def apply(self, row, given):
+        async with self.alone(row) as apply:
+            return await apply(given)
+
+    @asynccontextmanager
+    async def alone(self, row):
+        async def apply(given):
+            self.row = step(self.row, given)
+            return self.row
+
+        async with self._lock:
+            yield apply
+
+    async def check_fence(self):
+        self._did("fence")
+
+    # -- the tracker -------------------------------------------------------------------
+
+    def _reader(self, fact):
+        async def read(_):
+            return getattr(self, fact)
+
+        return read
+
+    def _holds(self, host, seat, *, exact):
+        assert exact, "a stale read may miss a person's last word"
+
+        async def since_yes(row):
+            return self.remarks if row.yes else ()
+
+        facts = {"lost": "lost", "doubt": "doubt", "first": "hold", "finished_goals": "goals"}
+        readers = {name: self._reader(fact) for name, fact in facts.items()}
+        return SimpleNamespace(since_yes=since_yes, **readers)
+
+    async def _moves_of(self, host, row, *, exact):
+        return self.moves if exact else ()
+
+    async def _read_item(self, logs, key, *, stale):
+        return None if key in self.missing else SimpleNamespace(key=key, title="Fix it")
+
+    # -- git and the check -------------------------------------------------------------
+
+    def _trials(self, job, spec):
+        async def fetch(branch, base):
+            self._did("fetch")
+            return Tips({HEADS + branch: self.head, HEADS + base: self.base}, branch, base)
+
+        async def repository():
+            return self
+
+        return SimpleNamespace(spec=spec, fetch=fetch, repository=repository)
+
+    def _judge(self, trials, spec, base, on_ran, *, is_approved, start):
+        async def check(tips, message):
+            self.message, self.command, self.start = message, spec.check, start
+            self._did("check")
+            await asyncio.sleep(CHECK_S)
+            return replace(self.found, head=tips.head, tested=f"{tips.base}+{tips.head}")
+
+        return SimpleNamespace(check=check)
+
+    async def _own_work(self, trials, tips, row, check_fence):
+        refs = {**tips.refs, HEADS + tips.branch: self.replayed or tips.head}
+        return OwnWork(replace(tips, refs=refs), **self.own)
+
+    async def _work_on(self, branch, seat, repository):
+        return work(branch.head)
+
+    async def _git(self, path, *words, env):
+        *self.commit, self.message, tree = words
+        return tree.replace("^{tree}", "+yes")
+
+    async def _land(self, repository, tips, commit):
+        assert self._lock.locked(), "a no could be accepted during the push"
+        self._did("push")
+        if not tips.base or tips.base != self.base:
+            raise GitFailed("stale info")
+        self.base = commit
+        self._did("answer")
+        return self.notice
+
+    async def has(self, commit):
+        return commit not in self.missing
+
+    async def contains(self, later, commit):
+        return commit in later.split("+")
+
+    async def merge_of(self, base, head):
+        return base
