@@ -2,11 +2,19 @@
 
 from asyncio import sleep
 from datetime import timedelta
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
 
 from crewlet.agents.models.reply import Call
+from crewlet.errors import StoreUnavailable
+from crewlet.events import types
 from crewlet.features.approvals import approvals as module
+from crewlet.features.approvals.answers import TakeVerdicts
 from crewlet.turn import Suspend
 from crewlet.turns.context import fence_of
+from crewlet.turns.runs.runs import Runs
 from tests.approvals.office import MERGE, approvals, in_office
 
 
@@ -118,3 +126,58 @@ def test_a_question_is_asked_once_and_its_answer_is_never_made_up():
         assert await office.waiting()
 
     in_office(test, handler)
+
+
+@pytest.mark.parametrize(("comments", "is_taken"), [(["yes"], True), (["Docs too", "yes"], False)])
+def test_a_yes_to_a_paused_seat_overtakes_no_other_words(comments, is_taken):
+    async def test(office):
+        await office.say("bob", "@dev merge it")
+        await office.first.ask("seat.pause", handle="dev")
+        for text in comments:
+            await office.say("ada", text, wait_s=6)
+        conversation = office.turns[0].conversation.conversation_identity
+        await office.first.node.parts.features.get(TakeVerdicts).take_ahead(
+            "dev", {conversation}, None
+        )
+        assert bool(await office.waiting()) != is_taken
+
+    in_office(test)
+
+
+def test_a_yes_from_before_the_request_approves_nothing():
+    async def slow(office, turn):
+        await sleep(8)
+        return await office.call(turn)
+
+    async def test(office):
+        await office.say("bob", "@dev merge it")
+        await office.say("ada", "@dev yes", wait_s=20)
+        assert not office.made and await office.waiting()
+
+    in_office(test, slow)
+
+
+def test_a_no_during_an_outage_of_the_store_is_not_lost(monkeypatch):
+    async def test(office):
+        await office.say("bob", "@dev merge it")
+        with monkeypatch.context() as patch:
+            patch.setattr(Runs, "decide", AsyncMock(side_effect=StoreUnavailable("down")))
+            await office.say("ada", "no, not today")
+        await sleep(5)
+        assert ["not today" in one for one in office.told] == [True]
+
+    in_office(test)
+
+
+def test_a_verdict_after_a_colleagues_answer_returns_to_the_first_conversation():
+    events = [
+        SimpleNamespace(
+            id="a", type=types.A2A_MESSAGE, metadata={"asked_in": "slack:a", "triggers": ["x"]}
+        ),
+        SimpleNamespace(id="b", type=types.RUN_COMPLETED, metadata={"triggers": ["first"]}),
+        SimpleNamespace(id="c", type=types.RUN_FAILED, metadata={}),
+    ]
+    for key, partition in [("", "slack:a"), ("own", "own")]:
+        turn = Mock(events=events, conversation=Mock(partition_key=key, conversation_identity=""))
+        origin = module.origin_of_request(turn, Mock(), "n1", None)
+        assert (origin.partition_key, origin.triggers) == (partition, ("first", "a", "b", "c"))

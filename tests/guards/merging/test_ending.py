@@ -82,3 +82,8 @@ def test_a_pull_request_ends_without_git_if_it_is_closed_or_its_workspace_is_gon
     ]:
         found = PullRequest(number=2, state=state, head="a", base="main")
         assert asyncio.run(ending_of(visit, found)) == Ended(found, at=at(0))
+
+
+def test_a_fast_forward_from_an_unknown_base_is_recorded_with_its_last_commit(history):
+    ended, _ = ending(history, known="half", merge="head")
+    assert [one.path for one in ended.work.files] == ["b"]

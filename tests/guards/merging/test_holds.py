@@ -17,6 +17,7 @@ from crewlet.features.checks.machine.yes import Pass, Remark, Taken
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.people.items import ItemWriter
 from crewlet.features.checks.people.threads import thread_of
+from crewlet.features.checks.store import LandingStore
 from crewlet.features.tracker.lookup import note_id
 from crewlet.features.tracker.queries import ItemHistory, start_of
 from crewlet.features.tracker.schema import token
@@ -306,4 +307,17 @@ def test_auto_merges_over_no_words_on_the_pull_request(monkeypatch):
         assert await holds.since_yes(row) == ()
 
     monkeypatch.setattr(f"{Holds.__module__}.thread_of", with_the_forges_posts)
+    on_board(test)
+
+
+def test_thanks_for_the_seats_own_waiting_work_do_not_hold_it():
+    async def test(board, holds):
+        for owner, is_held in [("dev", False), ("ops", True)]:
+            row = await board.new()
+            stored = replace(row, work=replace(row.work, seat=owner, branch=owner))
+            await LandingStore(board.host.store).write(None, stored, 0)
+            position = await board.say(ADA, "Thanks")
+            assert bool(await holds.first(row)) == is_held
+            assert await holds.comment_at(board.key, position) == "1"
+
     on_board(test)
