@@ -319,5 +319,6 @@ def test_thanks_for_the_seats_own_waiting_work_do_not_hold_it():
             position = await board.say(ADA, "Thanks")
             assert bool(await holds.first(row)) == is_held
             assert await holds.comment_at(board.key, position) == "1"
+        assert await holds.comment_at(board.key, await board.say(LEAD, "@ops look")) == "2"
 
     on_board(test)
