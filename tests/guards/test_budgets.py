@@ -7,13 +7,17 @@ from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
+from structlog.testing import capture_logs
 
 from crewlet.agents.ports import Amount, Quote, Unfinished
+from crewlet.company import parse_company
 from crewlet.company.sections.budget import Budget, Limit
 from crewlet.errors import StoreUnavailable, TooExpensive
+from crewlet.events import Trace, types
 from crewlet.events.phases import Round
 from crewlet.features.budgets import BudgetExhausted, Budgets, Remaining
 from crewlet.features.budgets.account import KEPT, Account, Claim, ItemBudget, Spender, Total
+from crewlet.features.budgets.interrupted import Membership
 from crewlet.features.budgets.refusals import ItemFull
 from crewlet.features.budgets.windows import TOTAL, windows_at
 from tests.budgets.spending import COMPANY, FaultyStore, turn_of
@@ -33,7 +37,9 @@ class Books(Budgets):
         await bench.client.start()
         store = FaultyStore(bench.client.store, random.Random(1), 0.0)
         events = []
-        books = cls(lambda: company, store, SimpleNamespace(record_soon=events.append), bench.clock)
+        queue = SimpleNamespace(record_soon=events.append)
+        books = cls(lambda: company, store, queue, bench.clock, Membership("n1"))
+        books.restarted = lambda: cls(lambda: company, store, queue, bench.clock, Membership("n1"))
         books.store, books.events = store, events
         return books
 
@@ -94,9 +100,11 @@ async def test_calls_at_once_pass_no_budget_and_the_refused_keep_nothing():
 @virtual
 async def test_an_overdrawn_budget_has_nothing_left():
     books = await Books.new()
+    await books.ask("a", 5)
     await books.charge(books.turn("a"), tokens=999, usd=1)
     assert await books.left("a") == Remaining(0, 0)
-    assert (await books.usages(COMPANY.budgets))[-1].unspent == 0
+    usage = (await books.usages(COMPANY.budgets))[-1]
+    assert (usage.unspent, usage.lapsed) == (0, 0)
 
 
 @virtual
@@ -283,3 +291,80 @@ def test_only_one_account_keeps_the_rounds_that_a_crash_would_lose():
     for id in ("outer", "inner", "older", "settled", "outer"):
         account.keep_round(id, "phase", Round(input_tokens=5))
     assert [one.tokens for one in account.unpublished["phase"].rounds] == [10]
+
+
+def test_a_reservation_of_yesterday_hides_none_of_today():
+    today = windows_at(START + KEPT, "UTC")
+    old = claim_of(Amount(1))
+    account = Account(claims={"old": old, "new": replace(old, windows=(today["day"],))})
+    (usage,) = account.usages(Budget("company", (), (Limit("day", "tokens", 9),)), today, START)
+    assert usage.spent == 1
+
+
+@pytest.mark.parametrize(
+    ("steps", "spent", "published"),
+    [
+        ("", 2, 1),
+        ("settle", 7, 1),
+        ("settle other", 7, 1),
+        ("settle end", 7, 0),
+        ("end settle", 7, 0),
+        ("refused", 0, 0),
+    ],
+)
+@virtual
+async def test_a_cost_is_booked_and_published_once_wherever_its_node_dies(steps, spent, published):
+    books = await Books.new()
+    phase = SimpleNamespace(is_open=True, trace=Trace.root())
+    made = await books.ask("a", 100, quote=Quote(unfinished=UNFINISHED, phase=phase))
+    for step in steps.split():
+        if step in ("settle", "refused"):
+            await books.settle(made, tokens=spent, usd=0, made=Round(input_tokens=spent))
+        else:
+            kind = types.AGENT_PHASE_COMPLETED if step == "end" else types.TASK_ASSIGNED
+            books.on_event("", SimpleNamespace(type=kind, trace=phase.trace))
+        await asyncio.sleep(1)
+    for _ in range(2):
+        assert (await books.restarted().left("a")).tokens == 300 - spent
+    assert len(books.events) == published
+
+
+@pytest.mark.parametrize(("cost", "excess"), [(10, []), (11, ["1 tokens"])])
+@virtual
+async def test_a_call_that_costs_more_than_it_reserved_is_logged(cost, excess):
+    books = await Books.new()
+    with capture_logs() as logged:
+        await books.settle(await books.ask("d", 10), tokens=cost, usd=0)
+    assert [one["by"] for one in logged] == excess
+
+
+@pytest.mark.parametrize(("handler", "is_named"), [("program: claude", 0), ("command: [job]", 1)])
+@virtual
+async def test_the_remedy_for_a_small_budget_names_no_key_that_a_program_lacks(handler, is_named):
+    text = f"{{name: A, budget: {{day: 9 tokens}}, roles: [{{name: A, handler: {{{handler}}}}}]}}"
+    held = await refusal((await Books.new(parse_company(text))).ask("a", 10))
+    assert ("max_completion_tokens" in held.fix) == is_named
+
+
+@pytest.mark.parametrize("deadline", [None, START - KEPT])
+@virtual
+async def test_no_reservation_has_lapsed_when_it_is_made(deadline):
+    books = await Books.new()
+    await books.reserve(replace(books.turn("d"), deadline=deadline), tokens=3000, usd=0)
+    await refusal(books.ask("", 1), "other calls")
+
+
+@virtual
+async def test_a_cost_that_waits_for_the_store_floods_neither_it_nor_the_log():
+    books = await Books.new()
+    books.store.rate = 1.0
+    with capture_logs() as logged:
+        await books.charge(books.turn("d"), tokens=3, usd=0)
+    assert len(logged) == 1 and len(books.store.late) < 10
+
+
+@virtual
+async def test_a_program_does_not_start_with_less_than_a_tenth_of_its_money():
+    books = await Books.new()
+    await books.charge(books.turn("a"), tokens=0, usd=0.011)
+    await refusal(books.ask("a", 1, 5.0, at_most=True), "used up")

@@ -163,3 +163,8 @@ def test_an_alarm_is_left_out_only_if_another_row_says_it(code, seats, is_listed
     alarm = Alarm(code=code, since=START, text="", fix="", seats=seats)
     assert bool(needs.of_alarm(alarm, list(needs.of_seats(facts("budget"))))) == is_listed
     assert needs.is_passing(alarm, facts("working")) == is_passing
+
+
+def test_a_stalled_item_goes_to_the_person_who_answers_for_its_agent():
+    text = COMPANY.replace("[dev, ops]", "[ops]") + "  - {name: Bob, kind: human, manages: [dev]}\n"
+    assert rules.next_chase(item(chases=(T1,)), parse_company(text)).ask == "bob"

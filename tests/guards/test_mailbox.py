@@ -1,13 +1,15 @@
 """What the owner of a mailbox leaves to the next one, wherever it is stopped."""
 
 from asyncio import create_task, gather, sleep
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
+from structlog.testing import capture_logs
 
 from actors.consumer import leased_mailbox
 from actors.delivery import Dead, Done, FreeRequeue, FreeRetry, Mailbox, Requeue, Retry
-from actors.machines.mailbox_order import Attempts
+from actors.machines.mailbox_order import Attempts, OwnerRecord
 from actors.ports import NoMailbox, NotLive, StoredMessage, Unavailable
 from tests.conformance.scripted_log import MAILBOX, ScriptedLog, Storage
 from tests.guards.virtual import now, virtual
@@ -372,3 +374,195 @@ async def test_a_listing_counts_no_settled_message_and_none_of_another_group():
     states = map(owner.leased.get(MAILBOX).state, (6, 1))
     assert [(one.waiting, one.in_flight) for one in states] == [(3, 2), (0, 1)]
     assert owner.leased.get(Mailbox(MAILBOX.topic, "other")) is None
+
+
+@virtual
+async def test_each_verdict_goes_to_its_own_kind_of_mailbox():
+    (one,) = await (await owner_of(1)).fetch()
+    leased, shared = [(one, Done())], [(replace(one, receipt="1"), Done())]
+    assert leased_mailbox.split_leased(shared + leased) == (leased, shared)
+
+
+def test_the_purges_of_busy_seats_are_spread_over_the_second():
+    boxes = [Mailbox(f"seat-{n}", "") for n in range(40)]
+    times = {box: leased_mailbox._next_purge(box, 100, 1) for box in boxes}
+    assert {int(at * 4) for at in times.values()} == {400, 401, 402, 403}
+    for box, at in times.items():
+        for late_s in (-0.001, 0.3):
+            following = leased_mailbox._next_purge(box, at + late_s, 1)
+            assert following == pytest.approx(at + 1, abs=0.002)
+
+
+@pytest.mark.parametrize("has_read", [False, True])
+@virtual
+async def test_a_fetch_that_is_recalled_ends_at_once_and_strands_no_message(has_read):
+    owner = await owner_of(1)
+    owner.storage.latency_s = 1
+    fetching = create_task(owner.fetch())
+    await sleep(0.5)
+    if has_read:
+        await owner.attachment.reading
+    owner.attachment.recall()
+    recalled_at = now()
+    assert (await fetching, now()) == ([], recalled_at)
+    assert counts(await owner.fetch()) == {2: 1}
+
+
+@virtual
+async def test_a_deletion_that_is_under_way_does_not_reach_a_new_log():
+    owner = await owner_of(1)
+    owner.slow["remove"] = 2
+    owner.leased.say([(one, Done()) for one in await owner.work()])
+    await sleep(1)
+    owner.leased.on_reset()
+    await sleep(5)
+    assert owner.storage.stored == (2,)
+
+
+@pytest.mark.parametrize("is_own", [False, True])
+@virtual
+async def test_the_first_message_of_an_empty_mailbox_has_its_attempts_counted(is_own):
+    owner = await owner_of(0)
+    owner.storage.history.append((2, ()))
+    owner.announce()
+    working = create_task(owner.work())
+    await sleep(0.5)
+    assert owner.storage.claim == 0, "an empty mailbox costs no write"
+    message = StoredMessage(owner.storage.publish(), "id", b"")
+    if is_own:
+        owner.leased.on_published(MAILBOX.topic, message, 0)
+    owner.announce()
+    await working
+    assert owner.storage.attempts == [Attempts(4, 1, 1)]
+
+
+@virtual
+async def test_an_unused_mailbox_costs_no_request():
+    owner = await owner_of(0)
+    await owner.fetch()
+    await owner.leased.release(owner.attachment)
+    assert not owner.storage.requests
+
+
+@pytest.mark.parametrize("is_own", [False, True])
+@virtual
+async def test_a_mailbox_that_is_made_again_delivers_nothing_that_was_deleted_with_it(is_own):
+    owner = await owner_of(1)
+    await owner.leased.settle([(one, Done() if is_own else Retry(5)) for one in await owner.work()])
+    fetching = create_task(owner.fetch(wait_s=60))
+    await sleep(1)
+    if is_own:
+        message = StoredMessage(owner.storage.publish(), "id", b"")
+        owner.leased.on_published(MAILBOX.topic, message, 2)
+        owner.announce()
+    owner.storage.attempts = OwnerRecord(settled=[(1, 4)])
+    owner.leased.on_deleted(MAILBOX.topic)
+    assert (await fetching, owner.storage.stored) == ([], ())
+
+
+@virtual
+async def test_an_outage_is_waited_out_with_pauses_and_logged_once():
+    owner = await owner_of(1)
+    owner.storage.faults.update(read_fails=3, remove_fails=3)
+    with capture_logs() as logged:
+        await owner.leased.settle([(one, DEAD) for one in await owner.work()])
+    assert [one["event"] for one in logged] == ["mailbox_read_failed", "removal_retried"]
+    assert (now(), owner.storage.stored) == (pytest.approx(0.7, abs=0.01), ())
+
+
+@virtual
+async def test_a_replica_that_lags_delays_neither_a_new_message_nor_a_requeued_one():
+    owner = await owner_of(1)
+    await owner.fetch()
+    owner.storage.lag = 1
+    owner.storage.publish()
+    owner.announce()
+    await owner.leased.settle([(one, Requeue()) for one in await owner.fetch()])
+    owner.reads.clear()
+    assert (counts(await owner.fetch()), owner.reads) == ({4: 2}, [0])
+
+
+@pytest.mark.parametrize(("most", "max_bytes"), [(2, 99), (9, 2)])
+@virtual
+async def test_a_fetch_reads_no_more_of_a_backlog_than_it_hands_out(most, max_bytes, monkeypatch):
+    monkeypatch.setattr(leased_mailbox, "MAX_FETCH_BYTES", max_bytes)
+    owner = await owner_of(4)
+    read, asked = owner.read, []
+
+    def read_one(mailbox, after, most, **options):
+        asked.append(most)
+        return read(mailbox, after, 1, **options)
+
+    owner.read = read_one
+    assert (list(counts(await owner.fetch(most))), asked) == ([2, 4], [most, most - 1])
+
+
+@virtual
+async def test_a_message_that_is_announced_after_the_takeover_still_counts_as_inherited():
+    owner = await owner_of(1)
+    owner.storage.publish()
+    owner.storage.publish()
+    owner.storage.history.append((6, (2, 6)))
+    await owner.fetch(1)
+    owner.announce()
+    owner.storage.lag = 1
+    await owner.leased.begin(deliveries := await owner.fetch())
+    assert (counts(deliveries), owner.writes) == ({6: 1}, ["save"])
+
+
+@virtual
+async def test_a_dead_letter_does_not_wait_for_the_next_purge():
+    owner = await owner_of(4)
+    first, second, *rest = await owner.work()
+    for one in (first, second):
+        owner.leased.say([(one, Done())])
+        await sleep(0.01)
+    await owner.leased.settle([(replace(one, limit=1), DEAD) for one in rest])
+    assert (now(), owner.storage.stored) == (pytest.approx(0.02), ())
+
+
+@virtual
+async def test_other_nodes_learn_of_a_deletion_behind_an_open_message():
+    owner = await owner_of(3)
+    _, second, third = await owner.work()
+    for one in (second, third):
+        owner.leased.say([(one, Done())])
+        await sleep(2)
+    assert (owner.storage.attempts, owner.writes) == ([Attempts(2, 1, 1)], ["remove"] * 2)
+
+
+@virtual
+async def test_a_client_that_has_stopped_is_not_asked_again_to_delete():
+    owner = await owner_of(1)
+    owner.remove = AsyncMock(side_effect=[NotLive(), None])
+    await owner.leased.settle([(one, DEAD) for one in await owner.work()])
+    assert owner.remove.await_count == 1
+
+
+@virtual
+async def test_a_consumer_that_restarts_does_not_get_the_message_of_its_running_turn():
+    owner = await owner_of(2)
+    await owner.fetch(0)
+    await owner.leased.release(owner.attachment)
+    assert counts(await (await owner.attach()).fetch()) == {4: 1}
+    with pytest.raises(RuntimeError, match="one at a time"):
+        await gather(owner.fetch(), owner.fetch())
+
+
+@virtual
+async def test_a_release_makes_up_for_a_count_that_was_lost():
+    owner = await owner_of(1)
+    owner.storage.faults["send_lost"] = 1
+    owner.leased.say([(one, Retry(5)) for one in await owner.work()])
+    await owner.leased.release(owner.attachment)
+    assert owner.storage.attempts == [Attempts(2, 1, 0, 5)]
+
+
+@virtual
+async def test_a_turn_that_outlives_its_lease_writes_nothing():
+    owner = await owner_of(1)
+    (one,) = await owner.work()
+    owner.leased.abandon(owner.attachment)
+    await owner.leased.begin([one])
+    await owner.leased.settle([(one, Done())])
+    assert owner.writes == []

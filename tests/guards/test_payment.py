@@ -49,7 +49,8 @@ class Till:
 
     def payment(self, seat="a", **changes):
         turn = turn_of(seat, LoopClock()) if seat else None
-        return Payment(replace(REQUEST, **changes), turn, LoopClock().now, self.rounds.append, self)
+        request = replace(REQUEST, **changes)
+        return Payment(request, turn, LoopClock().now, self.rounds.append, None if turn else self)
 
     async def reserved(self, seat="a", **changes):
         await (made := self.payment(seat, **changes)).reserve()
@@ -78,6 +79,7 @@ def till(monkeypatch):
         ({}, (9100, 90_100), None),
         ({"may_lower": True, "thinking_tokens": 4}, (9100, 90_100), (4200, 41_100)),
         ({"may_lower": True, "output_limit": 10}, (110, 200), None),
+        ({"most_tokens": 10**13, "output_limit": 10**13}, (2 * 10**13, 11 * MAX_COUNT), None),
         ({"prices": PriceList()}, (9100, 451_250), None),
         ({"prices": PriceList(), "output_limit": 0}, (100, 20), None),
     ],

@@ -11,6 +11,7 @@ from pathlib import Path
 from subprocess import CompletedProcess, TimeoutExpired
 
 import pytest
+from structlog.testing import capture_logs
 
 from actors import syscalls
 from crewlet import redaction
@@ -192,10 +193,13 @@ def test_an_offline_command_has_no_network_and_no_socket_of_a_service(machine, o
 def test_links_lead_to_what_is_shown_and_nothing_hidden_takes_writes(
     machine, is_closed, links, read_only
 ):
+    os.environ["PATH"] += ":/bin"
     words = machine.command(is_closed)
     made = list(map(Path, after(words, "--symlink", 2)))
     assert {one for one in made if one.is_relative_to(machine.home)} == set(machine.paths(links))
     assert len(made) == len(set(made))
+    assert not any(one.is_relative_to("/usr") for one in made)
+    assert (Path("/bin") in made) == (is_closed and Path("/bin").is_symlink())
     assert set(machine.paths(read_only)) <= set(map(Path, after(words, "--remount-ro")))
 
 
@@ -252,7 +256,9 @@ def test_a_required_sandbox_is_never_skipped(machine, lacks, said, reason, fix):
     with pytest.raises(SeatBlocked, match=reason) as raised:
         machine.command()
     assert fix in raised.value.fix
-    assert machine.command(mode="auto") == ["make"]
+    with capture_logs() as logged:
+        assert machine.command(mode="auto") == ["make"]
+    assert [one["event"] for one in logged] == ["sandbox_unavailable"]
 
 
 def test_a_busy_machine_does_not_switch_the_sandbox_off(machine):

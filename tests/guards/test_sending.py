@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from crewlet.client import call
-from crewlet.client.call import Call, Sent, Task
+from crewlet.client.call import Call, Pause, Sent, Task
 from crewlet.client.transport import Cause, Miss
 from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable, TaskTimeout
 from crewlet.events.ids import named_id
@@ -109,3 +109,36 @@ def test_a_call_that_cannot_succeed_is_not_sent(monkeypatch):
     for limit_s in (0, float("nan")):
         with pytest.raises(ValueError, match="time limit"):
             Call([], Task("dev", "hi"), limit_s)
+
+
+def test_a_rate_limit_keeps_no_call_from_another_node_or_past_its_limit():
+    long = Miss(Cause.LIMITED, "too many", 50)
+    nodes = Nodes(a=[long], b=[None, long])
+    nodes.call("send")
+    assert (nodes.asked, nodes.now) == (["a send", "b send"], 0)
+    with pytest.raises(PublishUnknown):
+        nodes.call("send", limit_s=5)
+    assert nodes.now == pytest.approx(5)
+
+
+def test_a_late_reply_to_another_call_does_not_lift_a_rate_limit():
+    (target,) = targets = Nodes(a=[]).targets
+    limited, failed, stored = (
+        Call(targets, Task("dev", "hi"), 99, lambda: 0).send() for _ in "abc"
+    )
+    for steps in (limited, failed, stored):
+        next(steps)
+    pauses = limited.send(Miss(Cause.LIMITED, "too many", 50)), failed.send(BUSY)
+    assert all(isinstance(one, Pause) and one.seconds >= 50 for one in pauses)
+    with pytest.raises(StopIteration):
+        stored.send(REPEATED)
+    assert target.trouble
+
+
+def test_a_task_that_is_confirmed_late_is_still_asked_for_its_answer():
+    nodes = Nodes(a=[])
+    steps = Call(nodes.targets, Task("dev", "hi"), 1, lambda: nodes.now).request()
+    next(steps)
+    nodes.now = 2
+    ask = steps.send(REPEATED)
+    assert (ask.args["timeout_s"], ask.within_s) == (0, call.GRACE_S)

@@ -25,6 +25,7 @@ NAMES = {
     "second.test": [DOWN, GOOD],
     "first.test": [GOOD, DOWN],
     "down.test": [DOWN],
+    "last.test": [GOOD, INNER],
     "mirror.invalid": [INNER],
 }
 OK = b"HTTP/1.1 200 OK\r\n\r\n"
@@ -152,7 +153,7 @@ async def test_a_host_that_is_not_listed_is_not_even_looked_up(net, line, status
         ("good.test", f"{PROXY}:3128", "proxy.invalid:3128", ""),
         ("good.test", "https://proxy.invalid", "proxy.invalid:443 with TLS", ""),
         ("good.test", "socks5://proxy.invalid", "", "not an HTTP proxy"),
-        ("mixed.test", PROXY, "", INNER),
+        ("last.test", PROXY, "", INNER),
     ],
 )
 @virtual

@@ -91,8 +91,12 @@ class Trial:
             is_near = test.startswith("tests/guards/") or Path(file).stem in test.split("::")[0]
             return seconds[test] / (20 if is_near else 1) / (1 + 10 * self._catches[file, test])
 
-        chosen, left_s = [], self._plan.limit_s
+        costs, seen = {}, Counter()
         for test in sorted((one for one in reaching if one in self._items), key=cost):
+            seen[self._items[test].path] += 1  # the tests of one file tend to miss the same slips
+            costs[test] = cost(test) * seen[self._items[test].path] ** 0.5
+        chosen, left_s = [], self._plan.limit_s
+        for test in sorted(costs, key=costs.get):
             if left_s > 0:
                 chosen.append(test)
                 left_s -= seconds[test]
