@@ -106,7 +106,7 @@ def test_a_call_that_cannot_succeed_is_not_sent(monkeypatch):
     assert Task("dev", "x" * 34).checked() == Task("dev", "x" * 34)
     with pytest.raises(NodeRefused, match="101 bytes"):
         Task("dev", "x" * 35).checked()
-    for limit_s in (0, float("nan")):
+    for limit_s in (-1, float("nan")):
         with pytest.raises(ValueError, match="time limit"):
             Call([], Task("dev", "hi"), limit_s)
 
