@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from typing import Final
 
 import msgspec
@@ -33,6 +34,14 @@ def check_task(
         raise NodeRefused(f"a conversation's name has up to {MAX_NAME} letters, digits and _:.@-")
     if id is not None and not _is_id(id):
         raise NodeRefused(f"a task's id is a text of 1 to {MAX_ID} printable characters")
+
+
+def seconds(name: str, value: float) -> float:
+    """Return the time limit in the argument `name`. Raises ValueError."""
+    with suppress(TypeError, ArithmeticError):
+        if value > 0:
+            return float(value)
+    raise ValueError(f"the time limit {name}={value!r} must be a positive number of seconds")
 
 
 def _encoded(name: str, value: object) -> bytes:

@@ -13,6 +13,7 @@ from typing import TypeVar, cast
 from crewlet.client.call import Call, Pause, Sent, Steps, Target, Task
 from crewlet.client.over_socket import SocketTransport
 from crewlet.client.transport import Transport
+from crewlet.task_arguments import seconds
 
 T = TypeVar("T")
 
@@ -43,7 +44,7 @@ class Client:
         wrong token, seat, argument or address, StorageFull if the broker's disk has no room, and
         PublishUnknown if no node confirms within `within_s`. An error has the task's `id`."""
         task = Task(handle, text, sender, conversation, id)
-        return _run(Call(self._targets, task, _seconds("within_s", within_s)).send())
+        return _run(Call(self._targets, task, seconds("within_s", within_s)).send())
 
     def request(
         self,
@@ -60,7 +61,7 @@ class Client:
         Raises the errors of `send`, and TaskFailed if the task ends without an answer. After
         `timeout_s` it raises TaskTimeout, a TimeoutError; a call with the same `id` waits again."""
         task = Task(handle, text, sender, conversation, id)
-        return _run(Call(self._targets, task, _seconds("timeout_s", timeout_s)).request())
+        return _run(Call(self._targets, task, seconds("timeout_s", timeout_s)).request())
 
 
 class AsyncClient:
@@ -81,7 +82,7 @@ class AsyncClient:
     ) -> Sent:
         """See `Client.send`."""
         task = Task(handle, text, sender, conversation, id)
-        return await _run_async(Call(self._targets, task, _seconds("within_s", within_s)).send())
+        return await _run_async(Call(self._targets, task, seconds("within_s", within_s)).send())
 
     async def request(
         self,
@@ -96,7 +97,7 @@ class AsyncClient:
         """See `Client.request`."""
         task = Task(handle, text, sender, conversation, id)
         return await _run_async(
-            Call(self._targets, task, _seconds("timeout_s", timeout_s)).request()
+            Call(self._targets, task, seconds("timeout_s", timeout_s)).request()
         )
 
 
@@ -124,13 +125,6 @@ async def _run_async(steps: Steps[T]) -> T:
                 step = steps.send(await step.transport.acall(step.verb, step.args, step.within_s))
     except StopIteration as end:
         return cast(T, end.value)
-
-
-def _seconds(name: str, value: float) -> float:
-    with suppress(TypeError, ArithmeticError):
-        if value > 0:
-            return float(value)
-    raise ValueError(f"the time limit {name}={value!r} must be a positive number of seconds")
 
 
 def _targets(nodes: tuple[str | os.PathLike[str], ...], token: str | None) -> list[Target]:

@@ -52,6 +52,7 @@ from crewlet.node.seat_handlers import SeatHandlers
 from crewlet.node.send import new_task, store_task
 from crewlet.node.state_logs import check_state_logs, log_trouble
 from crewlet.node.verbs import AdminServer
+from crewlet.task_arguments import seconds
 from crewlet.turns.running import TurnRegistry
 from crewlet.web import make_app
 
@@ -442,8 +443,7 @@ class Node(FeatureAttributes):
         Raises TaskFailed if it ends without one. After `timeout_s` it raises TimeoutError, and
         NodeRefused if this node stops first; the task then stays in the inbox. A call with
         the same `id` waits for that task again, or returns its first answer."""
-        if not timeout_s > 0:
-            raise ValueError(f"timeout_s={timeout_s!r} must be a positive number of seconds")
+        timeout_s = seconds("timeout_s", timeout_s)
         if not hasattr(self, "parts"):
             raise NodeRefused(NOT_STARTED)
         task = new_task(self.parts, handle, text, sender=sender, conversation=conversation, id=id)
