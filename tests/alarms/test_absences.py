@@ -12,6 +12,7 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.broker.replication import Replica, Replication, peer_id
 from crewlet.broker.server.voters import FILE, read_voters
 from crewlet.broker.settings import StreamSettings
+from crewlet.errors import StoreUnavailable
 from crewlet.features.alarms.absences import Absences
 from tests.alarms.test_fleet import codes
 from tests.alarms.test_rules import NOW
@@ -94,7 +95,8 @@ def test_a_dead_member_has_one_alarm_all_the_time(look, replicated):
             await asyncio.sleep(60)
             await one.ask("report")
             assert await codes(one) == await codes(two) == [("node_gone", "n3", "")]
-        assert "copies are on n1, n2" in str(await one.ask("report"))
+        said = "n3 is gone, so the fleet can survive fewer failures; copies are on n1, n2"
+        assert said in str(await one.ask("report"))
 
     operated.on_nodes(test, "n1", "n2", "n3")
 
@@ -113,3 +115,21 @@ def test_the_alarm_comes_unasked_and_ends_only_with_a_good_look(look, replicated
         assert await codes(two) == []
 
     operated.on_nodes(test, "n1", "n2")
+
+
+@pytest.mark.parametrize("error", [StoreUnavailable("down"), TimeoutError(), KeyError("config")])
+def test_the_node_looks_again_after_any_error(look, replicated, error):
+    async def test(one):
+        look.side_effect = error
+        await asyncio.sleep(20)
+        look.configure_mock(side_effect=None, return_value=lacking("unknown"))
+        await asyncio.sleep(136)
+        assert await codes(one) == [("spare_lost", "", "")]
+
+    operated.on_nodes(test, "n1")
+
+
+def test_a_replica_without_a_peer_id_is_known_by_its_name():
+    cluster = {"leader": "a", "replicas": [{"name": "b"}]}
+    stream = {"config": {"name": "CREWLET_A", "num_replicas": 2}, "cluster": cluster}
+    assert replication_of([stream]).behind == (Replica("CREWLET_A", peer_id("b"), "b"),)

@@ -14,7 +14,7 @@ from tests.end_to_end.example_fleet import ALL, fleet  # noqa: F401
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(1200)]
 pytestmark += [pytest.mark.certifies(1671)]
 
-LACKS = "one more failure can stop all work"
+LACKS = "the fleet can survive fewer failures"
 
 
 def answers(node, seconds):

@@ -36,8 +36,9 @@ def replication_of(streams: Iterable[Mapping[str, Any]]) -> Replication:
             if _is_current(one):
                 holders.add(one["name"])
             else:  # a server that was not seen since a restart has a sentence as its name
-                is_known = peer_id(one["name"]) == one["peer"]
-                behind.append(Replica(stream, one["peer"], one["name"] if is_known else ""))
+                peer = one.get("peer") or peer_id(one["name"])
+                is_known = peer_id(one["name"]) == peer
+                behind.append(Replica(stream, peer, one["name"] if is_known else ""))
         if len(followers) < info["config"]["num_replicas"] - 1:
             behind.append(Replica(stream, ""))
     if not holders:

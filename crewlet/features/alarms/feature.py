@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from contextlib import suppress
 from datetime import datetime
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
+import structlog
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -17,6 +17,7 @@ from actors.ports import BrokerError
 from actors.tasks import Tasks
 from crewlet.broker.health import trouble_of
 from crewlet.broker.replication import Replicated
+from crewlet.errors import StoreUnavailable
 from crewlet.features.alarms import Alarm, rules
 from crewlet.features.alarms.absences import LOOK_S, Absences
 from crewlet.features.alarms.facts import Absent, FleetFacts, NodeFacts
@@ -34,6 +35,8 @@ PARTIAL: Final = 4
 
 PEER_S: Final = 7.0
 """Longer than a node waits for its broker, so that a slow broker makes no node look silent."""
+
+log = structlog.get_logger(__name__)
 
 
 class Report(Struct, frozen=True):
@@ -64,9 +67,13 @@ class NodeAlarms:
         """Look at the replicas until cancelled. A look that fails changes nothing."""
         while True:
             await asyncio.sleep(LOOK_S)
-            with suppress(BrokerError):
+            try:
                 found = await broker.replication()
                 self.absences.see(found, await self.host.fleet.states(), self.host.clock.now())
+            except (BrokerError, StoreUnavailable, TimeoutError):
+                pass  # usual during an election
+            except Exception:
+                log.exception("replicas_not_read")
 
     def lasting(self, code: str, what: str, fix: str) -> Lasting:
         """Return an alarm that a later feature raises by reporting its failures."""

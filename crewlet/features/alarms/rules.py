@@ -313,7 +313,7 @@ def _absent(one: Absent, *, gone: bool) -> Alarm:
         code="node_gone" if gone else "spare_lost",
         since=one.since,
         node=one.server,
-        text=f"{server} {what}, so one more failure can stop all work; "
+        text=f"{server} {what}, so the fleet can survive fewer failures; "
         f"copies are on {_listed(one.holders)}",
         fix=fix,
     )
