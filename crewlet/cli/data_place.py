@@ -44,16 +44,20 @@ def how_to_move(data: Path, company: Path) -> str:
     data = data.resolve()
     company = company.resolve()
     places = (one for one in (*data.parents, Path.home()) if _may_hold_data(one, company))
+    # Another volume may be too small, or end with its container.
+    places = (one for one in places if _volume(one) == _volume(data) == _volume(data.parent))
     if company.is_relative_to(data) or (place := next(places, None)) is None:
         return f"move the whole data folder to a plain path, as {GUIDE} describes"
     name = "-".join([*re.findall(r"[A-Za-z0-9]+", company.name), "data"])
     old, new = (shlex.quote(str(one)) for one in (data, _unused(place / name)))
     move = f"mv {old} {new} && ln -s {new} {old}"
+    ignore = f"If .gitignore has `{data.name}/`, write `{data.name}`, which also matches the link"
     if not data.exists():  # a node may have made it by the time that the advice is followed
-        return f"while no node runs, run `mkdir -pm 700 {old} && {move}`"
+        return f"while no node runs, run `mkdir -pm 700 {old} && {move}`. {ignore}"
     return (
         f"stop the node or uninstall its service, run `{move}`, start it again, and answer the "
-        f"items that wait. That keeps all data; `--data` with a new folder would not ({GUIDE})"
+        "items that wait. That keeps all data; `--data` with a new folder would not. "
+        f"{ignore} ({GUIDE})"
     )
 
 
@@ -83,6 +87,10 @@ def _may_hold_data(folder: Path, company: Path) -> bool:
     in_git = any((one / ".git").exists() for one in (folder, *folder.parents))
     is_shared = in_git or folder.is_relative_to(company)
     return not is_shared and not unusual_names(folder) and os.access(folder, os.W_OK)
+
+
+def _volume(path: Path) -> int:
+    return next(one for one in (path, *path.parents) if one.exists()).stat().st_dev
 
 
 def _unused(path: Path) -> Path:

@@ -58,7 +58,7 @@ def test_init_writes_a_person_a_tracker_pages_a_budget_and_a_closed_sandbox(
     assert (made.workspaces["dev"].network, made.workspaces["dev"].read) == (("registries",), ())
     assert list(env_file.read(Path("acme")).values()) == [KEY]
     assert Path("acme/.env").stat().st_mode & 0o777 == 0o600
-    assert {".env", ".crewlet/"} <= set(Path("acme/.gitignore").read_text().split())
+    assert {".env", ".crewlet"} <= set(Path("acme/.gitignore").read_text().split())
     assert git("-C", "acme/app", "log", "--format=%s") == "Start\n"
 
 
@@ -103,7 +103,7 @@ def test_init_in_a_checkout_uses_it_and_keeps_its_files(crewlet, monkeypatch):
     monkeypatch.setenv("ANTHROPIC_API_KEY", KEY)
     _, _, err = crewlet("init", "--handler", "agent")
     assert company().workspaces["dev"].repo == "." and "needs a first commit" in err
-    assert Path(".gitignore").read_bytes() == b".env\r\ndist\n.crewlet/\n"
+    assert Path(".gitignore").read_bytes() == b".env\r\ndist\n.crewlet\n"
     assert env_file.read(Path()) == {"DATABASE_URL": "x", "ANTHROPIC_API_KEY": KEY}
 
 
