@@ -1,5 +1,7 @@
 """A push changes a submodule's pointer only if the agent has moved that submodule."""
 
+import re
+
 import pytest
 
 from tests.checks.embedded import embedded
@@ -64,13 +66,50 @@ def test_the_bases_update_of_a_submodule_outlasts_the_agents_merge(shop, tag, sc
     [
         ([move("v1")], "v1"),
         ([move("v3"), move("v2")], "v2"),
-        ([move("v3"), "git revert --no-edit HEAD"], "v2"),
+        ([f"{move('v3')}; git commit -qam A; {move('v1')}"], "v1"),
         ([f"git update-index --cacheinfo 160000,$(git -C {LIB} rev-parse v3),{LIB}"], "v3"),
     ],
 )
 def test_the_agents_last_move_of_a_submodule_or_its_pointer_is_pushed(shop, scripts, tag):
     steps = [step for one in scripts for step in (run(f"{one}; echo 1 >> a"), PUSH)]
     shop.after(shop.file("dev", *steps, "Pushed."))
+    assert pointer(shop) == tag
+
+
+UNCLEAR = {
+    "reset": ("true", f"{move('v3')}; git commit -qam A; git reset -q HEAD~", "v3", "v2"),
+    "look": (move("v3"), f"git checkout origin/main; git checkout -; {move('v2')}", "v2", "v3"),
+    "tried": ("true", f"{move('v3')}; {move('v2')}; {MERGE}", "v2", "v3"),
+    "revert": (move("v3"), "git revert --no-edit HEAD", "v3", "v2"),
+}
+
+
+@pytest.mark.parametrize("step", [0, 1])
+@pytest.mark.parametrize("story", UNCLEAR)
+def test_if_either_may_have_moved_last_the_push_names_a_step_for_each(shop, story, step):
+    first, second, *tags = UNCLEAR[story]
+    shop.after(key := shop.file("dev", run(f"{first}; touch a"), PUSH, "Pushed."))
+    if story == "tried":
+        shop.commit("dev", move("v3"))
+    commit = shop.git("dev", f"git -C ../lib rev-parse --short=12 {tags[1]}")
+    advice = (f"git add {LIB}", f"git -C {LIB} checkout {commit}")[step]
+    go_on(shop, key, run(f"{second}; touch b"), PUSH, run(advice), PUSH, "Pushed.")
+    assert re.search(f"Not pushed.*`{re.escape(advice)}`", shop.requests[key][-1])
+    assert pointer(shop) == tags[step]
+    assert "b" in shop.git("dev", "git ls-tree --name-only crewlet/dev/eng-1").split()
+
+
+@pytest.mark.parametrize(("script", "tag"), [("true", "v2"), (move("v1"), "v1"), (MERGE, "v3")])
+def test_the_commit_has_the_turns_filter_and_hook(shop, script, tag):
+    key = open_item(shop)
+    shop.commit("dev", move("v3"))
+    settings = """
+        git config filter.s.clean 'sed s/raw/clean/'; echo 'a filter=s' > .gitattributes
+        printf '#!/bin/sh\\necho hooked > b; git add b' > hook; chmod +x hook
+        mkdir -p .git/hooks; ln -s ../../hook .git/hooks/pre-commit; echo raw > a"""
+    go_on(shop, key, run(script + settings), PUSH, "Pushed.", "Pushed.")
+    assert shop.git("dev", "git show crewlet/dev/eng-1:a") == "clean"
+    assert shop.git("dev", "git show crewlet/dev/eng-1:b") == "hooked"
     assert pointer(shop) == tag
 
 

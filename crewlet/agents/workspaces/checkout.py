@@ -37,7 +37,6 @@ from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.lost import Split
 from crewlet.agents.workspaces.markers import added_markers
 from crewlet.agents.workspaces.merged import MergedWork, copy_glob, copy_name, rewritten_note
-from crewlet.agents.workspaces.pointers import Pointer
 from crewlet.agents.workspaces.replay import replay
 from crewlet.agents.workspaces.snapshot import SNAPSHOT, Snapshot
 from crewlet.agents.workspaces.tree import (
@@ -411,12 +410,6 @@ class Checkout:
     async def files(self) -> list[str]:
         """Return a line with the name and the object of each file that git tracks."""
         return await self._index.entries(await self._reclaimed())
-
-    async def left_behind(self) -> list[Pointer]:
-        """Return the pointers of submodules that a commit of all changes must leave alone."""
-        if not (self.path / ".gitmodules").exists():
-            return []
-        return await submodules.left_behind(await self._reclaimed())
 
     async def commit_edits(self, message: str) -> None:
         """Commit all changed and new files. An unfinished merge or rebase stays as it is."""

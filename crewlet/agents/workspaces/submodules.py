@@ -115,7 +115,7 @@ async def with_work(parent: Tree, depth: int = 1) -> int:
     return count
 
 
-async def left_behind(parent: Tree) -> list[Pointer]:
+async def _left_behind(parent: Tree) -> list[Pointer]:
     """Return the pointers of a reclaimed tree that have moved on without their submodules."""
     if not (parent.path / ".gitmodules").exists():
         return []
@@ -123,14 +123,15 @@ async def left_behind(parent: Tree) -> list[Pointer]:
     for one in await registered(parent):
         if one.tree is not None and one.tree.git_dir.exists() and (one.path / ".git").exists():
             await _reclaim(one.tree)
-            found.append(await moved_pointer(parent, one.tree, one.commit))
-    return [pointer for pointer in found if pointer]
+            name = str(one.path.relative_to(parent.path))
+            found.append(await moved_pointer(parent.git, one.tree.git, name, one.commit))
+    return [pointer for pointer in found if pointer and not pointer.is_unclear]
 
 
 async def changed_files(tree: Tree) -> int:
     """Count the changes of a reclaimed tree. A submodule that is left behind is none."""
     count = await tree.changed_files()
-    behind = await left_behind(tree) if count else []
+    behind = await _left_behind(tree) if count else []
     unchanged = [one.name for one in behind if not one.is_staged]
     return await tree.changed_files(but=unchanged) if unchanged else count
 

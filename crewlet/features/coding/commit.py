@@ -10,7 +10,7 @@ from itertools import combinations
 from typing import Final
 
 from crewlet.agents.processes.run import Ended
-from crewlet.agents.workspaces.pointers import Pointer
+from crewlet.agents.workspaces.pointers import BY_PUSH, Pointer
 from crewlet.features.coding.files import Refusal
 from crewlet.features.coding.shell import Shell, output_of
 from crewlet.turns.contract.branch import listed, shown
@@ -35,9 +35,10 @@ done
 git ls-files --others --ignored --directory --no-empty-directory --exclude-standard |
   grep -v __pycache__ | sed 's/^/ignored /'
 """
-_COMMIT: Final = """
+_COMMIT: Final = f"""
 git diff --cached --quiet && [ ! -e .git/MERGE_HEAD ] && exit 0
 [ -n "$1" ] || exit 3
+export GIT_REFLOG_ACTION={BY_PUSH}
 git commit --quiet --message "$1" || exit 1
 """
 _NO_MESSAGE: Final = 3
