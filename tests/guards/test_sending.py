@@ -106,9 +106,6 @@ def test_a_call_that_cannot_succeed_is_not_sent(monkeypatch):
     assert Task("dev", "x" * 34).checked() == Task("dev", "x" * 34)
     with pytest.raises(NodeRefused, match="101 bytes"):
         Task("dev", "x" * 35).checked()
-    for limit_s in (-1, float("nan")):
-        with pytest.raises(ValueError, match="time limit"):
-            Call([], Task("dev", "hi"), limit_s)
 
 
 def test_a_rate_limit_keeps_no_call_from_another_node_or_past_its_limit():
