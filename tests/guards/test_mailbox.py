@@ -1,6 +1,6 @@
 """What the owner of a mailbox leaves to the next one, wherever it is stopped."""
 
-from asyncio import create_task, gather, sleep
+from asyncio import create_task, gather, sleep, wait_for
 from unittest.mock import AsyncMock
 
 import pytest
@@ -566,3 +566,13 @@ async def test_a_turn_that_outlives_its_lease_writes_nothing():
     await owner.leased.begin([one])
     await owner.leased.settle([(one, Done())])
     assert owner.writes == []
+
+
+@virtual
+async def test_a_fetch_that_is_cancelled_during_its_read_strands_no_message():
+    owner = await owner_of(1)
+    owner.storage.latency_s = 1
+    with pytest.raises(TimeoutError):
+        await wait_for(owner.fetch(), 0.5)
+    await sleep(10)
+    assert (list(owner.reads), counts(await owner.fetch())) == ([], {2: 1})

@@ -97,3 +97,17 @@ def test_a_bound_that_would_be_ignored_is_refused(bound):
     assert reads.fault_of(Freshness(level="stale", **{bound: 1}), STREAM) == ""
     assert reads.fault_of(Freshness(level="stale", **{bound: -1}), STREAM)
     assert reads.fault_of(Freshness(level="consistent_prefix", **{bound: 1}), STREAM)
+
+
+@pytest.mark.parametrize("level", LEVELS)
+@with_fleet
+async def test_a_node_that_is_evicted_during_a_read_answers_no_more(fleet, level):
+    a, b = await fleet.nodes("ab")
+    b.link.hold()
+    await a.replica.evict("b")
+    position = (await a.write(SET, "k", 1)).position
+    asyncio.get_running_loop().call_later(1, b.link.release)
+    await refused("evicted", b.get("k", level, min_position=position))
+    b.link.appends.clear()
+    await refused("evicted", b.get("k", level, min_position=position))
+    assert b.link.appends == []

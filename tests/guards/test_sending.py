@@ -1,14 +1,19 @@
 """A caller who repeats an id gets exactly one turn, and is told when a repeat is needed."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
+from actors.ports import NotLive
 from crewlet.client import call
 from crewlet.client.call import Call, Pause, Sent, Task
 from crewlet.client.transport import Cause, Miss
+from crewlet.company import parse_company
 from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable, TaskTimeout
+from crewlet.events import encode
 from crewlet.events.ids import named_id
+from crewlet.node.send import new_task
 from crewlet.node.task_rows import TaskRows
 from tests.client.test_call import (
     BUSY,
@@ -21,7 +26,8 @@ from tests.client.test_call import (
     WAITING,
     Nodes,
 )
-from tests.node.conversing import talking
+from tests.inbound.inbound_bench import START
+from tests.node.conversing import COMPANY, talking
 
 
 @pytest.mark.parametrize("step", ["get", "publish", "add"])
@@ -139,3 +145,25 @@ def test_a_task_that_is_confirmed_late_is_still_asked_for_its_answer():
     nodes.now = 2
     ask = steps.send(REPEATED)
     assert (ask.args["timeout_s"], ask.within_s) == (0, call.GRACE_S)
+
+
+def test_no_task_is_confirmed_that_no_agent_will_get(monkeypatch):
+    async def stopped(*args):
+        raise StoreUnavailable("the client has stopped") from NotLive()
+
+    async def test(talk):
+        for handle, why in (("boss", "a human seat"), ("deb", "not a seat")):
+            with pytest.raises(NodeRefused, match=why):
+                await talk.node.send(handle, "hello")
+        monkeypatch.setattr(TaskRows, "get", stopped)
+        with pytest.raises(NotLive):
+            await talk.node.send("dev", "hello", id="one")
+
+    talking(test)
+
+
+@pytest.mark.parametrize("options", [{}, {"by_machine": True}])
+def test_only_a_machines_task_has_the_field_that_says_so(options):
+    core = SimpleNamespace(company=parse_company(COMPANY), clock=SimpleNamespace(now=lambda: START))
+    task = new_task(core, "dev", "hello", sender="ada", **options)
+    assert (b"by_machine" in encode(task)) == bool(options)

@@ -13,10 +13,10 @@ from crewlet.errors import BudgetExhausted, StoreUnavailable
 from crewlet.events import Trace
 from crewlet.events.ids import named_id
 from crewlet.turn import Abandon, Answered, Misconfigured, Suspend, Unavailable
-from crewlet.turns import settler
+from crewlet.turns import completion, settler
 from crewlet.turns.attempt import Attempt, Stopped
 from crewlet.turns.contract.outcomes import Interrupted, OverBudget, PostDelayed, TimedOut
-from crewlet.turns.ledger import Result
+from crewlet.turns.ledger import Result, resumed_key
 from tests.board.team import COMPANY
 from tests.guards.virtual import now, virtual
 from tests.inbound.inbound_bench import START, LoopClock, event, received
@@ -198,3 +198,11 @@ async def test_only_a_model_gets_the_nodes_line_in_a_reply(desk, sender):
     await desk.settle(Ack("done"), sender)
     reply = desk.done["keep"].args[0].answer
     assert desk.state.work in reply if sender in ("lead", "coder") else reply == "done"
+
+
+@virtual
+async def test_a_resumed_turn_records_its_end_for_each_caller_who_can_ask(desk, monkeypatch):
+    earlier = named_id("dev", "earlier")
+    monkeypatch.setattr(completion, "triggers_of", lambda _: [earlier, "unnamed", ID])
+    await desk.settle(Ack())
+    assert desk.done["record"].args == ("dev", [ID, resumed_key(earlier)])

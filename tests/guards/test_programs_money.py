@@ -1,0 +1,128 @@
+"""An agent program stops at its allowance and at a budget, and all that it spends is counted."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from crewlet.agents.gateway import meter
+from crewlet.agents.gateway.meter import Allowance, Meter, RunStopped
+from crewlet.agents.models import payment
+from crewlet.agents.models.ending import Ending
+from crewlet.agents.models.parts import Parts
+from crewlet.agents.models.prices import PriceList
+from crewlet.agents.models.reply import Usage
+from crewlet.errors import BudgetExhausted
+from crewlet.events import Trace
+from crewlet.events.phases import Round
+from tests.guards.test_budgets import Books
+from tests.guards.test_payment import PRICES
+from tests.guards.virtual import now, virtual
+from tests.inbound.inbound_bench import START
+
+PARTS = Parts({"messages": ["hi"], "tools": ["read"]})
+
+
+@pytest.fixture
+def start(monkeypatch):
+    """Starts a run of a seat that has 0.012 USD and 3,000 tokens."""
+
+    async def prices_of(model, models):
+        return PRICES if model == "m" else PriceList()
+
+    async def start(max_usd=1.0, has_budget=True):
+        def append(made, charged):
+            phase.rounds.append((made.cost_usd, charged))
+
+        books = await Books.new()
+        for module in (meter, payment):
+            monkeypatch.setattr(module, "budgets_for", lambda _: books if has_budget else None)
+        phase = SimpleNamespace(now=lambda: START, is_open=True, trace=Trace.root(), rounds=[])
+        phase.append_round = append
+        run = Meter(books.turn("b"), phase, Allowance(max_usd, float), lambda made: None)
+        assert run.has_budget == has_budget
+        return run, books
+
+    monkeypatch.setattr(meter, "price_list_of", prices_of)
+    monkeypatch.setattr(meter, "time", SimpleNamespace(monotonic=now))
+    return start
+
+
+@pytest.mark.parametrize(("cost", "saved_last"), [(1, 2), (4, 4), (5, 5)])
+@virtual
+async def test_requests_side_by_side_do_not_pass_an_allowance_together(cost, saved_last):
+    allowance = Allowance(4, (saved := []).append)
+    assert await allowance.take(4, 1)
+    second = asyncio.create_task(allowance.take(4, 1))
+    await asyncio.sleep(9)
+    assert not second.done()
+    allowance.charge(cost, taken=4)
+    assert (await second, saved[0], saved[-1]) == (cost == 1, 1, saved_last)
+
+
+@pytest.mark.parametrize(("max_usd", "why"), [(0.01, "stopped at 0.01 USD"), (1, "used up")])
+@virtual
+async def test_a_program_that_was_refused_gets_no_smaller_request(start, max_usd, why):
+    run, books = await start(max_usd)
+    await run.admit(9999)
+    await (await run.begin("m", PARTS, 500)).end(Ending(usage=Usage(7), cost_usd=0.01))
+    for output_tokens in (500, 1):
+        with pytest.raises(RunStopped, match=why):
+            await run.begin("m", PARTS, output_tokens)
+    assert (bool(run.refusal), run.allowance.most_usd) == (max_usd == 1, 0.01)
+    assert (run.phase.rounds, run.inputs) == ([(0.01, True)], [7])
+    assert await run.room_usd(1) == (await books.left("b")).usd == 0.002
+    await books.charge(books.turn("b"), tokens=0, usd=0.002)
+    with pytest.raises(BudgetExhausted):
+        await run.admit(1)
+
+
+@virtual
+async def test_requests_that_cost_nothing_are_bounded_too(start, monkeypatch):
+    monkeypatch.setattr(meter, "MAX_MODELS", 1)
+    monkeypatch.setattr(meter, "MAX_REQUESTS", 2)
+    run, _ = await start(has_budget=False)
+    await run.admit(1)
+    assert await run.room_usd(1) == 1
+    for limit in ("1 models", "2 requests"):
+        await (await run.begin("local", Parts({}), 0)).end(Ending(usage=Usage(1)))
+        with pytest.raises(RunStopped, match=limit):
+            await run.begin("other", PARTS, 1)
+    assert run.inputs == []
+
+
+@pytest.mark.parametrize(
+    ("reported", "ran_s", "usd"),
+    [
+        (Round(input_tokens=1, cost_usd=0.005), 0, 0.005),
+        (Round(model="m", output_tokens=100), 0, 0.001),
+        (Round(model="unknown", output_tokens=100), 0, 0.005),
+        (Round(), 999, 0),
+        (None, 2, 0.002),
+        (None, 999, 0.012),
+    ],
+)
+@virtual
+async def test_a_program_without_a_gateway_pays_by_its_report_or_time(start, reported, ran_s, usd):
+    await asyncio.sleep(5)
+    run, books = await start()
+    for _ in range(2):
+        await run.hold_money("m")
+    assert (await books.left("b")).usd == 0
+    await asyncio.sleep(5 + ran_s - now())
+    await run.close(reported)
+    spent = run.allowance.spent_usd
+    assert (spent, 0.012 - (await books.left("b")).usd) == pytest.approx((usd, usd), abs=2e-5)
+    assert run.phase.rounds == [(spent, True)] * bool(usd)
+
+
+@pytest.mark.parametrize(
+    ("counted", "reported", "added"),
+    [(1.0, 5.0, 0), (None, 5.0, 3), (None, 1.0, 0), (None, None, 0)],
+)
+@virtual
+async def test_a_report_adds_only_what_the_gateway_could_not_price(start, counted, reported, added):
+    run, _ = await start()
+    run.carry_on([Round(input_tokens=1, cost_usd=counted), Round()], [Round(cost_usd=2.0)])
+    await run.close(Round(input_tokens=9, cost_usd=reported))
+    assert run.phase.rounds == [(2.0, True)] + [(added, False)] * bool(added)
