@@ -336,3 +336,16 @@ async def test_a_failing_server_does_not_cost_the_backup(staged, error, named, t
         server.on_request = lambda name: None
     await node.run()
     assert server.content() == WHOLE
+
+
+@pytest.mark.parametrize("has_data", [False, True])
+@virtual
+async def test_a_node_without_a_backup_starts_at_once(staged, tmp_path, has_data):
+    server = Server()
+    if has_data:
+        server.streams[AGENT] = Stream({"name": AGENT})
+        server.node(staged())
+    node = server.node(tmp_path)
+    await node.run()
+    await asyncio.wait_for(node.wait_for_another(), 1)
+    assert server.restored == [] and tmp_path.exists()

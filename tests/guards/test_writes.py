@@ -121,3 +121,56 @@ async def test_a_repeat_is_unknown_until_its_first_attempt_is_shut_out(fleet):
     await settle()
     a.link.hold()
     assert (await a.write(SET, "k", 5, op_id=fleet.op_id())).outcome == "unknown"
+
+
+@with_fleet
+async def test_a_silent_broker_is_tried_for_five_seconds_and_no_older_record_counts(fleet):
+    a = await fleet.node("a")
+    await a.write(ADD, "k")
+    a.link.delay_appends()
+    began = fleet.clock.monotonic()
+    assert (await a.write(ADD, "k")).outcome == "unknown"
+    assert fleet.clock.monotonic() - began == pytest.approx(5)
+    assert [one["within_s"] for _, one in a.link.appends[-2:]] == pytest.approx([2, 1.9])
+
+
+@with_fleet
+async def test_a_write_that_the_broker_has_already_is_applied_once(fleet):
+    a, b = await fleet.nodes("ab")
+
+    async def unanswered(send):
+        a.link.heal()
+        await send()
+        await b.write(BUMP, "k")
+        raise LogUnreachable("no answer")
+
+    a.link.on_append = unanswered
+    assert ((await a.write(BUMP, "k")).result, await a.get("k")) == ({"value": 1}, 2)
+
+
+@with_fleet
+async def test_an_unanswered_attempt_has_no_effect_after_its_call_said_unchanged(fleet):
+    a, b = await fleet.nodes("ab")
+    late = []
+
+    async def delayed(send):
+        a.link.heal()
+        late.append(send)
+        await b.write(BUMP, "k", 5)  # moves no base
+        raise LogUnreachable("no answer")
+
+    a.link.on_append = delayed
+    assert (await a.write(SET, "k", 5)).outcome == "unchanged"
+    await b.write(BUMP, "k")
+    await late[0](expect=None)
+    assert await b.get("k") == 6
+
+
+@with_fleet
+async def test_a_write_is_not_pending_on_a_log_that_was_replaced(fleet):
+    a = await fleet.node("a")
+    backup = fleet.broker.logs.copy(STREAM)
+    await a.write(BUMP, "k")
+    a.link.hold()
+    asyncio.get_running_loop().call_later(1, fleet.broker.logs.restore, backup)
+    assert (await a.write(BUMP, "k")).outcome == "unknown"
