@@ -11,6 +11,7 @@ from crewlet.broker.snapshots import PLAN, STAGED, StreamCopy
 from crewlet.errors import NodeRefused
 from crewlet.storage.statelog.retention import backup, files
 from crewlet.storage.statelog.retention.backup import BadBackup, Manifest
+from crewlet.storage.statelog.schema import UnusableFile
 from crewlet.testing.statelog.registers import NAME, REGISTERS, SET
 from tests.inbound.inbound_bench import START
 from tests.statelog.replicas import with_fleet
@@ -122,3 +123,15 @@ async def test_only_a_copy_without_records_is_replaced_unasked(fleet, tmp_path):
         backup.check_replaceable(tmp_path / state, REGISTERS)
     with pytest.raises(NodeRefused, match="--replace"):
         backup.check_replaceable(tmp_path / "filled", REGISTERS)
+
+
+@with_fleet
+async def test_a_damaged_copy_does_not_become_a_backup(fleet, tmp_path):
+    async def damaged(path):
+        path.write_bytes(b"damaged" * 999)
+
+    member = await fleet.node("a")
+    member.replica.snapshot = damaged
+    with pytest.raises(UnusableFile):
+        await copy_of(member, tmp_path / "backup")
+    assert not any((tmp_path / "backup").iterdir())

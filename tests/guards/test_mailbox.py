@@ -576,3 +576,15 @@ async def test_a_fetch_that_is_cancelled_during_its_read_strands_no_message():
         await wait_for(owner.fetch(), 0.5)
     await sleep(10)
     assert (list(owner.reads), counts(await owner.fetch())) == ([], {2: 1})
+
+
+@virtual
+async def test_a_deletion_that_outlasts_the_release_writes_no_further_record():
+    owner = await owner_of(2)
+    _, second = await owner.work()
+    owner.slow["remove"] = 10
+    owner.leased.say([(second, Done())])
+    await owner.leased.release(owner.attachment)
+    owner.storage.attempts = "of the next owner"
+    await sleep(20)
+    assert (owner.storage.stored, owner.storage.attempts) == ((2,), "of the next owner")

@@ -97,7 +97,7 @@ async def test_requests_that_cost_nothing_are_bounded_too(start, monkeypatch):
         (Round(input_tokens=1, cost_usd=0.005), 0, 0.005),
         (Round(model="m", output_tokens=100), 0, 0.001),
         (Round(model="unknown", output_tokens=100), 0, 0.005),
-        (Round(), 999, 0),
+        (Round(cost_usd=0.005), 999, 0),
         (None, 2, 0.002),
         (None, 999, 0.012),
     ],
@@ -126,3 +126,35 @@ async def test_a_report_adds_only_what_the_gateway_could_not_price(start, counte
     run.carry_on([Round(input_tokens=1, cost_usd=counted), Round()], [Round(cost_usd=2.0)])
     await run.close(Round(input_tokens=9, cost_usd=reported))
     assert run.phase.rounds == [(2.0, True)] + [(added, False)] * bool(added)
+
+
+@virtual
+async def test_a_request_that_ends_frees_only_its_own_share():
+    allowance = Allowance(9, float)
+    assert await allowance.take(5) and await allowance.take(1)
+    allowance.charge(0, taken=1)
+    assert allowance.most_usd == 5
+
+
+@virtual
+async def test_a_request_without_an_output_limit_is_not_taken_for_a_small_one(start):
+    run, _ = await start()
+    with pytest.raises(RunStopped, match="may cost"):
+        await run.begin("m", PARTS, 0)
+
+
+@pytest.mark.parametrize("reported", [None, Round(model="local", input_tokens=5)])
+@virtual
+async def test_without_a_budget_no_price_is_invented(start, reported):
+    run, _ = await start(has_budget=False)
+    await run.hold_money()
+    await run.close(reported)
+    assert run.phase.rounds == [(None, False)] * bool(reported)
+
+
+@virtual
+async def test_a_cut_or_refused_request_is_not_taken_for_a_compaction(start):
+    run, _ = await start()
+    for ending in (Ending(is_cut=True), Ending(error_kind="refused")):
+        await (await run.begin("m", PARTS, 1)).end(ending)
+    assert (len(run.rounds), run.inputs) == (2, [])

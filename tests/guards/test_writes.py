@@ -174,3 +174,20 @@ async def test_a_write_is_not_pending_on_a_log_that_was_replaced(fleet):
     a.link.hold()
     asyncio.get_running_loop().call_later(1, fleet.broker.logs.restore, backup)
     assert (await a.write(BUMP, "k")).outcome == "unknown"
+
+
+@with_fleet
+async def test_a_late_acknowledgement_does_not_let_a_write_pass_its_nodes_last_one(fleet):
+    a = await fleet.node("a")
+
+    async def overtaken(send):
+        a.link.heal()
+        ack = await send()
+        await settle()
+        a.link.hold()
+        assert (await a.write(BUMP, "k")).outcome == "pending"
+        return ack
+
+    a.link.on_append = overtaken
+    await a.write(BUMP, "k")
+    assert "record 2" in (await refused("behind", a.write(SET, "other"))).detail

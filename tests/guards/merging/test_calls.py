@@ -14,6 +14,7 @@ from crewlet.features.approvals import approvals as module
 from crewlet.features.approvals.answers import TakeVerdicts
 from crewlet.turn import Suspend
 from crewlet.turns.context import fence_of
+from crewlet.turns.contract.turn import state_of
 from crewlet.turns.runs.runs import Runs
 from tests.approvals.office import MERGE, approvals, in_office
 
@@ -181,3 +182,18 @@ def test_a_verdict_after_a_colleagues_answer_returns_to_the_first_conversation()
         turn = Mock(events=events, conversation=Mock(partition_key=key, conversation_identity=""))
         origin = module.origin_of_request(turn, Mock(), "n1", None)
         assert (origin.partition_key, origin.triggers) == (partition, ("first", "a", "b", "c"))
+
+
+@pytest.mark.parametrize(("id", "made"), [(MERGE.id, 2), ("another", 1)])
+def test_the_rerun_of_a_turn_gets_its_approval_only_for_the_same_call(id, made):
+    async def handler(office, turn):
+        await office.call(turn)
+        state_of(turn).approvals_given.clear()  # as after a crash
+        return await office.call(turn, Call(id, MERGE.name, MERGE.arguments))
+
+    async def test(office):
+        await office.say("bob", "@dev merge it")
+        await office.answer("yes")
+        assert len(office.made) == made
+
+    in_office(test, handler)
