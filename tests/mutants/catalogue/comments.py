@@ -25,7 +25,7 @@ def every_thread_is_quiet(patch: Patches) -> None:
 )
 def every_chat_is_quiet(patch: Patches) -> None:
     """In a chat, a yes to "Shall I fix that?" merges the broken commit."""
-    patch.set(chat, "merges", lambda yes, last, offered_for, is_next: True)
+    patch.set(chat, "merges", lambda yes, last, offered_for, *, is_next: True)
 
 
 @TIER.fault("tests/stories/test_consent.py::test_a_colleagues_review_lifts_no_hold", lines=(1535,))
