@@ -39,7 +39,7 @@ PEER_S: Final = 7.0
 log = structlog.get_logger(__name__)
 
 
-class Report(Struct, frozen=True):
+class Report(Struct, frozen=True, omit_defaults=True):
     """A node's alarms as one row, so that a node without alarms differs from a silent one."""
 
     alarms: tuple[Alarm, ...]
