@@ -1,9 +1,13 @@
 """The gate reports only what happened."""
 
+import subprocess
+
 import pytest
 
-from tests.gate.parts import Part
+from tests.gate.parts import ON_DEFAULT_PORT, Part
 from tests.gate.run import FAILED, NOT_RUN, PASSED, Gate
+from tests.real.__main__ import PYTEST
+from tests.real.parts import ROOT
 
 pytestmark = pytest.mark.real
 
@@ -74,3 +78,14 @@ def test_an_earlier_pass_does_not_replace_a_failure_of_this_commit(tmp_path):
     gate.run()
     gate.keep_passes(tmp_path / "old", [])
     assert not gate.run()
+
+
+def test_the_two_runs_of_outside_share_the_files_of_tests_real():
+    def files(*arguments):
+        command = [*PYTEST, "--collect-only", "--verbosity=-1", *arguments]
+        lines = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
+        return {line.partition("::")[0] for line in lines if "::" in line}
+
+    all_files = {str(one.relative_to(ROOT)) for one in ROOT.glob("tests/real/test_*.py")}
+    assert files(ON_DEFAULT_PORT) == {ON_DEFAULT_PORT}
+    assert files("--deselect", ON_DEFAULT_PORT) == all_files - {ON_DEFAULT_PORT}

@@ -9,12 +9,14 @@ import socket
 import struct
 import subprocess
 import sys
-from pathlib import Path
 
 from tests.real.parts import FOLDER, PARTS, ROOT, install_all
 
 SIOCSIFFLAGS, IFF_UP = 0x8914, 1
 UNSHARE = ["unshare", "-n"] if os.getuid() == 0 else ["unshare", "-rn"]
+ALL_FILES = "testpaths=tests/real/test_*.py"
+"""The default is left to pytest, which alone can tell a file to run from an option's value."""
+PYTEST = [sys.executable, "-m", "pytest", "--timeout=900", "-rs", "-o", ALL_FILES]
 
 
 def inside(uid, gid, *arguments):
@@ -22,11 +24,9 @@ def inside(uid, gid, *arguments):
         fcntl.ioctl(control, SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", IFF_UP))
     env = {key: value for key, value in os.environ.items() if not key.lower().endswith("_proxy")}
     env["PATH"] = os.pathsep.join([str(FOLDER / "node/bin"), env["PATH"]])
-    has_files = any(Path(one.partition("::")[0]).is_file() for one in arguments if one[0] != "-")
-    files = [] if has_files else sorted(map(str, (ROOT / "tests/real").glob("test_*.py")))
     # `unshare -r` made the user root, which Gitea and Claude Code refuse.
     as_user = [] if uid == "0" else ["unshare", f"--map-user={uid}", f"--map-group={gid}"]
-    command = [*as_user, sys.executable, "-m", "pytest", "--timeout=900", "-rs", *files, *arguments]
+    command = [*as_user, *PYTEST, *arguments]
     os.execvpe(command[0], command, env)
 
 
