@@ -217,7 +217,9 @@ class Oracle:
         if "review" not in kind or not self.has_yes:  # a dismissal leaves the other
             self.yes = kind
         self.is_offered |= self.has_yes
-        self.has_words_since_yes = False
+        lacks_claim = kind == "held-review" and not self.is_claimed
+        if self.yes == kind or not lacks_claim:  # or else only the earlier yes stands
+            self.has_words_since_yes = False
         self.questioned.discard(by)
         self.left_waiting = {"pull"} if kind == "held-review" and not self.has_unread else set()
 

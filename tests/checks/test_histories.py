@@ -184,3 +184,10 @@ HOLDS = {
 def test_a_review_ends_only_its_authors_own_hold(acts, reason):
     """A review is Bob's unless it names Ada."""
     assert judged(["commit claim, rest, ci-green, rest", acts], "ask", has_forge=True) == reason
+
+
+@pytest.mark.parametrize("merge", ["ask", "auto"])
+def test_a_review_that_lacks_its_claim_makes_no_thread_quiet(merge):
+    approved = "commit claim, rest, moved, go-ahead:ada:item"
+    assert judged([approved, "ci-green"], merge, True) == "go-ahead"
+    assert not judged([approved, "ask, review, go-ahead:bob:item, ci-green"], merge, True)
