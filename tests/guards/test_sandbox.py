@@ -48,17 +48,17 @@ FILES = {  # in a closed sandbox, and in an open one
     "home/data/tokens": "none none",
     "home/data/bin/program": "none none",
     "home/data/clone/HEAD": "read read",
-    "home/data/work/app.py": "write write",
-    "home/data/work/.git/config": "read read",
-    "home/data/work/.env": "none none",
-    "home/data/work-of-another/app.py": "none none",
+    "home/data/tree/app.py": "write write",
+    "home/data/tree/.git/config": "read read",
+    "home/data/tree/.env": "none none",
+    "home/data/tree-of-another/app.py": "none none",
     "home/database/bin/psql": "read read",
     "runtime/bus": "none none",
     "temp/of-another-turn": "none none",
     "temp/tools/program": "read read",
 }
 ON_PATH = ". .cargo/bin .local/bin bin project/scripts conda/bin data/bin database/bin"
-HIDDEN = ".ssh .netrc docs/.env data data/work/.env"
+HIDDEN = ".ssh .netrc docs/.env data data/tree/.env"
 
 
 @pytest.fixture(scope="module")
@@ -101,8 +101,8 @@ class Machine:
         return sandbox.confined(
             argv,
             mode=mode,
-            writable=self.paths("data/work missing"),
-            readable=self.paths("link docs/inner data/clone data/work/.git missing"),
+            writable=self.paths("data/tree missing"),
+            readable=self.paths("link docs/inner data/clone data/tree/.git missing"),
             hidden=self.paths(HIDDEN),
             closed=self.paths(". docs/company .local/lib/private") if is_closed else None,
             **options,
