@@ -186,6 +186,7 @@ def test_a_review_ends_only_its_authors_own_hold(acts, reason):
     assert judged(["commit claim, rest, ci-green, rest", acts], "ask", has_forge=True) == reason
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("merge", ["ask", "auto"])
 def test_a_review_that_lacks_its_claim_makes_no_thread_quiet(merge):
     approved = "commit claim, rest, moved, go-ahead:ada:item"
