@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
-from typing import Final, assert_never
+from typing import Final, TypeVar, assert_never
 
 import structlog
 from msgspec.structs import replace
@@ -18,7 +18,7 @@ from crewlet import topics
 from crewlet.broker.coordination.protocol import DEFAULT_TTL_S
 from crewlet.broker.delayed_events import DelayedEvents, LossRecord
 from crewlet.broker.health import Trouble
-from crewlet.broker.jetstream.client import JetStreamBroker
+from crewlet.broker.jetstream.client import JetStreamBroker, wait_for_cluster
 from crewlet.broker.jetstream.connection import DOMAIN, NoResponders
 from crewlet.broker.jetstream.credentials import address_of
 from crewlet.broker.logs import LogRefused
@@ -33,12 +33,17 @@ from crewlet.broker.settings import STORE, StreamSettings, checked, leaf_link, m
 from crewlet.broker.snapshots import STAGED
 from crewlet.errors import BrokerRefused
 
+T = TypeVar("T")
+
 FOLDER: Final = "broker"
 """Folder below the data folder for the run files of a server that stores in memory."""
 
 CLUSTER_S: Final = 300.0
 """How long a node waits for its cluster to have a leader and room for all replicas. On the first
 boot this lasts until the last member has started."""
+
+ELECTION_S: Final = 30.0
+"""How long a start waits for a durable's leader. It leaves time for a repeated vote."""
 
 RESTORE_AGAIN_S: Final = 0.1
 
@@ -250,6 +255,11 @@ async def open_broker(
             return await _started(memory.client(node_id))
         case _:
             assert_never(settings.type)
+
+
+async def outlast_election(work: Callable[[], Awaitable[T]], settings: StreamSettings) -> T:
+    """Repeat `work` in a cluster, which answers no request about a durable without a leader."""
+    return await wait_for_cluster(work, ELECTION_S if settings.replicas > 1 else 0.0)
 
 
 async def _embedded(
