@@ -3,6 +3,7 @@
 # ruff: noqa: F401, F811 - a fixture of another file
 import subprocess
 import sys
+from functools import partial
 
 import msgspec
 import pytest
@@ -12,6 +13,7 @@ from crewlet.features.forge.edits import Wording
 from crewlet.features.forge.links import Link
 from tests.checks.shop import running, work
 from tests.checks.test_upgrade import ASK, assert_merged_once, offered
+from tests.end_to_end.harness import until
 from tests.end_to_end.test_fleet_slips import ALL, fleet
 from tests.forge.rig import HURRIED, on_github
 from tests.forge.team import working
@@ -140,6 +142,21 @@ def test_waiting_and_approved_pull_requests_land_once(old, tmp_path):
         assert {key: len(team.requests[key]) for key in keys} == before
 
 
+def start_old_fleet(fleet, *numbers):
+    """A member of 0.6.0 exits if its first start meets an election, and must be started again."""
+    nodes = {n: fleet.launch(n) for n in numbers}
+
+    def are_up():
+        for n, node in nodes.items():
+            if node.process.poll() is not None:
+                last_words = node.company.log.read_text().splitlines()[-1]
+                assert last_words.startswith("crewlet: the broker did not answer"), last_words
+                nodes[n] = fleet.launch(n)
+        return all(node.try_status() for node in nodes.values())
+
+    until(are_up, 180)
+
+
 @pytest.mark.certifies(1610)
 def test_members_keep_their_marks_through_a_rolling_upgrade(old, fleet, monkeypatch):
     def marks():
@@ -149,6 +166,7 @@ def test_members_keep_their_marks_through_a_rolling_upgrade(old, fleet, monkeypa
     with monkeypatch.context() as patch:
         for name, value in environment(old).items():
             patch.setenv(name, value)
+        patch.setattr(fleet, "start", partial(start_old_fleet, fleet))
         fleet.fill()
     before = marks()
 
