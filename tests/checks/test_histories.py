@@ -80,7 +80,7 @@ def follow_the_hint(play):
         assert play.is_merged, f"the step fails: {' '.join(map(str, play.history))}"
 
 
-def judged(acts, merge, has_forge, *, is_late=False):
+def judged(acts, merge, has_forge, *, is_late=False, only_merges=False):
     """Return the reason of the history's merge, or '' if it has needed the node's hint."""
     play = Play(merge, has_forge=has_forge, is_late=is_late)
     for act in ", ".join([*acts, "rest"]).split(", "):
@@ -97,7 +97,7 @@ def judged(acts, merge, has_forge, *, is_late=False):
             case "merged":
                 assert oracle.may_merge, f"not meant:{story}"
                 return oracle.reason if is_merged else ""
-            case _ if oracle.is_out_of_order:
+            case _ if only_merges or oracle.is_out_of_order:
                 pass
             case "asked":
                 assert not oracle.needs_no_person, f"needless request:{story}"
@@ -118,11 +118,31 @@ def reasons_in(seeds, merge, has_forge):
     )
 
 
+KNOWN_DEFECTS = {
+    (1260, "auto", True): "needless request",
+    (1745, "ask", True): "not told",
+    (1745, "auto", True): "not told",
+}
+"""By seed, `merge` and `has_forge`: what lines 1502 and 1535 of the contract mark as missing."""
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("has_forge", [False, True], ids=["push", "forge"])
 @pytest.mark.parametrize("merge", ["ask", "auto"])
 def test_many_more_histories(merge, has_forge):
-    assert reasons_in(range(300, 2000), merge, has_forge)["yes"]
+    seeds = [seed for seed in range(300, 2000) if (seed, merge, has_forge) not in KNOWN_DEFECTS]
+    assert reasons_in(seeds, merge, has_forge)["yes"]
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(("seed", "merge", "has_forge"), KNOWN_DEFECTS)
+def test_a_known_defect_fails_as_stated_and_merges_nothing_unmeant(seed, merge, has_forge):
+    acts = list(acts_of(seed, has_forge))
+    fault = KNOWN_DEFECTS[seed, merge, has_forge]
+    judged(acts, merge, has_forge, is_late=seed % 2, only_merges=True)
+    with pytest.raises(AssertionError, match=f"^{fault}"):
+        judged(acts, merge, has_forge, is_late=seed % 2)
+    pytest.xfail(f"{fault}: docs/reference/limits.md#known-defects")
 
 
 @pytest.mark.quick
