@@ -123,7 +123,7 @@ KNOWN_DEFECTS = {
     (1745, "ask", True): "not told",
     (1745, "auto", True): "not told",
 }
-"""By seed, `merge` and `has_forge`: what lines 1502 and 1535 of the contract mark as missing."""
+"""By seed, `merge` and `has_forge`: what the contract marks as missing in 1502, 1505 and 1535."""
 
 
 @pytest.mark.long
