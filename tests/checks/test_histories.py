@@ -169,6 +169,15 @@ def test_a_yes_that_words_have_put_in_doubt_merges_nothing_once_they_are_read(ac
 
 
 @pytest.mark.quick
+@pytest.mark.certifies(1311)
+@pytest.mark.parametrize("has_forge", [False, True], ids=["push", "forge"])
+def test_auto_needs_a_new_claim_for_a_new_commit(has_forge):
+    for stopped in ("commit bug claim", "commit claim pause, resume"):
+        assert judged([stopped, "commit, rest, ci-green"], "auto", has_forge) == ""
+        assert judged([stopped, "commit claim, rest, ci-green"], "auto", has_forge) == "claim"
+
+
+@pytest.mark.quick
 @pytest.mark.certifies(1505)
 @pytest.mark.parametrize("reviews", ["review", "review, review", "review, rest"])
 def test_a_person_is_told_at_once_after_a_dismissal(reviews):

@@ -238,6 +238,7 @@ IN_DOUBT = (
     "tests/checks/test_histories.py"
     "::test_a_yes_that_words_have_put_in_doubt_merges_nothing_once_they_are_read"
 )
+NEW_CLAIM = "tests/checks/test_histories.py::test_auto_needs_a_new_claim_for_a_new_commit"
 HISTORY = "tests/checks/test_histories.py::test_work_is_merged_if_and_only_if_it_has_a_reason"
 
 
@@ -247,7 +248,7 @@ def a_pause_ends_the_claim(patch: Patches) -> None:
     patch.set(transitions, "PAUSED", "")
 
 
-@TIER.fault(f"{HISTORY}[auto-push]", lines=(1311,))
+@TIER.fault(f"{NEW_CLAIM}[push]", lines=(1311,))
 def a_claim_outlasts_a_new_commit(patch: Patches) -> None:
     """The remains of an agent that has given up are merged."""
     after(patch, inputs.Pushed, lambda old, new: replace(new, claim=old.claim and new.head))
