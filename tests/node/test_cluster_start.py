@@ -30,7 +30,7 @@ def lose_first_answer(monkeypatch, verb):
     def lossy(self, subject, body=b"", reply="", headers=None):
         if subject.startswith(start) and not lost:
             lost.append(subject)
-            reply = "_INBOX.nobody"
+            reply = "_INBOX.unsubscribed"  # the client does not receive this subject
         return send(self, subject, body, reply, headers)
 
     monkeypatch.setattr(NatsConnection, "send", lossy)
