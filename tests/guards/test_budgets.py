@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from collections import Counter
 from datetime import timedelta
 from types import SimpleNamespace
 
@@ -9,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from crewlet.agents.ports import Amount, Quote, Unfinished
+from crewlet.agents.ports import Amount, Quote, Reservation, Unfinished
 from crewlet.company import parse_company
 from crewlet.company.sections.budget import Budget, Limit
 from crewlet.errors import StoreUnavailable, TooExpensive
@@ -95,6 +96,18 @@ async def test_calls_at_once_pass_no_budget_and_the_refused_keep_nothing():
     (made,) = (one for one in results if not isinstance(one, BudgetExhausted))
     await books.settle(made, tokens=1, usd=None)
     assert await books.left("b") == Remaining(99, 0.011)
+
+
+@pytest.mark.parametrize("seat", ["a", ""])
+@pytest.mark.parametrize("period", ["day", "week", "month"])
+@pytest.mark.parametrize("tight", ["100 tokens", "0.01 USD"])
+@virtual
+async def test_one_tight_limit_among_several_stops_calls_at_once(seat, period, tight):
+    limits = {"day": "9 USD", "week": "9000 tokens", "month": "99 USD"} | {period: tight}
+    books = await Books.new(parse_company(f"{{name: A, budget: {limits}, roles: [{{name: A}}]}}"))
+    calls = (books.ask(seat, 50, 0.005) for _ in range(5))
+    results = await asyncio.gather(*calls, return_exceptions=True)
+    assert Counter(map(type, results)) == {Reservation: 2, BudgetExhausted: 3}
 
 
 @virtual
