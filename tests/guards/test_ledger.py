@@ -85,6 +85,22 @@ async def test_an_owner_that_saves_reads_misses_no_finished_trigger(kind):
     assert [row.turn_id for row in rows.values()] == ["t1"] * 5 + ["t2"]
 
 
+@pytest.mark.parametrize("owners", ["aba", "abab", "abca", "aaba"])
+@pytest.mark.parametrize("turns", [1, 3, 5])
+@virtual
+async def test_a_seat_that_returns_to_a_node_repeats_no_turn_from_elsewhere(owners, turns):
+    store = Listed()
+    nodes = {name: Ledger(store) for name in owners}
+    finished = []
+    for epoch, owner in enumerate(owners, 1):
+        fence = Fence("seat:dev", epoch, epoch)
+        for _ in range(turns):
+            new = f"task {len(finished)}"
+            assert list(await nodes[owner].worked("dev", [*finished, new], fence)) == finished
+            await record(nodes[owner], new, fence=fence)
+            finished.append(new)
+
+
 @virtual
 async def test_an_unexplained_conflict_is_no_completion():
     store = Rows()
