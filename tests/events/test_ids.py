@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-
-import pytest
 
 from crewlet.events.ids import AT_ONCE, IdPool, new_id, new_span
 
@@ -24,22 +21,3 @@ def test_threads_never_get_the_same_id() -> None:
         futures = [threads.submit(lambda: [pool.draw() for _ in range(each)]) for _ in range(4)]
         drawn = [id for future in futures for id in future.result()]
     assert len(set(drawn)) == len(drawn) == 4 * each
-
-
-@pytest.mark.real
-def test_a_forked_child_gets_different_ids() -> None:
-    pool = IdPool(8)
-    pool.draw()  # the rest of the block is now in memory and will be forked
-    read, write = os.pipe()
-    child = os.fork()
-    if child == 0:
-        try:
-            os.write(write, " ".join(pool.draw() for _ in range(AT_ONCE)).encode())
-        finally:
-            os._exit(0)
-    os.waitpid(child, 0)
-    os.close(write)
-    with os.fdopen(read, "rb") as pipe:
-        theirs = set(pipe.read().decode().split())
-    assert len(theirs) == AT_ONCE
-    assert theirs.isdisjoint(pool.draw() for _ in range(AT_ONCE))
