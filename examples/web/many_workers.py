@@ -7,7 +7,7 @@ from fastapi import FastAPI, HTTPException
 from crewlet import AsyncClient
 from crewlet.errors import CrewletError, PublishUnknown
 
-client = AsyncClient(*os.environ.get("NODE_FOLDERS", ".crewlet").split())
+client = AsyncClient(*os.environ.get("NODE_FOLDERS", "data").split())
 app = FastAPI()
 
 

@@ -15,7 +15,8 @@ async def shout(turn: Turn) -> str:
     return turn.text.upper()
 
 
-node = Node(parse_company("{name: Acme, roles: [{name: dev}]}"), turn=shout, web=False)
+company = parse_company("{name: Shout, roles: [{name: dev}]}")
+node = Node(company, turn=shout, data="shout", web=False)
 
 
 async def end_with_the_node() -> None:

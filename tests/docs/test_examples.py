@@ -65,6 +65,18 @@ def test_each_example_with_a_repository_has_the_closed_sandbox():
     assert [name for name, one in found if None in (one.get("network"), one.get("read"))] == []
 
 
+@pytest.mark.quick
+def test_no_example_program_opens_the_data_folder_of_a_real_company():
+    programs = [path.read_text() for path in ROOT.glob("examples/**/*.py")]
+    for path in (ROOT / "README.md", *ROOT.glob("docs/**/*.md")):
+        programs += re.findall(r"```python\n(.*?)```", path.read_text(), re.S)
+    text = "\n".join(programs)
+    nodes = re.findall(r"\bNode\(.*", text)
+    assert len(nodes) >= 6
+    assert [line for line in nodes if "data=" not in line] == []
+    assert re.findall(r'(?:Node|Client)\(.*"\.crewlet".*', text) == []
+
+
 @pytest.mark.real
 def test_the_example_of_the_queue_runs(capsys):
     exec(first_block("docs/internals/queue.md", "python"), {})

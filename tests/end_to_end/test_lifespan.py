@@ -56,10 +56,10 @@ def test_each_start_of_a_node_works_like_the_first(tmp_path, one_loop):
 
 
 def test_a_drain_ends_the_guides_server_and_its_waiting_calls(tmp_path):
-    node = AdminClient(tmp_path / ".crewlet")
+    node = AdminClient(tmp_path / "shout")
     with ThreadPoolExecutor() as pool, serving(tmp_path, "uvicorn one_worker:app --fd {fd}") as web:
         assert put(web, "1", "a") == "A"
-        server = psutil.Process(int((tmp_path / ".crewlet" / "node.lock").read_text()))
+        server = psutil.Process(int((tmp_path / "shout" / "node.lock").read_text()))
         list(node.call("seat.pause", {"handle": "dev"}))
         waiting = pool.submit(web.put, "/tasks/2", params={"text": "b"}, timeout=40)
         until(lambda: any(seat["waiting"] for seat in node.call("seats")))
