@@ -102,10 +102,14 @@ class Progress:
         line(f"broker       {node.settings.stream.type}, data in {data.resolve()}")
         if secret:
             line(f"secret       {secret}")
+        if activate := _script_off_the_path("activate"):
+            line(f"commands     . {shlex.quote(activate)}")
         if data != USUAL:
             line(f"commands     export CREWLET_DATA={shlex.quote(str(data.resolve()))}")
         first = company.agents()[0].handle if agents else "HANDLE"
-        line(f"try          crewlet chat {first} | crewlet report | crewlet --help")
+        line(f"try          crewlet chat {first}")
+        line("             crewlet report")
+        line("             crewlet --help")
         line("stop         Ctrl-C")
 
     async def old_questions(self) -> None:
@@ -251,15 +255,16 @@ class Progress:
 
     def _how_to_answer(self, words: list[str], other: str = "") -> None:
         data = [] if self._data == USUAL else ["--data", str(self._data.resolve())]
+        program = _script_off_the_path("crewlet") or "crewlet"
         self._console.line(f"          To answer, run this in another terminal{other}:")
-        self._console.line(f"            {shlex.join([_program(), *words, *data])}")
+        self._console.line(f"            {shlex.join([program, *words, *data])}")
 
 
-def _program() -> str:
-    """Return how to call `crewlet`: after `make up` it is not on the PATH."""
-    script = Path(sys.executable).with_name("crewlet")
+def _script_off_the_path(name: str) -> str:
+    """Return a script of this environment if `crewlet` is not on the PATH, as after `make up`."""
+    script = Path(sys.executable).with_name(name)
     if shutil.which("crewlet") or not script.exists():
-        return "crewlet"
+        return ""
     return os.path.relpath(script) if script.parent.parent.parent == Path.cwd() else str(script)
 
 
