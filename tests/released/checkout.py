@@ -14,7 +14,8 @@ RELEASE_WITH_PEOPLE = "f4d34cd1"
 WITH_MERGES = "078e6b54"
 WITH_LANDINGS = "e80f399e"
 WITH_CALLS = "b84c956c"
-LAST_RELEASE = "dc2a5e92"
+WITH_CLIENTS = "dc2a5e92"
+LAST_RELEASE = "5837f805"
 ROOT = Path(__file__).parents[2]
 
 # The finder of an editable install supplies the subpackages that the checkout lacks, which

@@ -14,6 +14,7 @@ from tests.released.checkout import (
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
     WITH_CALLS,
+    WITH_CLIENTS,
     WITH_LANDINGS,
     WITH_MERGES,
     checkout,
@@ -28,7 +29,8 @@ LATER = (
     ("078e6b54", WITH_MERGES, "merges"),
     ("e80f399e", WITH_LANDINGS, "landings"),
     ("0.5", WITH_CALLS, "calls"),
-    ("0.6", LAST_RELEASE, "clients"),
+    ("0.6", WITH_CLIENTS, "clients"),
+    ("0.6.1", LAST_RELEASE, "hosts"),
 )
 """The version, commit and program of each release after the first. 0.3.1 and 0.4.0 go by their
 commits."""

@@ -39,7 +39,8 @@ def names_of(version: str) -> dict[str, dict[str, str]]:
 
 
 RELEASES = [
-    names_of(version) for version in ("0.1", "0.2", "0.3", "078e6b54", "e80f399e", "0.5", "0.6")
+    names_of(version)
+    for version in ("0.1", "0.2", "0.3", "078e6b54", "e80f399e", "0.5", "0.6", "0.6.1")
 ]
 RELEASED: dict[str, dict[str, str]] = {}
 for release in RELEASES:

@@ -16,6 +16,7 @@ from tests.released.checkout import (
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
     WITH_CALLS,
+    WITH_CLIENTS,
     WITH_LANDINGS,
     WITH_MERGES,
     checkout,
@@ -65,7 +66,8 @@ def test_a_signature_that_refuses_a_released_call_is_found(current, fits):
 @pytest.mark.parametrize(
     ("version", "commit"),
     [
-        ("0.6", LAST_RELEASE),
+        ("0.6.1", LAST_RELEASE),
+        ("0.6", WITH_CLIENTS),
         ("0.5", WITH_CALLS),
         ("e80f399e", WITH_LANDINGS),
         ("078e6b54", WITH_MERGES),

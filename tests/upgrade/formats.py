@@ -10,6 +10,7 @@ from tests.released.checkout import (
     RELEASE,
     RELEASE_WITH_PEOPLE,
     WITH_CALLS,
+    WITH_CLIENTS,
     WITH_LANDINGS,
     WITH_MERGES,
 )
@@ -31,6 +32,7 @@ FORMATS = [
     StorageFormat(number=3, commit=WITH_MERGES, protocol=3),
     StorageFormat(number=3, commit=WITH_LANDINGS, protocol=3),
     StorageFormat(number=3, commit=WITH_CALLS, protocol=3),
+    StorageFormat(number=3, commit=WITH_CLIENTS, protocol=3),
     StorageFormat(number=3, commit=LAST_RELEASE, protocol=3),
 ]
 

@@ -14,6 +14,7 @@ from tests.released.checkout import (
     RELEASE_WITH_PEOPLE,
     ROOT,
     WITH_CALLS,
+    WITH_CLIENTS,
     WITH_LANDINGS,
     WITH_MERGES,
     checkout,
@@ -128,7 +129,8 @@ def test_a_killed_data_folder_and_its_backup_open_whole(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "commit", [RELEASE_WITH_PEOPLE, WITH_MERGES, WITH_LANDINGS, WITH_CALLS, LAST_RELEASE]
+    "commit",
+    [RELEASE_WITH_PEOPLE, WITH_MERGES, WITH_LANDINGS, WITH_CALLS, WITH_CLIENTS, LAST_RELEASE],
 )
 def test_the_stores_and_the_running_program_of_a_release_go_on(tmp_path, commit):
     released = environment(checkout(tmp_path / "code", commit))
@@ -149,7 +151,9 @@ def test_the_stores_and_the_running_program_of_a_release_go_on(tmp_path, commit)
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("commit", [WITH_MERGES, WITH_LANDINGS, WITH_CALLS, LAST_RELEASE])
+@pytest.mark.parametrize(
+    "commit", [WITH_MERGES, WITH_LANDINGS, WITH_CALLS, WITH_CLIENTS, LAST_RELEASE]
+)
 def test_the_verdicts_requests_and_checkouts_of_a_release_go_on(tmp_path, commit):
     released = environment(checkout(tmp_path / "code", commit))
     today = {**os.environ, "PYTHONPATH": str(ROOT)}

@@ -1,4 +1,4 @@
-"""Today's code goes on with the formats that 0.5.0 has brought, as it and 0.6.0 wrote them."""
+"""Today's code goes on with the formats that 0.5.0 has brought, as each release since wrote them."""
 
 # ruff: noqa: F401 - these tests run again, on the data of this file's `old`
 import subprocess
@@ -10,7 +10,14 @@ from tests.checks.shop import claim, work
 from tests.checks.test_upgrade import ASK
 from tests.forge.rig import HURRIED, on_github
 from tests.forge.team import working
-from tests.released.checkout import LAST_RELEASE, ROOT, WITH_CALLS, checkout, environment
+from tests.released.checkout import (
+    LAST_RELEASE,
+    ROOT,
+    WITH_CALLS,
+    WITH_CLIENTS,
+    checkout,
+    environment,
+)
 from tests.stories.test_latest_word import is_asked, opened
 from tests.upgrade.test_landings import (
     test_an_issue_keeps_its_item_and_its_pull_request,
@@ -28,7 +35,7 @@ from tests.upgrade.test_reasons import (
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 
 
-@pytest.fixture(scope="module", params=[WITH_CALLS, LAST_RELEASE])
+@pytest.fixture(scope="module", params=[WITH_CALLS, WITH_CLIENTS, LAST_RELEASE])
 def old(request, tmp_path_factory):
     return checkout(tmp_path_factory.mktemp("code"), request.param)
 

@@ -9,6 +9,7 @@ from tests.released.checkout import (
     LAST_RELEASE,
     ROOT,
     WITH_CALLS,
+    WITH_CLIENTS,
     WITH_LANDINGS,
     checkout,
     environment,
@@ -33,7 +34,7 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.parametrize("commit", [WITH_LANDINGS, WITH_CALLS, LAST_RELEASE])
+@pytest.mark.parametrize("commit", [WITH_LANDINGS, WITH_CALLS, WITH_CLIENTS, LAST_RELEASE])
 def test_named_tasks_pass_through_a_release(tmp_path, commit):
     code = {"old": checkout(tmp_path / "code", commit), "new": ROOT}
 

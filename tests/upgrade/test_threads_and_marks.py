@@ -17,7 +17,7 @@ from tests.end_to_end.harness import until
 from tests.end_to_end.test_fleet_slips import ALL, fleet
 from tests.forge.rig import HURRIED, on_github
 from tests.forge.team import working
-from tests.released.checkout import LAST_RELEASE, checkout, environment
+from tests.released.checkout import LAST_RELEASE, WITH_CLIENTS, checkout, environment
 from tests.stories.test_latest_word import is_asked
 from tests.upgrade.test_comments import AGAIN, as_ada
 from tests.upgrade.test_landings import upgrade
@@ -66,7 +66,7 @@ for value in (stored.encode(row), *map(msgspec.json.encode, (link, wording))):
 
 @pytest.fixture(scope="module")
 def old(tmp_path_factory):
-    return checkout(tmp_path_factory.mktemp("code"), LAST_RELEASE)
+    return checkout(tmp_path_factory.mktemp("code"), WITH_CLIENTS)
 
 
 def test_each_new_field_is_kept_when_its_row_is_written_again(old):
@@ -158,7 +158,10 @@ def start_old_fleet(fleet, *numbers):
 
 
 @pytest.mark.certifies(1610)
-def test_members_keep_their_marks_through_a_rolling_upgrade(old, fleet, monkeypatch):
+@pytest.mark.parametrize("commit", [WITH_CLIENTS, LAST_RELEASE])
+def test_members_keep_their_marks_through_a_rolling_upgrade(commit, fleet, monkeypatch, tmp_path):
+    old = checkout(tmp_path / "code", commit)
+
     def marks():
         names = ("stream/member.json", "last-start.txt")
         return [(fleet.data(n) / name).read_text() for n in ALL for name in names]
