@@ -15,6 +15,7 @@ import msgspec
 from actors.admin.protocol import MAX_FRAME_BYTES
 from crewlet import network
 from crewlet.client.transport import Cause, Miss, Reply, Verb, miss_of
+from crewlet.events.trace import current_headers
 
 CONNECT_S: Final = 2.5
 
@@ -94,7 +95,7 @@ class HttpTransport:
             "POST",
             f"{self.name}/acts/{verb}",
             content=msgspec.json.encode(args),
-            headers={**self._headers, "content-type": "application/json"},
+            headers={**self._headers, **current_headers(), "content-type": "application/json"},
             extensions=limits,
         )
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
 from actors.admin import AdminClient, CallFailed, NoAnswer, NotRunning
 from crewlet.client.transport import Cause, Miss, Reply, Verb, miss_of
+from crewlet.events.trace import current_headers
 
 _ERRORS: Final = (CallFailed, NoAnswer, NotRunning, OSError)
 
@@ -18,16 +20,40 @@ class SocketTransport:
         self._admin = AdminClient(self.name)
 
     def call(self, verb: Verb, args: Mapping[str, Any], within_s: float) -> Reply:
+        deadline = time.monotonic() + within_s
+        reply = self._call(verb, _with_trace(verb, args), within_s)
+        if _refuses_trace(reply):
+            return self._call(verb, args, deadline - time.monotonic())
+        return reply
+
+    async def acall(self, verb: Verb, args: Mapping[str, Any], within_s: float) -> Reply:
+        deadline = time.monotonic() + within_s
+        reply = await self._acall(verb, _with_trace(verb, args), within_s)
+        if _refuses_trace(reply):
+            return await self._acall(verb, args, deadline - time.monotonic())
+        return reply
+
+    def _call(self, verb: Verb, args: Mapping[str, Any], within_s: float) -> Reply:
         try:
             return list(self._admin.call(verb, args, within_s=within_s))
         except _ERRORS as error:
             return _miss(error)
 
-    async def acall(self, verb: Verb, args: Mapping[str, Any], within_s: float) -> Reply:
+    async def _acall(self, verb: Verb, args: Mapping[str, Any], within_s: float) -> Reply:
         try:
             return await self._admin.acall(verb, args, within_s=within_s)
         except _ERRORS as error:
             return _miss(error)
+
+
+def _with_trace(verb: Verb, args: Mapping[str, Any]) -> Mapping[str, Any]:
+    """The socket has no headers, so the trace is an argument."""
+    return {**args, **current_headers()} if verb == "send" else args
+
+
+def _refuses_trace(reply: Reply) -> bool:
+    """A node before 0.7.0 does, and stores nothing. Only msgspec's text names the argument."""
+    return isinstance(reply, Miss) and "unknown field `traceparent`" in reply.reason
 
 
 def _miss(error: Exception) -> Miss:

@@ -82,6 +82,12 @@ class Trace(Struct, frozen=True):
         return f"00-{self.trace_id}-{self.span_id}-{'01' if self.sampled else '00'}"
 
 
+def current_headers() -> dict[str, str]:
+    """The `traceparent` by which another process continues the open span. Empty if none is open."""
+    context = otel.get_current_span().get_span_context()
+    return {"traceparent": Trace.of(context).traceparent} if context.is_valid else {}
+
+
 def context_without_span() -> Context:
     """A copy of the caller's context variables, for work that outlives the caller's span."""
     context = copy_context()

@@ -37,6 +37,7 @@ def new_task(
     conversation: str = "",
     by_machine: bool = False,
     id: str | None = None,
+    traceparent: str = "",
 ) -> Event:
     """Build a task's event. Raises NodeRefused for a wrong seat or argument.
 
@@ -53,7 +54,7 @@ def new_task(
         types.TASK_ASSIGNED,
         id="" if id is None else named_id(handle, id),
         at=core.clock.now(),
-        trace=Trace.below_current(),
+        trace=Trace.joined(traceparent) if traceparent else Trace.below_current(),
         source=sender,
         payload={"recipient_handle": handle, **place},
         body=TaskAssigned(handle=handle, text=text, sender=sender, by_machine=by_machine or UNSET),

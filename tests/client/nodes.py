@@ -26,6 +26,8 @@ async def turn(turn):
         print(turn.text[:80], file=calls)
     while turn.text.startswith("wait") and not (HERE / turn.text).exists():
         await asyncio.sleep(0.02)
+    if turn.text == "trace":
+        return turn.traceparent
     return Abandon("no such order") if turn.text == "give up" else turn.text[:80].upper()
 """
 

@@ -1,0 +1,93 @@
+"""A turn belongs to the trace of the program that called it."""
+
+import asyncio
+import subprocess
+import sys
+
+import httpx
+import pytest
+from opentelemetry import trace
+from opentelemetry.trace import NonRecordingSpan, SpanContext, TraceFlags
+
+from crewlet import AsyncClient, Client, Node
+from crewlet.company import parse_company
+from tests.client.nodes import serving
+from tests.client.test_on_a_node import all_clients, check_calls
+from tests.released.checkout import checkout, environment
+
+pytestmark = pytest.mark.real
+
+TRACE, SPAN = "1f" * 16, "2e" * 8
+WITHOUT_TRACES = "5837f805"
+
+
+@pytest.fixture(scope="module")
+def served(tmp_path_factory):
+    with serving(tmp_path_factory.mktemp("node")) as served:
+        yield served
+
+
+def open_span(flags=1):
+    context = SpanContext(int(TRACE, 16), int(SPAN, 16), False, TraceFlags(flags))
+    return trace.use_span(NonRecordingSpan(context))
+
+
+def post(served, traceparent, body):
+    headers = {"authorization": f"Bearer {served.token}", "traceparent": traceparent}
+    return httpx.post(f"{served.http}/acts/send", json=body, headers=headers, timeout=60)
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("flags", [0, 1])
+def test_a_turn_has_the_callers_trace_and_sampling_and_the_next_call_does_not(served, flags):
+    for client in all_clients(served):
+        with open_span(flags):
+            _, trace_id, _, sampled = client.request("dev", "trace").split("-")
+        assert (trace_id, int(sampled)) == (TRACE, flags)
+        assert TRACE not in client.request("dev", "trace")
+
+
+def test_the_callers_span_is_the_parent_of_the_task(tmp_path):
+    async def main():
+        company = parse_company("{name: Acme, roles: [{name: dev}]}")
+        async with Node(company, turn=lambda turn: None, data=tmp_path, web=False) as node:
+            events = {}
+            node.queue.add_listener(lambda topic, event: events.update({event.id: event}))
+            with open_span():
+                sent = await AsyncClient(tmp_path).send("dev", "hi")
+            assert events[sent.event_id].trace.parent_span_id == SPAN
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("header", "is_joined"),
+    [
+        (f"00-{TRACE}-{SPAN}-01", True),
+        (f"01-{TRACE}-{SPAN}-01-more", True),
+        (f"00-{TRACE}-{'0' * 16}-01", False),
+        (TRACE * 100, False),
+    ],
+    ids=["valid", "later version", "no span", "garbage"],
+)
+def test_a_valid_header_is_joined_and_another_is_ignored(served, header, is_joined):
+    id = header[:60]
+    assert post(served, header, {"handle": "dev", "text": "trace", "id": id}).is_success
+    assert (TRACE in Client(served.socket).request("dev", "", id=id)) == is_joined
+    assert post(served, header, ["dev"]).status_code == 400
+
+
+def test_a_node_of_0_6_1_runs_a_traced_call_once(tmp_path):
+    code = environment(checkout(tmp_path / "code", WITHOUT_TRACES))
+    with serving(tmp_path / "node", code) as old, open_span():
+        check_calls(old)
+
+
+def test_a_client_of_0_6_1_is_served(tmp_path, served):
+    code = environment(checkout(tmp_path, WITHOUT_TRACES))
+    program = "from crewlet import Client; print(Client(input(), token=input()).request('dev','a'))"
+    for address in (served.socket, served.http):
+        given = f"{address}\n{served.token}\n".encode()
+        assert subprocess.check_output([sys.executable, "-c", program], input=given, env=code) == (
+            b"A\n"
+        )
