@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -34,6 +33,7 @@ from crewlet.cli.runner import run_in, say
 from crewlet.cli.schedule import schedule
 from crewlet.cli.seat import seat, seats
 from crewlet.cli.send import chat, send
+from crewlet.cli.shell_words import split_words
 from crewlet.cli.skill import skill
 from crewlet.cli.spend import spend
 from crewlet.cli.todo import answer, approve, refuse, todo
@@ -97,6 +97,12 @@ OPERATING: Final = (
 )
 """The commands that send requests to a node, in the order that `help` lists them."""
 
+OUTSIDE: Final = (
+    "up init demo doctor secret service check schema shell backup restore eval mcp simulate "
+    "version completion"
+)
+"""The other commands of `crewlet`, which the shell does not run."""
+
 LEAVE: Final = ("exit", "quit")
 HELP: Final = "help"
 
@@ -114,10 +120,9 @@ def run_line(line: str, form: str = "table") -> int | None:
     never evaluated or passed to a system shell.
     """
     try:
-        words = shlex.split(line, comments=True)
+        words = split_words(line)
     except ValueError as error:
-        fault = "unclosed quote" if "quotation" in str(error) else "trailing backslash"
-        return say(f"incomplete line: {fault}", USAGE)
+        return say(str(error), USAGE)
     if words[:1] == ["crewlet"]:
         words = words[1:] or [HELP]
     if not words:
@@ -127,7 +132,7 @@ def run_line(line: str, form: str = "table") -> int | None:
     if words[0] == HELP:
         return _help([word for word in words[1:] if word != "--all"])
     if below(console, words[0]) is None:
-        return _unknown(words[0], list(console.commands))
+        return _unknown(words[0], console)
     return run_in(console, words, _defaults(console, form))
 
 
@@ -148,9 +153,10 @@ def find(words: Sequence[str]) -> tuple[click.Command, Sequence[str]]:
 
 def _help(words: Sequence[str]) -> int:
     found, rest = find(words)
+    if rest and isinstance(found, click.Group):
+        return _unknown(rest[0], found)
     if rest:
-        known = found.commands if isinstance(found, click.Group) else {}
-        return _unknown(rest[0], list(known)) if known else _help(words[: -len(rest)])
+        return _help(words[: -len(rest)])
     if found is console:
         click.echo(_overview())
     else:
@@ -173,5 +179,7 @@ def _overview() -> str:
     return "\n".join(lines)
 
 
-def _unknown(word: str, known: Sequence[str]) -> int:
-    return say(unknown(word, known), USAGE)
+def _unknown(word: str, group: click.Group) -> int:
+    if group is console and word in OUTSIDE.split():
+        return say(f"run `crewlet {word}` outside this shell", USAGE)
+    return say(unknown(word, list(group.commands), groups.with_nouns(group, word)), USAGE)

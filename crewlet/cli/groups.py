@@ -78,11 +78,16 @@ def find(root: click.Command, words: Sequence[str]) -> tuple[click.Command, Sequ
     return root, ()
 
 
-def unknown(word: str, known: Sequence[str]) -> str:
-    """Return the message for a word that is not a command."""
+def with_nouns(group: click.Group, verb: str) -> list[str]:
+    """Return the commands whose second word is `verb`, such as `seat pause` for `pause`."""
+    return [f"{noun} {verb}" for noun, command in group.commands.items() if below(command, verb)]
+
+
+def unknown(word: str, known: Sequence[str], meant: Sequence[str] = ()) -> str:
+    """Return the message for a word that is not a command. It suggests `meant` or similar words."""
     import difflib
 
-    near = difflib.get_close_matches(word, known, n=3)
+    near = meant[:3] or difflib.get_close_matches(word, known, n=3)
     hint = f"did you mean {' or '.join(near)}? " if near else ""
     hint = f"{HINTS[word]}; " if word in HINTS else hint
     return f"unknown command {word[:40]!r}; {hint}`help --all` lists them"

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import signal
 import sys
 from collections.abc import Iterable, Iterator
@@ -51,7 +52,7 @@ def shell(context: click.Context, lines: tuple[str, ...], data: Path, out: Outpu
     """
     with _line_defaults(data, context.meta.get(ON)):
         if lines:
-            return _script((line for text in lines for line in text.splitlines()), out.format)
+            return _script(re.split(r"[\r\n]", "\n".join(lines)), out.format)
         if not sys.stdin.isatty():
             return _script(sys.stdin, out.format)
         return _prompt(data, context.meta.get(ON), out.format)

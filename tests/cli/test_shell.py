@@ -79,8 +79,8 @@ def test_a_script_comes_from_a_pipe(operated: Running, shell: Shell):
     [
         ("seets", "did you mean seats"),
         ("__import__('os')", "unknown command"),
-        ("up", "unknown command"),
-        ("shell", "unknown command"),
+        ("up", "outside this shell"),
+        ("shell", "outside this shell"),
         ("seat hold 'dev", "unclosed quote"),
         ("seat hold dev \\", "trailing backslash"),
         ("!ls", "unknown command"),
