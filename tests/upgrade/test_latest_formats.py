@@ -1,4 +1,4 @@
-"""Today's code goes on with the formats that 0.5.0 has brought, as each release since wrote them."""
+"""Today's code goes on with the formats that 0.5.0 has brought, as each release wrote them."""
 
 # ruff: noqa: F401 - these tests run again, on the data of this file's `old`
 import subprocess
