@@ -13,12 +13,13 @@ from msgspec import Struct, structs
 import crewlet.company.env_file as env_file
 from crewlet.company.keys import COMPANY_SECTIONS
 from crewlet.company.model import FIELDS, Company
+from crewlet.company.node_file import NODE_SECTIONS
 from crewlet.company.problems import FileRefused, Mark, Problem, Report
 from crewlet.company.reader import SectionReader, SectionValues
 from crewlet.company.references import Reference, references
 from crewlet.company.sections.directory import Directory
 from crewlet.company.sections.seats import build_units, place_roles
-from crewlet.company.yaml import LIBYAML_ABOVE, MAX_BYTES, Table, blame_odd_spaces, read_yaml
+from crewlet.company.yaml import LIBYAML_ABOVE, Table, blame_odd_spaces, read_source, read_yaml
 
 
 class CompanyFile(Struct, frozen=True):
@@ -80,21 +81,13 @@ def check_text(
     return read_company(text, Report(name), env).report.problems
 
 
-def read_source(path: Path, report: Report) -> bytes | None:
-    """Read at most MAX_BYTES + 1 bytes. If reading fails, report it and return None."""
-    try:
-        with path.open("rb") as file:
-            return file.read(MAX_BYTES + 1)
-    except OSError as error:
-        report.add(Mark(), "", f"the file can't be read: {error.strerror or error}")
-    except ValueError:
-        report.add(Mark(), "", "the file can't be read: the path is not valid")
-    return None
-
-
 def _parse(text: str | bytes, report: Report, env: Mapping[str, str]) -> CompanyFile:
     table = read_yaml(text, report)
     if table is None:
+        return CompanyFile(None, report)
+    if _is_node_file(table):
+        way = "give it with `--node`, as in `crewlet up COMPANY.yaml --node NODE.yaml`"
+        report.add(Mark(), "", f"this is a node file, not a company file: {way}")
         return CompanyFile(None, report)
     record = SectionReader(COMPANY_SECTIONS, env, report, _app_names(table)).record(
         table, "company"
@@ -103,6 +96,12 @@ def _parse(text: str | bytes, report: Report, env: Mapping[str, str]) -> Company
     kept = text if isinstance(text, str) else text.decode("utf-8-sig", "replace")
     company = structs.replace(_build(record, directory), source_text=kept.removeprefix("\ufeff"))
     return CompanyFile(company, report, references(record, directory))
+
+
+def _is_node_file(table: Table) -> bool:
+    """Whether it has a key that only node files have, and none that only company files have."""
+    written = {key.text for key, _ in table.entries}
+    return written & set(NODE_SECTIONS["node file"]) > written & set(COMPANY_SECTIONS["company"])
 
 
 def _app_names(company: Table) -> list[str]:

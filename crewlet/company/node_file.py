@@ -19,7 +19,6 @@ from actors.machines.timing import LONGEST_TTL_S, Timing, scaled
 from crewlet.broker import settings as stream
 from crewlet.broker.settings import LEAF_SECRET_VARIABLE, SECRET_VARIABLE, StreamSettings
 from crewlet.company.key import Key, Section
-from crewlet.company.load import read_source
 from crewlet.company.problems import FileRefused, Mark, Problem, Report, shown
 from crewlet.company.reader import SectionReader, SectionValues, is_filter
 from crewlet.company.sign_in import (
@@ -32,7 +31,7 @@ from crewlet.company.sign_in import (
     sign_in_faults,
 )
 from crewlet.company.stream_keys import STREAM_SECTIONS
-from crewlet.company.yaml import blame_odd_spaces, read_yaml
+from crewlet.company.yaml import blame_odd_spaces, read_source, read_yaml
 from crewlet.errors import ConfigError
 from crewlet.topics import is_handle
 
@@ -406,6 +405,10 @@ def read_node_settings(
         return None
     settings = None
     if (table := read_yaml(source, report, may_be_empty=True)) is not None:
+        written = {key.text for key, _ in table.entries}
+        if "name" in written and written & {"roles", "units"}:
+            report.add(Mark(), "", "this is a company file, not a node file: leave out `--node`")
+            return None
         record = SectionReader(NODE_SECTIONS, env, report).record(table, "node file")
         settings = _settings(record, env, report)
     blame_odd_spaces(source, report)

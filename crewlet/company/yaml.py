@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import islice
+from pathlib import Path
 from typing import Final, NoReturn, Protocol, TypeAlias
 
 import msgspec
@@ -90,6 +91,18 @@ class _Position(Protocol):
 
 class _Refused(Exception):
     """Parsing cannot continue. The reason is in the report."""
+
+
+def read_source(path: Path, report: Report) -> bytes | None:
+    """Read at most MAX_BYTES + 1 bytes. If reading fails, report it and return None."""
+    try:
+        with path.open("rb") as file:
+            return file.read(MAX_BYTES + 1)
+    except OSError as error:
+        report.add(Mark(), "", f"the file can't be read: {error.strerror or error}")
+    except ValueError:
+        report.add(Mark(), "", "the file can't be read: the path is not valid")
+    return None
 
 
 def read_yaml(source: str | bytes, report: Report, *, may_be_empty: bool = False) -> Table | None:

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from actors.syscalls import flush_to_disk
 from crewlet import disk
-from crewlet.company.load import read_source
 from crewlet.company.problems import Report
+from crewlet.company.yaml import read_source
 
 
 def is_writable(path: Path) -> bool:
