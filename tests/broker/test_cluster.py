@@ -340,6 +340,28 @@ def test_a_server_with_a_duplicate_name_is_refused_before_it_starts(
 
 @pytest.mark.real
 @pytest.mark.certifies(9)
+def test_two_servers_of_one_name_that_start_together_do_not_both_run(tmp_path: Path) -> None:
+    ports = free_ports(3)
+    peers = tuple(f"127.0.0.1:{port}" for port in ports)
+
+    def server(port: int) -> EmbeddedServer:
+        settings = ClusterSettings(name="test", port=port, peers=peers, secret=SECRET)
+        return EmbeddedServer(tmp_path / str(port), member=membership(settings, "node-0"))
+
+    async def play() -> None:
+        both = [server(port) for port in ports[:2]]
+        try:
+            ends = await asyncio.gather(*(one.start() for one in both), return_exceptions=True)
+            assert any("already called 'node-0'" in str(end) for end in ends)
+            assert sum(one.pid is not None for one in both) < 2
+        finally:
+            await asyncio.gather(*(one.stop() for one in both))
+
+    asyncio.run(play())
+
+
+@pytest.mark.real
+@pytest.mark.certifies(9)
 def test_a_member_refuses_the_folder_of_a_single_server(tmp_path: Path) -> None:
     """The cluster would start without the data in that folder."""
 

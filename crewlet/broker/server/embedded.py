@@ -230,6 +230,8 @@ class EmbeddedServer:
             self._program = server_files.find_program()
             await server_files.check_version(self._program)
             await self._spawn(self._plan.wanted_port)
+            if (member := self._plan.member) is not None and member.routed:
+                await refuse_namesake(member, self.url)
         except BaseException:
             await self._end()
             raise
