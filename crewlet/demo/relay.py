@@ -13,6 +13,10 @@ import structlog
 from crewlet.demo.board import Board, Json, Refused
 from crewlet.demo.deliveries import describe
 from crewlet.demo.webhooks import post
+from crewlet.demo.work_script import DOCS_ITEM
+from crewlet.errors import CrewletError
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.service import StateLogService
 
 COMPANY: Final = Path(__file__).with_name("agents.yaml")
 NAME: Final = "Octo Works"
@@ -31,6 +35,21 @@ def variables(data: Path) -> dict[str, str]:
         "CREWLET_DEMO_SERVER": str(Path(__file__).with_name("board_server.py")),
         "CREWLET_DEMO_BOARD": str((data / BOARD).absolute()),
     }
+
+
+async def ran_elsewhere(logs: StateLogService, data: Path) -> bool:
+    """Whether the tracker has the story's item, although this folder's board has no story.
+
+    The board is a file, so neither a backup nor another member of a fleet has it."""
+    from crewlet.features.tracker import queries, questions
+
+    if Board(data / BOARD).actions() or all(domain.name != TRACKER for domain in logs.domains()):
+        return False
+    try:
+        found = await logs.read(questions.LIST, queries.Filter(text=DOCS_ITEM), surface="seat")
+    except CrewletError:
+        return False
+    return any(item.title == DOCS_ITEM for item in found.value.items)
 
 
 class Relay:
