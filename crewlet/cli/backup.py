@@ -40,12 +40,14 @@ _LOGS_ONLY: Final = (
     "was lost. {why}"
 )
 _LOST: Final = """\
-Start this node first, then the fleet's other nodes with empty data folders. A broker that still has
+Start this node first, with the id {node}: under another id, its turns and spend are missing from
+the history. Then start the fleet's other nodes with empty data folders. A broker that still has
 its streams is left as it is. Otherwise this is lost or set back:
 - all that happened after {began}; ask the vendors for later webhooks
 - turns that ran or waited then run again, and may repeat what they have done since
 - money that was spent since then is not counted in the budgets
 - tokens and shares that were revoked and people who were disabled since then are valid again
+- the history of each other node that does not return with its id
 - commits that were not pushed, and the sessions of agent programs"""
 
 
@@ -192,7 +194,7 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
     if manifest.missing:
         _warn(_lacks(manifest))
     if streams:
-        click.echo(_LOST.format(began=f"{manifest.began:%F %T %Z}"), err=True)
+        click.echo(_LOST.format(node=manifest.node, began=f"{manifest.began:%F %T %Z}"), err=True)
         for handle, server in manifest.logins:
             command = f"crewlet tools login {shlex.quote(handle)} {shlex.quote(server)}"
             click.echo(f"- a tool's login: run `{command}`", err=True)

@@ -49,6 +49,10 @@ _URL: Final = re.compile(
 )
 _URL_RULE: Final = "write a scheme, a host and perhaps a path, such as https://example.com/crewlet"
 LONGEST_DRAIN_S: Final = 3600
+_NEEDS_ID: Final = (
+    "each node of a cluster needs a unique id: write `node: {id: ...}`, or set "
+    f"{NODE_ID_VARIABLE}. A node that has run without an id keeps its history only as {NODE_ID}"
+)
 _ID_RULE: Final = "use lower-case letters, digits, '-' and '_', at most 63"
 NODE_ROLES: Final = ("data", "ingress", "seats", "workers")
 """The roles that a node can have. A node that lists none has all of them."""
@@ -102,13 +106,16 @@ class ArtifactSettings(Struct, frozen=True, kw_only=True):
 
 
 class NodeIdentity(Struct, frozen=True, kw_only=True):
-    """A node's id, its limit of concurrent turns, its labels and its roles."""
+    """A node's id, its limit of concurrent turns, its labels and its roles.
+
+    `keeps_default_id` lets a node of a cluster be `node-0`, as writing that id in its file does."""
 
     id: str = NODE_ID
     max_concurrent: int = 16
     labels: Mapping[str, str] = field(default_factory=dict)
     roles: tuple[str, ...] = ()
     max_tool_servers: int = 32
+    keeps_default_id: bool = False
 
 
 class RetentionSettings(Struct, frozen=True, kw_only=True):
@@ -378,8 +385,8 @@ def checked_settings(settings: NodeSettings, *, own_broker: bool = True) -> Node
     if own_broker:
         _check_roles(settings.stream, node.roles)
         stream.checked(settings.stream)
-        if why := _default_id_fault(settings.stream, node.id):
-            raise ConfigError(f"node.id: {why}")
+        if _is_clustered(settings.stream) and node.id == NODE_ID and not node.keeps_default_id:
+            raise ConfigError(f"node.id: {_NEEDS_ID} (in Python, `keeps_default_id=True`)")
     return settings
 
 
@@ -419,9 +426,10 @@ def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> 
     api = record.block("api")
     node = record.record("node") or SectionValues(Mark(), "")
     broker = _stream(record, node.lines("roles"), env, report)
-    name = _node_id(node, env, report)
-    if why := _default_id_fault(broker, name):
-        report.add(node.at("id")[0], "node.id", why)
+    name = _written_id(node, env, report)
+    if _is_clustered(broker) and not name:
+        report.add(node.at("id")[0], "node.id", _NEEDS_ID)
+    keeps_default_id = _is_clustered(broker) and name == NODE_ID
     dashboard = _dashboard(record.record("dashboard"), report)
     artifacts = record.block("artifacts")
     if why := _artifacts_url_fault(artifacts.line("url"), dashboard):
@@ -431,7 +439,7 @@ def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> 
         artifacts=artifacts.onto(ArtifactSettings()),
         stream=broker,
         api=api.onto(ApiSettings()),
-        node=node.onto(NodeIdentity(), id=name),
+        node=node.onto(NodeIdentity(), id=name or NODE_ID, keeps_default_id=keeps_default_id),
         lease=_lease(record, report),
         dashboard=dashboard,
         retention=record.block("retention").onto(RetentionSettings()),
@@ -533,25 +541,21 @@ def _lease(record: SectionValues, report: Report) -> Timing:
         return Timing()
 
 
-def _default_id_fault(settings: StreamSettings, name: str) -> str:
-    """Return an error if a cluster node uses the default id: servers of one name cannot join."""
+def _is_clustered(settings: StreamSettings) -> bool:
+    """Whether the node's server joins others. Servers of one name cannot join."""
     peers = () if settings.cluster is None else settings.cluster.peers
-    if name != NODE_ID or (settings.leaf is None and len(peers) < 2):
-        return ""
-    return (
-        f"each node of a cluster needs a unique id, and {NODE_ID} is the default: write "
-        f"`node: {{id: ...}}`, or set {NODE_ID_VARIABLE}"
-    )
+    return settings.leaf is not None or len(peers) > 1
 
 
-def _node_id(node: SectionValues, env: Mapping[str, str], report: Report) -> str:
+def _written_id(node: SectionValues, env: Mapping[str, str], report: Report) -> str:
+    """Return the id in the file or in the variable; empty if there is none."""
     if node.has("id"):
         name = node.line("id")
         if name and not is_handle(name):
             report.add(*node.at("id"), f"{node.written('id')} is not a valid node id: {_ID_RULE}")
-        return name or NODE_ID
-    name = env.get(NODE_ID_VARIABLE) or NODE_ID
-    if not is_handle(name):
+        return name
+    name = env.get(NODE_ID_VARIABLE, "")
+    if name and not is_handle(name):
         report.add(
             node.mark,
             "node.id",

@@ -193,10 +193,17 @@ def test_a_cluster_member_needs_its_own_id(tmp_path: Path) -> None:
         load_node_settings(written(tmp_path, CLUSTER + "node: {max_concurrent: 4}\n"), env=env)
     named = load_node_settings(written(tmp_path, CLUSTER + "node: {id: n1}\n"), env=env)
     assert named.node.id == "n1"
-    with pytest.raises(ConfigError, match=r"8:12: node\.id: each node"):
-        load_node_settings(written(tmp_path, CLUSTER + "node: {id: node-0}\n"), env=env)
+    with pytest.raises(ConfigError, match=r"node\.id: each node"):
+        load_node_settings(written(tmp_path, CLUSTER), env=env | {"CREWLET_NODE_ID": ""})
     alone = "stream: {cluster: {peers: [a:6222]}}\n"
     assert load_node_settings(written(tmp_path, alone), env=env).node.id == "node-0"
+
+
+@pytest.mark.parametrize(("line", "variable"), [("node: {id: node-0}", ""), ("", "node-0")])
+def test_a_member_may_have_the_default_id_if_it_is_written(tmp_path, line, variable):
+    env = {"B": "b", "CREWLET_CLUSTER_SECRET": "s" * 32, "CREWLET_NODE_ID": variable}
+    settings = load_node_settings(written(tmp_path, CLUSTER + line), env=env)
+    assert checked_settings(settings).node.id == "node-0"
 
 
 MEMBER = StreamSettings(

@@ -15,7 +15,7 @@ from tests.end_to_end.test_examples import ROOT
 from tests.end_to_end.test_web_hosts import kill
 
 ALL = (1, 2, 3)
-FOLDERS = (*ALL, 4, "single", "new-1", "new-2", "new-4")
+FOLDERS = (0, *ALL, 4, "single", "new-1", "new-2", "new-4")
 WAITING = ["t1", "t2", "t3", "t4"]
 
 
@@ -36,7 +36,8 @@ class Fleet:
         for n in ALL:
             text = (ROOT / "examples" / "fleet" / f"node-{n}.yaml").read_text()
             self.file(n).write_text(re.sub(r"630\d", lambda port: ports[port[0]], text))
-        self.file(4).write_text(self.file(3).read_text().replace("node-3", "node-4"))
+        for n in (0, 4):  # each takes the place of node-3
+            self.file(n).write_text(self.file(3).read_text().replace("node-3", f"node-{n}"))
         self.file("single").write_text("node: {id: node-0}")
 
     def file(self, n):

@@ -69,7 +69,8 @@ def check_member(folder: Path, wanted: Mark | None = None) -> None:
         raise BrokerRefused(
             f"{folder} has the data of a standalone broker, and a cluster would start without it: "
             "start the node with its old settings, run `crewlet backup`, and `crewlet restore` "
-            f"that into a new data folder for this member ({GUIDE}#from-one-node-to-a-fleet)"
+            "that into a new data folder, for a member with the node's old id "
+            f"({GUIDE}#from-one-node-to-a-fleet)"
         )
     if found.node and wanted and found != wanted:
         raise BrokerRefused(

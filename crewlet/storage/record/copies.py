@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from pathlib import Path
 from typing import Final
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 import apsw
 
@@ -25,6 +25,14 @@ def copy_day(source: Path, target: Path) -> None:
 def restored_folder(data: Path, node: str) -> Path:
     """Only the node that stored the events may take them: usage is counted for each node."""
     return data / f"{FOLDER}.of-{quote(node, safe='')}"
+
+
+def restored_nodes(data: Path) -> list[str]:
+    """Return the ids whose restored events wait in a folder on which no node has run yet."""
+    if (data / FOLDER).exists():
+        return []
+    prefix = restored_folder(data, "").name
+    return [unquote(path.name.removeprefix(prefix)) for path in sorted(data.glob(f"{prefix}*"))]
 
 
 def take_restored(data: Path, node: str) -> None:
