@@ -85,6 +85,11 @@ def test_the_guides_way_from_a_fleet_to_one_node(fleet):
     fleet.follow_the_guide("From a fleet to one node")
     fleet.check_whole("single")
     assert fleet.nodes["single"].call("alarms") == []
+    single = fleet.nodes["single"]
+    until(lambda: [one["state"] for one in single.call("node.ls")].count("gone") == 2, 120)
+    assert "node-2: it has left" in fleet.cli("spend", "--data", "single", code=4)
+    (alarm,) = single.call("alarms")
+    assert "does not need node-2, node-3" in alarm["fix"] and "start" not in alarm["fix"]
     assert "runs_alone" not in fleet.companies["single"].log.read_text()
 
 

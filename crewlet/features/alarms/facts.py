@@ -8,6 +8,7 @@ from datetime import datetime
 from msgspec import Struct, field
 
 from crewlet.broker.health import Trouble
+from crewlet.storage.history.coverage import Missing
 from crewlet.storage.record.rows import EventRow, RecordHealth
 from crewlet.storage.statelog.status import CopyStatus
 from crewlet.turns.outage import Outage
@@ -66,8 +67,9 @@ class Absent(Struct, frozen=True, kw_only=True):
 class NodeFacts(Struct, frozen=True, kw_only=True):
     """A node and the seats that it runs. `backlogs` is None if the broker does not answer.
 
-    `reads` and `partial_reads` count its history reads of the last five minutes. `unposted` has
-    the recent events of answers that did not reach their conversation, the newest first."""
+    `reads` and `partial_reads` count its history reads of the last five minutes, and `missing` has
+    the nodes that they lacked. `unposted` has the recent events of answers that did not reach their
+    conversation, the newest first."""
 
     node: str
     now: datetime
@@ -82,6 +84,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     record: RecordHealth = field(default_factory=RecordHealth)
     reads: int = 0
     partial_reads: int = 0
+    missing: tuple[Missing, ...] = ()
     copies: tuple[CopyStatus, ...] = ()
 
 

@@ -16,6 +16,7 @@ from crewlet.features.alarms.alarm import CODES, Alarm
 from crewlet.features.alarms.facts import Absent, Backlog, FleetFacts, NodeFacts, Refusal
 from crewlet.features.alarms.state_logs import log_alarms
 from crewlet.remedies import remedy
+from crewlet.storage.history.coverage import Missing
 from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
 from crewlet.wording import argument, counted
 
@@ -270,14 +271,29 @@ def _record(facts: NodeFacts) -> Iterator[Alarm]:
 
 def _history(facts: NodeFacts) -> Iterator[Alarm]:
     if facts.partial_reads > PARTIAL_SHARE * facts.reads:
+        reasons = "".join(f". {one.node}: {one.error}" for one in facts.missing[:NAMED])
         yield Alarm(
             code="history_partial",
             since=facts.now,
             count=facts.partial_reads,
             text=f"a node was missing from {facts.partial_reads} of "
-            f"{counted(facts.reads, 'history read')} in the last five minutes",
-            fix="`crewlet events -n 1` names the node; start it, or check its network",
+            f"{counted(facts.reads, 'history read')} in the last five minutes{reasons}",
+            fix=_history_fix(facts.missing),
         )
+
+
+def _history_fix(missing: Sequence[Missing]) -> str:
+    """It advises no start: the data of a node that has left may be restored elsewhere."""
+    steps = []
+    if present := [one.node for one in missing if one.ends is None]:
+        steps.append(f"check the log and the network of {_listed(present)} ({_NODES})")
+    steps.append("the alarm ends five minutes after the last incomplete read")
+    if ends := {one.node: one.ends for one in missing if one.ends is not None}:
+        steps.append(
+            f"a later `--since` does not need {_listed(list(ends))}, "
+            f"and no read does after {max(ends.values()):%Y-%m-%d %H:%M} UTC"
+        )
+    return "; ".join(steps)
 
 
 def _gone(facts: FleetFacts) -> Iterator[Alarm]:

@@ -100,6 +100,7 @@ class Survey:
             record=self._vitals.record.health(),
             reads=reads,
             partial_reads=partial_reads,
+            missing=self._vitals.history.recently_missing(),
             copies=host.state_logs.statuses(),
         )
 

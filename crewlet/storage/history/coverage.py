@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from fnmatch import fnmatchcase
 from typing import Final
 
@@ -23,6 +24,14 @@ class Member(Struct, frozen=True):
 
     id: str
     left: int | None = None
+
+
+class Missing(Struct, frozen=True):
+    """Why a node's part was missing. If it has left, no read reaches its time after `ends`."""
+
+    node: str
+    error: str
+    ends: datetime | None = None
 
 
 def needs_unretained(question: Question) -> bool:

@@ -23,6 +23,7 @@ from crewlet.storage.history.arguments import (
     TurnsArgs,
     Window,
 )
+from crewlet.storage.history.coverage import Missing
 from crewlet.storage.history.cursor import cursor_of, key_of
 from crewlet.storage.history.scatter import FIRST_OF_TWO_S, Scatter
 from crewlet.storage.history.wire import NO_BODY, SECOND, Reply
@@ -67,6 +68,7 @@ class FleetHistory:
         self._unit_of = unit_of
         self._sources = sources
         self._recent: deque[tuple[float, bool]] = deque(maxlen=10_000)
+        self._missing: dict[str, tuple[float, Missing]] = {}
 
     def uncounted(self) -> FleetHistory:
         """Return a reader for routine reads, which would keep an alarm up for one old gap."""
@@ -77,6 +79,11 @@ class FleetHistory:
         since = self._monotonic() - RECENT_S
         recent = [partial for at, partial in tuple(self._recent) if at >= since]
         return len(recent), sum(recent)
+
+    def recently_missing(self) -> tuple[Missing, ...]:
+        """Return the nodes that those reads lacked, each with its latest reason."""
+        since = self._monotonic() - RECENT_S
+        return tuple(one for _, (at, one) in sorted(self._missing.items()) if at >= since)
 
     async def events(self, args: EventsArgs) -> answers.EventPage:
         read = self._begin()
@@ -287,6 +294,8 @@ class FleetHistory:
         self.reads += 1
         self.partial += not coverage.complete
         self._recent.append((self._monotonic(), not coverage.complete))
+        for one in read.missing(coverage):
+            self._missing[one.node] = (self._monotonic(), one)
         if all(node.code == "no_event_store" for node in coverage.nodes):
             why = "; ".join(f"{node.id}: {node.error}" for node in coverage.nodes)
             raise Refused("no_event_store", f"no node has an event store ({why})", exit=1)

@@ -16,13 +16,14 @@ from actors.ports import BrokerError, Clock
 from crewlet.storage.history.answers import Coverage, Reason
 from crewlet.storage.history.coverage import (
     Member,
+    Missing,
     coverage_of,
     needs_unretained,
     without_refilled_gaps,
 )
 from crewlet.storage.history.local import LocalHistory
 from crewlet.storage.history.wire import SECOND, VERSION, Name, Question, Reply, Versioned
-from crewlet.storage.record.rows import KEEP_DAYS, micros
+from crewlet.storage.record.rows import KEEP_DAYS, micros, moment
 from crewlet.storage.record.schema import DAY
 
 BUDGET_S: Final = 2.0
@@ -90,6 +91,12 @@ class Scatter:
         if not self.needs_unretained:
             replies = {id: without_refilled_gaps(reply) for id, reply in replies.items()}
         return coverage_of(self._members, replies, max(since, self.floor), until)
+
+    def missing(self, coverage: Coverage) -> tuple[Missing, ...]:
+        kept = self.days * DAY
+        ends = {one.id: moment(one.left + kept) for one in self._members if one.left is not None}
+        nodes = (one for one in coverage.nodes if one.code)
+        return tuple(Missing(one.id, one.error, ends.get(one.id)) for one in nodes)
 
     async def _ask(self, node: str, question: Question, within_s: float) -> Reply:
         began = self._clock.monotonic()
