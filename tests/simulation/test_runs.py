@@ -179,7 +179,7 @@ def test_the_guide_s_examples_run():
     ran = subprocess.run(
         [sys.executable, "-c", code], env=env, capture_output=True, text=True, timeout=110
     )
-    assert (ran.stdout, ran.stderr) == ("3 seeds, 0 broken promises\n", "")
+    assert (ran.stdout, ran.stderr) == ("3 seeds, 0 broken promises\nfailures: {}\n", "")
 
 
 def test_a_user_invariant_is_reported_with_the_fewest_decisions():
