@@ -1,5 +1,7 @@
 """A person reads the diff of an item, and merges it or sends it back."""
 
+import re
+
 import pytest
 
 from tests.checks.shop import mend, work
@@ -19,6 +21,13 @@ chmod +x check.sh; rm hello.txt; ln -s /etc hello.txt
 def lumen(browser):
     with code_company.running() as running:
         yield running
+
+
+def test_the_overview_says_in_words_what_waits_for_a_merge(lumen, open_tab):
+    tab = open_tab(lumen)
+    text = tab.go("/overview").locator(".awaited .clamped").inner_text()
+    tab.shot("merge-overview")
+    assert re.fullmatch(r"\w+ wants to merge [0-9a-f]{7} into main", text)
 
 
 def test_two_clicks_lead_from_the_inbox_to_the_diff_and_a_merge(lumen, open_tab, axe):

@@ -128,6 +128,14 @@ def test_each_page_shows_a_company_in_trouble(open_tab, troubled):
     assert "2 seats, 1 message" in causes.last.inner_text()
 
 
+def test_activity_names_a_colleague_once(open_tab, demo):
+    tab = open_tab(demo)
+    main = tab.go("/activity")
+    main.get_by_text("from Writer").wait_for()
+    tab.shot("activity-demo")
+    assert "Answer from Writer" in main.inner_text() and "a colleague from" not in main.inner_text()
+
+
 def test_the_demo_shows_its_approval_asks_and_spend(open_tab, demo):
     pages = {
         "overview": "/overview",
@@ -169,7 +177,7 @@ def test_hostile_text_in_every_field_stays_text(open_tab, troubled):
 @pytest.mark.certifies(440)
 def test_hostile_approvals_asks_and_spend_stay_text(open_tab, demo):
     tab = open_tab(demo)
-    tab.hostile(keep=("state", "asker"))  # the pages select their rows by these
+    tab.hostile(keep=("state", "asker", "kind"))  # the pages select their rows by these
     parts = {"/overview": ".awaited", "/seats/triage?tab=asks": "td", "/seats/qa?tab=spend": "td"}
     for route, part in parts.items():
         tab.go(route).locator(part, has_text="onerror").first.wait_for()

@@ -11,7 +11,9 @@ import { connection, live } from "../live.js";
 import { href } from "../router.js";
 import { State, byUrgency, causeOf, labelOf, toneOf } from "../states.js";
 import { word } from "../words.js";
+import { headline } from "./parts/requests.js";
 
+const ASKING = ["approval", "question", "loop"];
 const SEATS_NAMED = 4;
 const APPROVALS_SHOWN = 4;
 const EVENTS_SHOWN = 20;
@@ -86,23 +88,26 @@ function Holds({ seats }) {
   <//>`;
 }
 
+function Awaited({ row }) {
+  const what = row.kind === "approval" ? html` ${headline(row)}` : `: ${row.text}`;
+  return html`<li class="awaited">
+    <div class="clamped"><${SeatLink} handle=${row.handle} />${what}</div>
+    <div class="muted">
+      asked ${row.people.join(" or ") || "an operator"} <${Time} at=${row.since} ago />
+    </div>
+  </li>`;
+}
+
 function Approvals() {
-  const { data, error } = useGet("/runs", null, { every: 5 });
-  const waiting = data?.rows.filter((run) => run.state === "asking") ?? [];
+  const { data, error } = useGet("/todo", null, { every: 5 });
+  const waiting = data?.rows.filter((row) => ASKING.includes(row.kind)) ?? [];
   if (!waiting.length && !error?.status) return null;
   const all = html`<a class="button" href="#/approvals">Review ${number(waiting.length)}</a>`;
   return html`<${Card} title="Waiting for a person" actions=${waiting.length > 0 && all}>
     <${Failure} error=${error} />
     <ul class="plain">
-      ${waiting.slice(0, APPROVALS_SHOWN).map(
-        (run) =>
-          html`<li class="awaited" key=${run.handle + run.run_id}>
-            <div class="clamped"><${SeatLink} handle=${run.handle} />: ${run.text}</div>
-            <div class="muted">
-              asked ${run.waits_for} <${Time} at=${run.since} ago />
-            </div>
-          </li>`,
-      )}
+      ${waiting.slice(0, APPROVALS_SHOWN).map((row) =>
+        html`<${Awaited} key=${row.handle + row.id} row=${row} />`)}
     </ul>
   <//>`;
 }

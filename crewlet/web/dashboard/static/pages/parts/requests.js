@@ -146,7 +146,7 @@ export function Publication({ handle, id, asked }) {
     ${!asked.tree && html`<${AgentWords} handle=${handle} id=${id} />`}`;
 }
 
-function headline(row) {
+export function headline(row) {
   const { kind, tool } = row;
   const asked = publicationOf(row);
   if (asked) return html`wants to ${actionOf(asked)}`;

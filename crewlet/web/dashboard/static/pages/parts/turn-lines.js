@@ -12,6 +12,9 @@ import { toneOfTurn, withoutRetries } from "./turns-table.js";
 
 const DAY = new Intl.DateTimeFormat("en-GB", { weekday: "long", day: "numeric", month: "long" });
 
+// The usual words for these events end in "from a colleague".
+const OF_COLLEAGUES = new Map([["a2a_request", "Question"], ["a2a_message", "Answer"]]);
+
 function dayOf({ started_at: at }) {
   const [day, other] = [new Date(at), new Date()];
   if (day.toDateString() === other.toDateString()) return "Today";
@@ -22,7 +25,8 @@ function dayOf({ started_at: at }) {
 function wokenText({ woken_by: by, woken_as: as }) {
   if (by === "scheduler") return "A scheduled task";
   const sender = by ? nameOf(by) : as === "task_assigned" && "an operator";
-  return `${capital(word("event", as) || "message")}${sender ? ` from ${sender}` : ""}`;
+  const what = capital(word("event", as) || "message");
+  return sender ? `${OF_COLLEAGUES.get(as) ?? what} from ${sender}` : what;
 }
 
 function Line({ turn, unnamed }) {
