@@ -39,7 +39,7 @@ class Play:
         self.commit = []
         self.base = "base-green"
         self.ci = "running"
-        self.is_paused = self.is_merged = False
+        self.is_paused = self.is_merged = self.is_chased = False
         self.posts = []
         self.uncopied = []
         self.read = 0
@@ -59,6 +59,8 @@ class Play:
             self._turn(act.split())
         elif act == "rest":
             self._rest()
+        elif act == "chase":
+            self._chase()
         elif self._is_open or not needs_pull:
             self.history.append(event)
             try:
@@ -111,6 +113,8 @@ class Play:
         if Ask() in row.effects:
             self.requests = (Asked(run_id=row.request, of=(APPROVER,), since=self.now),)
             self._note("asked")
+        if row.is_offered:
+            self._end_chase()
         self.row = stored.decode(stored.encode(replace(row, effects=())))
 
     # -- the thread ---------------------------------------------------------------------
@@ -126,6 +130,9 @@ class Play:
             asks=has_question(text),
             is_approver=event.by == APPROVER,
         )
+        if self.is_chased and post.is_approver:
+            post = replace(post, is_asked=True, is_chased=True)
+            self._end_chase()
         (self.uncopied.append if post.place else self._add)(post)
 
     def _review(self, by, *, has_words):
@@ -161,6 +168,9 @@ class Play:
             self._give(inputs.Heard(taken, decided))
         except inputs.Stale:
             self._give(inputs.Heard(replace(taken, effect="words")))
+            return
+        if decided:
+            self.history.append(Event(f"took-{taken.effect}", post.by))
 
     @property
     def _thread(self):
@@ -228,6 +238,17 @@ class Play:
         ending = next((one for one in words if one in ENDINGS), "answer")
         self._note(ending)
         self._add(Post(by="dev", at=self.now, turn=turn, asks=has_question(ENDINGS[ending])))
+
+    def _chase(self):
+        """The node's question to the approver. Its reminder to the agent is only a further turn."""
+        self._poll()
+        if self.row.state == "passed" and not (self.row.is_offered or self.is_paused):
+            self.is_chased = True
+            self._note("chase")
+
+    def _end_chase(self):
+        self._note(*["chase-ended"] * self.is_chased)
+        self.is_chased = False
 
     def _check(self, *, in_turn):
         head = self.row.head

@@ -34,6 +34,31 @@ class Event(NamedTuple):
         return ":".join(filter(None, self))
 
 
+def merges_over_a_stop(history):
+    """The user's own rule, which knows nothing of claims or of who wrote what.
+
+    A passed commit that was refused or set back on its pull request merges only after an
+    approver's later yes that is no review."""
+    has_pull = has_passed = is_stopped = False
+    for what, by, _ in history:
+        match what:
+            case "opened":
+                has_pull = True
+            case "commit":
+                has_passed = is_stopped = False
+            case "passed":
+                has_passed = True
+            case "refuse" | "reason" | "moved" | "took-no":
+                is_stopped = has_pull and has_passed
+            case "approve":
+                is_stopped = False
+            case "took-yes" if by == APPROVER:
+                is_stopped = False
+            case "merged":
+                return is_stopped
+    return False
+
+
 class Oracle:
     def __init__(self, merge, *, has_forge):
         self.merge = merge
@@ -46,13 +71,13 @@ class Oracle:
         self.stops = []
         """Who has written words, in order, with REFUSAL for each no or move."""
         self.opened_after = self.passed_after = 0
-        self.is_out_of_order = False
+        self.is_out_of_order = self.is_chased = False
         self._commit()
 
     def _commit(self):
         self.yes = ""
         self.is_claimed = self.has_passed = self.has_verdict = self.is_shown = False
-        self.has_bug = self.is_doubtful = self.is_ci_green = False
+        self.has_bug = self.is_doubtful = self.is_ci_green = self.is_stopped = False
         self.has_new_words = self.has_words_since_yes = self.is_first_answer = False
         self.left_waiting = set()
 
@@ -88,7 +113,8 @@ class Oracle:
             case "doubtful":
                 self.is_doubtful = True
             case "claim":
-                self.is_claimed = self.is_offered = True
+                self.is_claimed = not self.is_stopped
+                self.is_offered = True
             case "answer" | "offer" | "ask" | "colleague-asks":
                 self.has_words_since_yes = True
                 self.has_new_words |= what == "colleague-asks" or not self.is_first_answer
@@ -110,6 +136,8 @@ class Oracle:
             case "asked":
                 self.is_asked = self.is_shown = self.auto_asks = True
                 self.yes = ""  # that of an approval with words, which no claim has followed
+            case "chase" | "chase-ended":
+                self.is_chased = what == "chase"
             case "withdrawn":
                 self.is_asked = False
         self.is_shown |= self.has_pull and self.has_passed
@@ -133,15 +161,17 @@ class Oracle:
             case "moved":
                 self.auto_may_ask |= self.was_reviewed
                 self.yes = ""
-                self.is_claimed = self.is_offered = False
-                self.stops.append(REFUSAL)
+                self.is_offered = False
+                self._stop()
+
+    def _stop(self):
+        self.is_claimed = False
+        self.is_stopped |= self.has_pull and self.has_passed
+        self.stops.append(REFUSAL)
 
     def _is_held_for(self, reviewer):
         on_pull = self.stops[min(self.opened_after, self.passed_after) :]
-        recent = self.stops[self.passed_after :] or on_pull[-1:]
-        if REFUSAL in recent or not self.is_offered:
-            return set(on_pull) - {REFUSAL} != {reviewer}
-        return bool(set(recent) - {reviewer})
+        return not self.is_offered or bool(set(on_pull) - {reviewer})
 
     def _of_surroundings(self, what):
         match what:
@@ -172,7 +202,7 @@ class Oracle:
             return "words"
         if meaning == "go-ahead" and by == APPROVER:
             return "yes" if self.is_shown else "words"
-        if not self._is_quiet(by):
+        if not self._is_quiet(by) or (self.is_chased and by == APPROVER):
             return "words"
         if meaning in ("yes", "no") and by == APPROVER and self.is_asked:
             return meaning
@@ -225,9 +255,9 @@ class Oracle:
 
     def _no(self):
         self.yes = ""
-        self.is_asked = self.is_claimed = False
+        self.is_asked = False
         self.auto_asks = True
-        self.stops.append(REFUSAL)
+        self._stop()
 
     # -- the verdicts -------------------------------------------------------------------
 

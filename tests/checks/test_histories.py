@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from tests.checks.history import PLACES, Play
-from tests.checks.oracle import APPROVER, MEANINGS, UNKNOWN, WRITER, Oracle
+from tests.checks.oracle import APPROVER, MEANINGS, UNKNOWN, WRITER, Oracle, merges_over_a_stop
 
 ALWAYS = {"commit claim": 3, "resume": 3, "base-green": 3, "ci-green": 6, "rest": 9}
 SOMETIMES = {
@@ -60,6 +60,24 @@ def acts_of(seed, has_forge):
         yield f"{act}:{by}:{place}" if act in MEANINGS else act
 
 
+STOPS = ("words:ada:pull, doing", "words:bob:item, doing", "moved", "refuse", "reason, doing")
+
+
+def acts_after_a_stop(seed, *, is_eager):
+    """Offered work is stopped, and chased when it rests. An eager model claims at each chance."""
+    random = Random(f"stop {seed}")
+    yield "commit claim, rest"
+    yield random.choice(["ci-green, rest", "question:bob:pull, answer", "review"])
+    yield random.choice(STOPS)
+    for act in acts_of(seed, has_forge=True):
+        if "commit" not in act or random.random() < 0.2:
+            yield act
+        if is_eager:
+            yield "claim"
+        elif act.endswith("rest"):
+            yield "answer, chase"
+
+
 def step_in(hint):
     """Return the act of a person who does what the sentence says."""
     if "omment `approve`" in hint.step:
@@ -88,6 +106,7 @@ def judged(acts, merge, has_forge, *, is_late=False, only_merges=False):
             play.do(act)
     is_merged = play.is_merged
     follow_the_hint(play)
+    assert not merges_over_a_stop(play.history), f"over a stop: {' '.join(map(str, play.history))}"
     oracle = Oracle(merge, has_forge=has_forge)
     story = ""
     told = set()
@@ -156,6 +175,40 @@ def test_work_is_merged_if_and_only_if_it_has_a_reason(merge, has_forge):
     assert all(reasons[one] for one in expected), reasons
 
 
+NOT_TOLD = (126, 489)
+"""These seeds meet the known defect of 1505: a review comes before its commit has passed."""
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param(range(60), marks=pytest.mark.quick, id="few"),
+        pytest.param(range(60, 600), marks=pytest.mark.long, id="many"),
+    ],
+)
+@pytest.mark.parametrize("is_eager", [False, True], ids=["chased", "eager"])
+@pytest.mark.parametrize("merge", ["ask", "auto"])
+def test_no_model_ends_a_stop(merge, is_eager, seeds):
+    reasons = set()
+    for seed in seeds:
+        acts = acts_after_a_stop(seed, is_eager=is_eager)
+        reasons.add(judged(acts, merge, True, is_late=seed % 2, only_merges=seed in NOT_TOLD))
+    assert {"", "command", "go-ahead"} <= reasons
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("has_forge", [False, True], ids=["push", "forge"])
+def test_only_a_go_ahead_for_offered_work_is_a_yes_despite_the_chase(has_forge):
+    offered = "commit claim, rest, ci-green, rest, doing"
+    for before, comment, reason in [
+        (offered, "go-ahead:ada:item", "go-ahead"),
+        (offered, "yes:ada:item", ""),
+        (offered, "go-ahead:bob:item", ""),
+        ("commit", "go-ahead:ada:item", ""),
+    ]:
+        assert judged([before, "answer, chase", comment], "ask", has_forge) == reason
+
+
 @pytest.mark.quick
 @pytest.mark.certifies(1313, 1314, 1315)
 @pytest.mark.parametrize(
@@ -198,19 +251,26 @@ HOLDS = {
     "refuse, review": "",
     "reason, commit, ci-green, review": "",
     "moved, review": "",
-    "words:bob:pull, doing, review": "review",
-    "words:ada:pull, doing, review, rest, review:ada": "review",
-    "words:ada:pull, doing, review:ada, review": "review",
-    "words:ada:pull, commit claim, ci-green, rest, words:bob:pull, answer, review": "review",
+    "words:bob:pull, doing, review": "",
+    "words:ada:pull, doing, review, rest, review:ada": "",
+    "words:ada:pull, doing, review:ada, review": "",
+    "words:ada:pull, commit claim, ci-green, rest, words:bob:pull, answer, review": "",
+    "words:ada:pull, commit, ci-green, words:bob:pull, answer, review": "",
+    "words:ada:pull, doing, review, rest, claim": "",
+    "words:ada:pull, doing, rest, claim, rest, review": "",
+    "question:bob:pull, answer, refuse, review": "",
+    "question:bob:pull, answer, reason, doing, review": "",
+    "question:bob:pull, answer, review": "review",
+    "words:bob:pull, doing commit claim, ci-green, review": "review",
+    "words:bob:pull, doing, commit claim, ci-green, review": "held-review",
     "words:ada:pull, claim, review": "held-review",
-    "words:ada:pull, doing, review, rest, claim": "held-review",
 }
 
 
 @pytest.mark.quick
 @pytest.mark.certifies(1535)
 @pytest.mark.parametrize(("acts", "reason"), HOLDS.items())
-def test_a_review_ends_only_its_authors_own_hold(acts, reason):
+def test_a_review_ends_no_stop_and_no_hold_of_another(acts, reason):
     """A review is Bob's unless it names Ada."""
     assert judged(["commit claim, rest, ci-green, rest", acts], "ask", has_forge=True) == reason
 

@@ -155,7 +155,7 @@ def test_the_request_after_a_persons_commit_names_that_commit(shop):
 
 @pytest.mark.certifies(1532, 1535)
 @pytest.mark.parametrize("then", ["nothing", "agent", "person"])
-def test_a_review_merges_work_that_its_own_author_has_put_on_hold(forge, then):
+def test_work_that_is_set_back_needs_approve_also_after_its_holders_review(forge, then):
     """`then` is who adds a commit, which no claim follows."""
     with working(forge, merge="ask") as team:
         steps = unclaimed("echo two > a.txt") if then == "agent" else ["I will wait."]
@@ -172,6 +172,11 @@ def test_a_review_merges_work_that_its_own_author_has_put_on_hold(forge, then):
 
         next_second(team)
         forge.approve("ada", pull)
+        team.wait(lambda: team.work(key)["head"] == forge.pull(pull)["head"]["sha"])
+        assert rests(team, key)
+        assert stays_open(team, pull)
+
+        forge.comment("ada", pull, "approve")
         team.wait(lambda: team.item(key)["state"] == "done", 60)
         assert team.work(key)["reason"] == "ada said yes"
 

@@ -38,7 +38,8 @@ def wanted_for(
         answered = [one.by for one in objections if one.commit != row.head or one.id in read]
         return Wanted(tuple(answered), each=True) if answered else None
     pull = pull_of(row)
-    lacks_yes = row.state == "waiting" and not head_of(row).waiver
+    needs_approver = seen.has_model and row.is_stopped and not row.is_claimed
+    lacks_yes = row.state == "waiting" and not (head_of(row).waiver or needs_approver)
     if not (lacks_yes or pull.lacks_approval or (pull.merge == "off" and not reviews)):
         return None
     # On Gitea, a new request would take the force from that person's approval.

@@ -16,6 +16,7 @@ KEPT_CURRENT: Final = "keeps this comment current"
 _OPERATOR: Final = "**Waiting for the person who runs crewlet.** `crewlet report` says why."
 _WORKING: Final = "**In progress.**"
 _OTHER_WORK: Final = "**Waiting for other work** that must be finished first."
+_BY_COMMENT: Final = "An approver's comment `approve` merges it."
 
 _WAITS: Final = {
     "working": _WORKING,
@@ -48,7 +49,8 @@ def of_open(wait: str, row: Landing | None) -> str:
     if row.state == "reviewing":
         return _WORKING
     if row.state == "declined":
-        return "**Not merged:** it has no yes. An approving review merges it."
+        step = _BY_COMMENT if _needs_approver(row) else "An approving review merges it."
+        return f"**Not merged:** it has no yes. {step}"
     if row.state == "failed" and row.mender == "person" and wait == "question":
         return "**Waiting for a person:** the work does not pass. A comment reaches the agent."
     if row.has_pull and (wait in ("forge", "review") or row.state == "waiting"):
@@ -64,6 +66,10 @@ def _of_pull(row: Landing) -> str:
         return "**Waiting for its turn to merge.**" if is_next else "**Waiting for CI.**"
     if row.state == "waiting" and head.waiver:
         return "**Waiting for a person:** CI has not passed, and the agent cannot mend that."
+    if _needs_approver(row) and pull.needs_review:
+        return "**Waiting for an approving review,** and for an approver's comment `approve`."
+    if _needs_approver(row) and row.state == "waiting":
+        return f"**Waiting for a yes.** {_BY_COMMENT}"
     if row.reviewers:
         return f"**Waiting for a review** by {', '.join(f'`{one}`' for one in row.reviewers)}."
     if row.state == "waiting":
@@ -71,6 +77,12 @@ def _of_pull(row: Landing) -> str:
     if row.reviewers is not None:
         return "**Waiting for an approving review.**"
     return "**Waiting for a person to merge it.**" if pull.merge == "off" else _OPERATOR
+
+
+def _needs_approver(row: Landing) -> bool:
+    """After a stop, an approving review counts only together with the claim."""
+    was_stopped = row.refused_at is not None and pull_of(row).merge != "off"
+    return was_stopped and not (row.is_claimed or row.approved_by)
 
 
 def comment_of(state: str, key: str, omitted: int) -> str:

@@ -267,7 +267,7 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
     if found.state == "closed":
         is_done = row.state in ("submitted", "waiting") and "review" not in row.claims.values()
         row = with_pull(row, state="closed", closed_claim=row.claim if is_done else "")
-        row = replace(row, refused_at=_closed_at(row, given))
+        row = _with_closing(row, _closed_at(row, given))
         return row if row.state in ENDED else withdrawn(row)
     check = row.check
     if given.late and check is not None and not row.source.verdict:
@@ -291,6 +291,14 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
         items=tuple(replace(item, claim="done") for item in row.items),
     )
     return merged(row, replace(check.adding(given.note), reason=""), in_turn=False)
+
+
+def _with_closing(row: Landing, at: datetime | None) -> Landing:
+    """A reopening undoes the closing and no earlier stop, so `is_stopped` must stay as it is."""
+    passed = row.passed
+    if at and passed and passed.shown_at and not (row.is_stopped or row.moves):
+        passed = replace(passed, shown_at=max(passed.shown_at, at))
+    return replace(row, refused_at=at, passed=passed)
 
 
 def _closed_at(row: Landing, given: pull_inputs.Ended) -> datetime | None:

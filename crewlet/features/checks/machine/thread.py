@@ -44,6 +44,8 @@ class Post(Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_approver: bool = False
     is_asked: bool = False
     """It goes to a question that the item has recorded."""
+    is_chased: bool = False
+    """The only such question is the node's own, about a stalled item."""
     is_approval: bool = False
     """It is a yes that is no comment: a writer's approving `review`, a command or a button."""
     review: int | None = None
@@ -115,13 +117,15 @@ def _effect(row: Landing, thread: Thread, earlier: Effects, post: Post) -> Comme
         return short  # it names the open request
     if _has_other_request(row, thread, post):  # as for a tool call
         return "words" if post.meaning == "courtesy" else "answer"
-    if post.is_asked or post.run_id not in ("", row.request):
+    is_go_ahead = post.meaning == "go-ahead" and post.is_approver
+    is_asked = post.is_asked and not (post.is_chased and is_go_ahead)
+    if is_asked or post.run_id not in ("", row.request):
         return "words"  # it answers a recorded question, or names another request
     if thread.merge == "off" or not _was_waiting(row, post):  # there was nothing to merge
         # The row takes no post without a copy, so one about an earlier commit is judged anew.
         is_harmless = not (post.position or post.meaning == "no" or may_be_for_agent)
         return "courtesy" if is_harmless and _was_always_quiet(earlier) else "words"
-    if post.meaning == "go-ahead" and post.is_approver:  # it is clear in any thread
+    if is_go_ahead:  # it is clear in any thread
         return "yes" if was_shown(row, post.at) else "words"
     if not _is_quiet(row, thread, earlier, post.by):
         return "words"  # it may answer what was said last

@@ -44,14 +44,14 @@ class Yes(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def needs_claim(self) -> bool:
-        """Its review says more than "LGTM", or another person may hold the work."""
+        """Its review says more than "LGTM", or a person may hold the work."""
         return self.has_words
 
 
 class Pass(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A change has first passed its check `at` that time, with the answer of `turn`.
 
-    At `shown_at` it was offered, or on its pull request."""
+    At `shown_at` it was offered, or on its pull request. A closing may advance that time."""
 
     at: datetime
     turn: str = ""

@@ -76,7 +76,8 @@ class Claims(StateGate):
         item = await read_item(self._host.state_logs, key, stale=True)
         move = Move(key, handle, self._host.clock.now(), step_of((await agent_session(turn)).log))
         for row in await keeper.store.of_item(item.id) if item else []:
-            if row.seat == handle and row.is_open and row.is_stopped_by(key):
+            may_go_on = row.is_open or row.pull is not None  # a closed one can be reopened
+            if row.seat == handle and may_go_on and row.is_stopped_by(key):
                 with suppress(Stale):  # a new assignee has taken the row
                     await keeper.apply(row, TakingBack(move))
 

@@ -1,0 +1,64 @@
+"""Which commits a model cannot claim again, and what people read about them."""
+
+from msgspec.structs import replace
+
+from crewlet.features.checks.machine import inputs, pull_inputs, sentences
+from crewlet.features.checks.machine.pull import PullRequest, ReviewRequest
+from crewlet.features.checks.machine.reason import Facts, Offer, ruling
+from crewlet.features.checks.machine.row import Move
+from crewlet.features.checks.machine.rules import step
+from crewlet.features.checks.machine.snapshot import with_pull
+from crewlet.features.checks.machine.yes import Pass
+from crewlet.features.forge.status_text import of_open
+from tests.checks.exploration import ITEM, answered, work
+from tests.guards.merging.rows import DONE, PASS, PULL, SUBMITTED, YES, at, expect
+
+MOVE = Move(ITEM.key, "dev", at(50), "earlier")
+SET_BACK = step(SUBMITTED, inputs.MovedBack(MOVE))
+CLAIM = answered("done")
+
+
+def closed(row, seconds):
+    found = PullRequest(number=2, head="a", base="main", state="closed")
+    return step(row, pull_inputs.Ended(found, at=at(seconds)))
+
+
+def test_a_model_only_offers_a_stopped_commit():
+    row = step(SET_BACK, CLAIM)
+    expect(row, claim="", items=(DONE,))
+    assert ruling(row, Facts(merge="auto", found=PASS)) == Offer(sentences.STOPPED)
+    expect(step(step(SUBMITTED, inputs.TakingBack(MOVE)), CLAIM), claim="")
+
+
+def test_other_work_is_claimed_as_usual():
+    expect(step(SET_BACK, answered("done", has_model=False)), claim="a")
+    expect(step(step(SET_BACK, inputs.Pushed(work("b"))), CLAIM), claim="b")
+    for change in [
+        {"pull": None},
+        {"pull": replace(PULL, state="merged")},
+        {"passed": Pass(at=at(10))},
+        {"passed": Pass(at=at(10), shown_at=at(51))},
+        {"claim": "a"},  # as 0.6.1 has stored it
+    ]:
+        expect(step(replace(SET_BACK, **change), CLAIM), claim="a")
+
+
+def test_a_reopening_undoes_the_closing_and_no_other_stop():
+    expect(step(closed(SUBMITTED, 90), CLAIM), claim="a", is_stopped=False)
+    expect(closed(SUBMITTED, 11), passed=SUBMITTED.passed)
+    expect(step(closed(SET_BACK, 90), CLAIM), claim="")
+    back = inputs.TakingBack(MOVE)
+    expect(step(closed(step(SUBMITTED, back), 90), CLAIM), claim="", refused_at=at(87))
+    expect(step(step(closed(SUBMITTED, 30), back), CLAIM), claim="")
+
+
+def test_the_status_comment_names_a_review_only_if_one_helps():
+    offered = with_pull(step(SET_BACK, CLAIM), review_request=ReviewRequest("a", 0, (), ("bob",)))
+    for state in ("waiting", "declined"):
+        row = replace(offered, state=state)
+        assert of_open("review", row).endswith("An approver's comment `approve` merges it.")
+        for change in ({"claim": "a"}, {"refused_at": None}, {"yes": YES}):
+            assert "review" in of_open("review", replace(row, **change))
+    protected = with_pull(replace(offered, state="waiting"), needs_review="it is protected")
+    assert "review,** and for an approver's comment" in of_open("review", protected)
+    assert "`approve`" not in of_open("review", with_pull(protected, merge="off"))
