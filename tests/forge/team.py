@@ -15,6 +15,7 @@ class Team(Shop):
 
     def __init__(self, folder, vendor, forge, account, keys, env):
         self.forge = forge
+        top = {"stalled_after_s": keys.pop("stalled_after_s", None)}
         (forge.checkout.parent / "check.sh").write_text(CHECK.format(hold=folder / "hold"))
         forge.status(forge.push("main", "cp ../check.sh .; echo hello > hello.txt"), "success")
         forge.add_label("crewlet")
@@ -26,7 +27,7 @@ class Team(Shop):
         if reviewer := keys.get("reviewer"):
             roles.append({**dev, "name": reviewer.title()})
         route = {"event": f"{forge.vendor}/issues.labeled", "where": {"label": "crewlet"}}
-        super().__init__(folder, vendor, {}, roles=roles, routes=[{**route, "to": "dev"}])
+        super().__init__(folder, vendor, {}, roles=roles, routes=[{**route, "to": "dev"}], **top)
         self._environment |= {"TOKEN": forge.tokens[account], "PYTHONPATH": HURRIED, **env}
 
     def hand_over(self, *steps, author="ada"):

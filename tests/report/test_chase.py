@@ -250,3 +250,16 @@ def test_a_chase_of_an_earlier_release_counts():
         assert await night.chases() == ["", "ada"]
 
     play(test)
+
+
+@pytest.mark.quick
+def test_the_question_is_withdrawn_once_the_item_is_in_review():
+    async def test(night):
+        await night.new(assignee="dev", wait_s=600)
+        assert await night.needs() == [("asked", "ENG-1")]
+        await night.set(state="review", by=DEV_IN_A_TURN)
+        await sleep(70)
+        assert await night.needs() == [("review", "ENG-1")]
+        assert not (await night.item()).questions
+
+    play(test)

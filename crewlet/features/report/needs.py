@@ -72,6 +72,7 @@ def of_item(
                 question=text,
                 comment=asked.comment,
                 options=options,
+                commit=_commit_to_merge(progress, facts),
                 command=command_of("question", item.key),
             )
     if item.state == "review":
@@ -87,6 +88,13 @@ def of_item(
     if facts is not None and is_open and _is_abandoned(progress, facts):
         return replace(row, kind="stalled", fix=rules.wait_of(progress, facts).text)
     return None
+
+
+def _commit_to_merge(progress: OpenItem, facts: rules.Facts | None) -> str:
+    """Return '' if a yes only answers the item's question."""
+    if facts is None or not questions.is_only_chased(progress):
+        return ""
+    return facts.mergeable.get((progress.item.key, progress.item.assignee or ""), "")
 
 
 def _in_review(row: Need, facts: rules.Facts) -> Need | None:

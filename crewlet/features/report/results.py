@@ -23,7 +23,8 @@ class Need(Todo, frozen=True, kw_only=True):
     """A row of the inbox. `command` settles it, or shows more.
 
     `item` is the item of its conversation, as `GET /work` lists it. A row of the kind `asked` has
-    the `question`, its `options` and the number of its `comment`.
+    the `question`, its `options` and the number of its `comment`. If that is the chase of work
+    that was offered before, a yes merges its `commit`.
     For a `held` seat and an `alarm`, `code` is the cause and `fix` the way out."""
 
     command: str = ""
@@ -31,6 +32,7 @@ class Need(Todo, frozen=True, kw_only=True):
     question: str = ""
     comment: int = 0
     options: tuple[str, ...] = ()
+    commit: str = ""
     code: str = ""
     fix: str = ""
     remedies: tuple[Remedy, ...] = ()

@@ -11,7 +11,7 @@ from crewlet.features.approvals.wording import MAX_NOTICE_BYTES
 from crewlet.features.report.results import CompanyReport, Finished, Merge, Need
 from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.publication import publication_of
-from crewlet.wording import counted
+from crewlet.wording import argument, counted
 
 MAX_TITLE_CHARS: Final = 50
 MAX_TEXT_CHARS: Final = 200
@@ -68,7 +68,8 @@ def need_line(row: Need) -> Line:
         return Line(row.handle, short(what), row.command)
     line = _item(row.item["key"], row.item["title"], what)
     options = f" Options: {short(' | '.join(row.options))}" if row.options else ""
-    return Line(line.key, line.text + options, row.command)
+    merge = f" `crewlet approve {argument(row.id)}` merges {row.commit[:7]}." if row.commit else ""
+    return Line(line.key, line.text + options + merge, row.command)
 
 
 def notice(report: CompanyReport) -> str:

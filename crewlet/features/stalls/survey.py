@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence, Set
 from datetime import datetime
 from typing import Final, TypeVar
@@ -13,9 +14,11 @@ from actors.admin import Refused
 from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.broker.coordination.store import CONFIG
+from crewlet.company import Company
 from crewlet.errors import CrewletError
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.thread import is_waiting, was_shown
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 from crewlet.features.stalls.rules import Facts, Wait
@@ -80,7 +83,21 @@ async def facts_about(host: Host, items: Sequence[OpenItem], letters: int = FAIL
         with_mail=with_mail,
         pending=_of_landings(landings, with_mail) | pending,
         merging={key: row.seat for row in landings if row.is_under_way for key in row.keys},
+        mergeable=_mergeable(landings, company, now),
     )
+
+
+def _mergeable(
+    rows: Sequence[Landing], company: Company, now: datetime
+) -> dict[tuple[str, str], str]:
+    """A go-ahead decides nothing if it may mean two branches."""
+    waiting = [(key, row) for row in rows if is_waiting(row) for key in row.keys]
+    branches = Counter(key for key, _ in waiting)
+    return {
+        (key, row.seat): row.head
+        for key, row in waiting
+        if branches[key] == 1 and was_shown(row, now) and company.workspaces[row.seat].merges
+    }
 
 
 def _of_landings(rows: Sequence[Landing], with_mail: Set[str]) -> dict[str, Wait]:

@@ -7,7 +7,7 @@ import { Words } from "./requests.js";
 import { itemPath } from "./work.js";
 
 /** Passed work can be merged without a request: after a no, after an expiry, and in a hold. */
-function MergeButtons({ item, work }) {
+export function MergeButtons({ item, work }) {
   const said = (text) => ({ handle: work.seat, of: item.key, commit: work.head, text });
   const done = ([{ note }]) => `${item.key}: ${note}`;
   return html`<${ActButton} verb="workspace.decide" label="Merge" primary
