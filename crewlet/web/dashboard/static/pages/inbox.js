@@ -13,7 +13,7 @@ import { Answer } from "./parts/answer.js";
 import { PullRequest, useBranches } from "./parts/item-work.js";
 import { Missing, Report } from "./parts/report.js";
 import { AgentWords, Request } from "./parts/requests.js";
-import { MergeButtons, ReviewButtons } from "./parts/review.js";
+import { MergeChased, ReviewButtons } from "./parts/review.js";
 import { focusRow, useRowKeys } from "./parts/row-keys.js";
 import { useSeats } from "./parts/status.js";
 import { StateMark, itemPath } from "./parts/work.js";
@@ -94,7 +94,6 @@ function AskedRow({ row: item }) {
     get(itemPath(item.key), query).then(({ comments }) => setQuestion(comments[0]), failed);
   }
   const { by } = item.questions.find(({ comment }) => comment === item.need.comment);
-  const work = { seat: item.need.handle, head: item.need.commit };
   return html`<li class="row tall" data-id=${item.key}>
     <${Avatar} name=${by} />
     <div class="request warn">
@@ -112,9 +111,9 @@ function AskedRow({ row: item }) {
       html`<p class="said muted">Options: ${item.need.options.join(" | ")}</p>`}
       ${useOperator() && isMine(item.need) &&
       html`<div class="actions">
-        <button type="button" class=${work.head ? "" : "primary"} aria-label="Answer ${item.key}"
+        <button type="button" class="primary" aria-label="Answer ${item.key}"
           onClick=${read}>Answer</button>
-        ${work.head && html`<${MergeButtons} item=${item} work=${work} />`}
+        ${item.need.commit && html`<${MergeChased} need=${item.need} />`}
       </div>`}
       ${question &&
       html`<${Answer} item=${item} question=${question} onClose=${() => setQuestion(null)} />`}

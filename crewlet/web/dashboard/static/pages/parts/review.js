@@ -7,7 +7,7 @@ import { Words } from "./requests.js";
 import { itemPath } from "./work.js";
 
 /** Passed work can be merged without a request: after a no, after an expiry, and in a hold. */
-export function MergeButtons({ item, work }) {
+function MergeButtons({ item, work }) {
   const said = (text) => ({ handle: work.seat, of: item.key, commit: work.head, text });
   const done = ([{ note }]) => `${item.key}: ${note}`;
   return html`<${ActButton} verb="workspace.decide" label="Merge" primary
@@ -16,6 +16,13 @@ export function MergeButtons({ item, work }) {
       args=${({ words }) => said(`no: ${words}`)} done=${done}>
       <${Words} label="What must change?" required />
     <//>`;
+}
+
+/** Work that the node asks about may be on hold, so this is not the primary button. */
+export function MergeChased({ need: { handle, id, commit } }) {
+  return html`<${ActButton} verb="workspace.decide" label="Merge"
+    args=${() => ({ handle, of: id, commit, text: "yes" })}
+    done=${([{ note }]) => `${id}: ${note}`} />`;
 }
 
 export function ReviewButtons({ item, branches = [] }) {
