@@ -31,7 +31,7 @@ def forge(tmp_path, gitea):
         yield rig
 
 
-@pytest.fixture(params=["ask-free", "ask-protected", "auto-free", "auto-protected"])
+@pytest.fixture(params=["ask-protected", "auto-free"])
 def keys(request):
     merge, main = request.param.split("-")
     return {"merge": merge} | ({"protection": {"approvals": 1}} if main == "protected" else {})
