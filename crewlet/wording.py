@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Sequence
 from typing import Final
 
 CHECK_FAILED: Final = "Check failed"
@@ -15,6 +16,11 @@ ASK_RECEIPT: Final = "asked {handle} on channel {channel}; the answer will wake 
 def counted(count: int, noun: str) -> str:
     """Return `1 seat` or `2 seats`."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+
+
+def where_task_waits(colleagues: Sequence[str]) -> str:
+    """The part of a time-out's text that follows the seat's name."""
+    return f"it waits for {', '.join(colleagues)}" if colleagues else "the task stays in its inbox"
 
 
 def argument(value: str) -> str:

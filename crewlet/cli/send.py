@@ -21,7 +21,7 @@ from crewlet.cli.output import Output, encode
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.waiting import may_ask_again, seconds_until
 from crewlet.display_names import word
-from crewlet.wording import argument
+from crewlet.wording import argument, where_task_waits
 
 EPILOG = """\b
 Examples:
@@ -35,9 +35,10 @@ Returns once the task is stored. The seat handles it as soon as it is free.
 \b
 With --wait, the answer is printed, and failed attempts are reported on standard error.
 So is what a seat with a checkout has pushed or left unpushed; in JSON, that is `work`.
+If an agent asks colleagues, it waits for the answer that follows their replies.
 It waits for a program's run to its end, also while the node restarts.
 Exit codes: 0 answered, 1 the task or its check failed, or the node stopped, 3 refused,
-4 no answer within the timeout; the task stays in the inbox.
+4 no answer within the timeout; the task goes on.
 """
 
 TIMEOUT_S: Final = 600.0
@@ -136,9 +137,10 @@ def _print_answer(
         line = f"{work} in the repository" if work == NO_CHANGE else work
         click.echo(f"crewlet: {visible_lines(line)}", err=True)
     if result["outcome"] == "timeout":
+        where = visible(where_task_waits(result.get("awaits", ())))
         raise Failed(
-            f"{handle} did not answer within {timeout_s or TIMEOUT_S:g} s; the task stays in its "
-            f"inbox: `crewlet why {handle}`, `crewlet events --seat {handle}`",
+            f"{handle} did not answer within {timeout_s or TIMEOUT_S:g} s; {where}: "
+            f"`crewlet why {handle}`, `crewlet events --seat {handle}`",
             PARTIAL,
         )
     if result["outcome"] != "ack":

@@ -20,7 +20,9 @@ from crewlet.events.ids import is_named
 from crewlet.node.core import NodeCore
 from crewlet.node.progress import WATCHED, Progress, TaskTracker, final_row, ids_in
 from crewlet.node.task_rows import TaskRow, TaskRows
+from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.ledger import Ledger, Worked
+from crewlet.turns.turn_events import inquiry_state
 
 REREAD_S: Final = 10.0
 RECENT: Final = 200
@@ -44,7 +46,7 @@ class Waiter:
         self.tracker = TaskTracker(event_id)
         self.rows: asyncio.Queue[Progress | None] = asyncio.Queue()
         self.ids: set[str] = set()
-        """The task's id, and those of its suspended turns."""
+        """The task's id, and those of its suspended turns and of the replies that it waits for."""
         self.reads = reads
         """Reads of stored events up to this number began too early for it."""
         self.task: TaskRow | None = None
@@ -70,6 +72,7 @@ class Answers:
         self._core = core
         self._ledger = ledger
         self._tasks = TaskRows(core.broker.store)
+        self._inquiries = InquiryStore(core.broker.store)
         self._waiters: dict[str, list[Waiter]] = {}
         self._expected: dict[str, Waiter] = {}
         self._subscriptions: list[Subscription] = []
@@ -133,7 +136,7 @@ class Answers:
                     row = await waiter.rows.get()
             except TimeoutError:
                 if now() >= deadline and not is_read_put_off:
-                    yield Progress(outcome="timeout", final=True)
+                    yield waiter.tracker.timeout()
                     return
                 await self._catch_up(waiter, deadline - now(), with_events=not is_read_put_off)
                 is_read_put_off = False
@@ -168,7 +171,8 @@ class Answers:
             if row := waiter.tracker.progress(event):
                 waiter.rows.put_nowait(row)
                 if row.outcome == "suspend":
-                    self._index(waiter, row.turn_id)
+                    for id in (row.turn_id, *waiter.tracker.messages):
+                        self._index(waiter, id)
 
     def _hear_result(self, row: Worked) -> None:
         for waiter in self._waiters.get(row.event_id, ()):
@@ -184,6 +188,8 @@ class Answers:
                     await self._read_rows(waiter)
                 if with_events:
                     await self._read_events(waiter)
+                if (seat := waiter.tracker.asking_seat) and not is_named(waiter.event_id):
+                    await self._read_inquiry(waiter, seat)
 
     async def _read_events(self, waiter: Waiter) -> None:
         """Give the newest stored events to all waiters, unless another waiter has just done so."""
@@ -205,10 +211,21 @@ class Answers:
         if row := final_row(task, worked):
             waiter.worked = worked
             waiter.rows.put_nowait(row)
-        elif worked is not None:  # the turn is suspended, or an older release has finished it
+        elif worked is not None:  # the seat waits, or an older release has finished the turn
             waiter.tracker.resumes_as(worked.turn_id)
             self._index(waiter, worked.turn_id)
             await self._read_events(waiter)
+            await self._read_inquiry(waiter, task.handle)
+
+    async def _read_inquiry(self, waiter: Waiter, handle: str) -> None:
+        """The events of its turns may be lost, or too old to be read."""
+        tracker = waiter.tracker
+        for inquiry in await self._inquiries.of(handle, [waiter.event_id]):
+            if inquiry.result is not None or inquiry.awaits != tracker.awaits:
+                turn = Progress(outcome="", final=False, turn_id=inquiry.ended_by)
+                waiter.rows.put_nowait(tracker.in_inquiry(inquiry_state(inquiry), turn))
+                for id in tracker.messages:
+                    self._index(waiter, id)
 
     async def _confirmed(self, waiter: Waiter, heard: Progress) -> Progress | None:
         """The recorded end outranks an event, which may be of a second turn or an old failure."""

@@ -128,8 +128,12 @@ class DeadLetterAlarm:
             f"{row.handle or row.topic}: {row.type or 'a message'} became dead letter {row.id} "
             f"after {counted(row.deliveries, 'attempt')}: {row.reason}"
         )
+        continues: tuple[str, ...] = ()
         if dead is not None and row.handle and letter.mailbox == topics.inbox_of(row.handle):
-            await TaskRows(self._broker.store).mark_dead(row.handle, dead, summary)
+            tasks = TaskRows(self._broker.store)
+            await tasks.mark_dead(row.handle, dead, summary)
+            waiting = await tasks.waiting_on(row.handle, dead)
+            continues = tuple(one for one in waiting if one != dead.id)
         from_notice = dead is not None and dead.trace.trace_id.startswith(NOTICE_TRACE)
         body = DeadLetterStored(
             letter_id=row.id,
@@ -142,6 +146,7 @@ class DeadLetterAlarm:
             event_type=row.type,
             notified="" if from_notice else await self._notify(id, letter, summary),
             summary=summary,
+            continues=continues or msgspec.UNSET,
         )
         trace = Trace.root() if dead is None else dead.trace.child()
         event = Event.new(types.DEAD_LETTER_STORED, id=id, at=letter.at, trace=trace, body=body)

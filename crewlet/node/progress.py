@@ -5,10 +5,11 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Final
 
-from msgspec import UNSET, Struct, UnsetType
+from msgspec import UNSET, Struct, UnsetType, structs
 
 from crewlet.events import Event, types
 from crewlet.events.bodies import RunStarted
+from crewlet.events.bodies.turns import InquiryState
 from crewlet.node.task_rows import TaskRow
 from crewlet.turns.ledger import Worked
 
@@ -26,6 +27,7 @@ class Progress(Struct, frozen=True, kw_only=True):
     """`outcome` is that of a turn, `dead_letter` or `timeout`. The last row is `final`.
 
     For `running`, a program works in the run that `reason` names, until `deadline` at the latest.
+    For `suspend` and `timeout`, `awaits` names the colleagues whose replies the seat has not heard.
     """
 
     outcome: str
@@ -37,6 +39,7 @@ class Progress(Struct, frozen=True, kw_only=True):
     deadline: datetime | UnsetType = UNSET
     work: str | UnsetType = UNSET
     verdict: str | UnsetType = UNSET
+    awaits: tuple[str, ...] | UnsetType = UNSET
 
 
 class TaskTracker:
@@ -44,6 +47,12 @@ class TaskTracker:
 
     def __init__(self, event_id: str) -> None:
         self._event_id = event_id
+        self.messages = {event_id}
+        """The task, and the colleagues' replies that its answer waits for."""
+        self.asking_seat = ""
+        """The task's seat, once it has asked a colleague."""
+        self.awaits: tuple[str, ...] = ()
+        self._due: set[str] = set()
         self._seen: set[str] = set()
         self._suspended: set[str] = set()
 
@@ -64,7 +73,7 @@ class TaskTracker:
             )
         if outcome == "suspend":
             self.resumes_as(turn_id)
-        return Progress(
+        row = Progress(
             outcome=outcome,
             final=outcome in FINAL,
             answer=event.value("answer", str, "") or None,
@@ -74,13 +83,46 @@ class TaskTracker:
             work=event.value("work", str, "") or UNSET,
             verdict=event.value("verdict", str, "") or UNSET,
         )
+        for inquiry in _inquiries_in(event):
+            if self._event_id in inquiry.callers:
+                self.asking_seat = event.value("agent_role", str, "")
+                return self.in_inquiry(inquiry, row)
+        if outcome == "ack" and self._due and self._event_id not in (ids := ids_in(event)):
+            self._due.difference_update(ids)  # an older node has heard a reply
+            return None if self._due else row
+        return row
+
+    def in_inquiry(self, inquiry: InquiryState, turn: Progress) -> Progress:
+        """The row that takes the place of a turn's own."""
+        self.messages.update(inquiry.due)
+        self._due = set(inquiry.due)
+        self.awaits = inquiry.awaits
+        is_final = inquiry.outcome in FINAL
+        answer = turn.answer if inquiry.answer is UNSET else inquiry.answer
+        return structs.replace(
+            turn,
+            outcome=inquiry.outcome,
+            final=is_final,
+            answer=answer if is_final and answer else None,
+            reason=inquiry.reason or self._asked(),
+            work=inquiry.work or UNSET,
+            verdict=inquiry.verdict or UNSET,
+            awaits=inquiry.awaits or UNSET,
+        )
+
+    def timeout(self) -> Progress:
+        awaits = self.awaits or UNSET
+        return Progress(outcome="timeout", final=True, reason=self._asked(), awaits=awaits)
+
+    def _asked(self) -> str:
+        return f"it has asked {', '.join(self.awaits)}" if self.awaits else ""
 
     def _outcome(self, event: Event) -> str:
-        if event.type == types.DEAD_LETTER_STORED:
-            return "dead_letter" if event.value("event_id", str, "") == self._event_id else ""
-        resumed = event.value("turn_id", str, "") in self._suspended
-        if not resumed and self._event_id not in event.value("triggers", list, []):
+        ids = ids_in(event)
+        if self.messages.isdisjoint(ids) and self._suspended.isdisjoint(ids):
             return ""
+        if event.type == types.DEAD_LETTER_STORED:
+            return "dead_letter"
         if event.type == types.RUN_STARTED:
             return "running" if event.value("program", str, "") else ""
         if event.type == types.TURN_GUARD_BREACH:
@@ -90,9 +132,16 @@ class TaskTracker:
 
 def ids_in(event: Event) -> tuple[str, ...]:
     """The ids of the tasks and of the turn that a watched event is about."""
+    earlier = event.value("continues", tuple[str, ...], ())
     if event.type == types.DEAD_LETTER_STORED:
-        return (event.value("event_id", str, ""),)
-    return (*event.value("triggers", tuple[str, ...], ()), event.value("turn_id", str, ""))
+        return (event.value("event_id", str, ""), *earlier)
+    callers = (id for one in _inquiries_in(event) for id in one.callers)
+    triggers = event.value("triggers", tuple[str, ...], ())
+    return (*triggers, *earlier, *callers, event.value("turn_id", str, ""))
+
+
+def _inquiries_in(event: Event) -> tuple[InquiryState, ...]:
+    return event.value("inquiries", tuple[InquiryState, ...], ())
 
 
 def final_row(task: TaskRow, worked: Worked | None) -> Progress | None:

@@ -9,6 +9,7 @@ from crewlet.events import Event
 from crewlet.node.parts import NodeParts
 from crewlet.node.progress import Progress
 from crewlet.node.send import store_task
+from crewlet.wording import where_task_waits
 
 
 async def request_answer(node: NodeParts, handle: str, task: Event, timeout_s: float) -> str:
@@ -26,10 +27,9 @@ async def request_answer(node: NodeParts, handle: str, task: Event, timeout_s: f
     if last.outcome == "ack":
         return last.answer or ""
     if last.outcome == "timeout":
-        since = f"; last: {_text(handle, before[-1])}" if before else ""
-        raise TimeoutError(
-            f"{handle} did not answer within {timeout_s:g} s; the task stays in its inbox{since}"
-        )
+        since = f"; last: {_text(handle, before[-1])}" if before and not before[-1].awaits else ""
+        where = where_task_waits(last.awaits or ())
+        raise TimeoutError(f"{handle} did not answer within {timeout_s:g} s; {where}{since}")
     raise TaskFailed(_text(handle, last), outcome=last.outcome, event_id=task.id)
 
 

@@ -15,6 +15,7 @@ from msgspec import Struct, structs
 from crewlet.broker.coordination.store import TASKS, Conflict, Entry, Store, update_row
 from crewlet.events import Event
 from crewlet.events.ids import is_named
+from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.runs.events import triggers_of
 
 TRIES: Final = 5
@@ -49,13 +50,18 @@ class TaskRows:
     async def mark_replayed(self, handle: str, message: Event) -> None:
         await self._change(handle, message, dead_letter="", replayed=True)
 
-    async def _change(self, handle: str, message: Event, **fields: object) -> None:
-        """Change the rows of the tasks that this message is or resumes."""
+    async def waiting_on(self, handle: str, message: Event) -> tuple[str, ...]:
+        """The ids of the tasks that this message is or resumes, or whose answer waits for it."""
+        triggers = triggers_of([message])
+        inquiries = await InquiryStore(self._store).of(handle, triggers)
+        callers = (id for one in inquiries if one.result is None for id in one.callers)
+        return tuple(dict.fromkeys((*triggers, *callers)))
 
+    async def _change(self, handle: str, message: Event, **fields: object) -> None:
         def change(entry: Entry | None) -> tuple[TaskRow, bool]:
             return structs.replace(_decoded(entry) or TaskRow(handle), **fields), True
 
-        for id in filter(is_named, triggers_of([message])):
+        for id in filter(is_named, await self.waiting_on(handle, message)):
             await update_row(self._store, TASKS, id, change, tries=TRIES, what=f"the task {id}")
 
 

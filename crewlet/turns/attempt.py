@@ -12,6 +12,7 @@ from crewlet.broker.queue.decode import event_of
 from crewlet.events import Trace
 from crewlet.turns.context import NodeTurnContext
 from crewlet.turns.contract.turn import Turn
+from crewlet.turns.inquiry import Inquiry
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.events import resumed_turn
 
@@ -25,7 +26,9 @@ MISCONFIGURED: Final = "misconfigured"
 
 
 class Attempt(Struct, frozen=True):
-    """A running turn with its input and start time. `notes` go into its completion event."""
+    """A running turn with its input and start time.
+
+    `notes` and `inquiries` go into its completion event."""
 
     turn: Turn
     work: PendingTurn
@@ -33,6 +36,7 @@ class Attempt(Struct, frozen=True):
     started: datetime
     context: NodeTurnContext
     notes: list[str] = field(default_factory=list)
+    inquiries: list[Inquiry] = field(default_factory=list)
 
     @property
     def handle(self) -> str:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, TypeVar
 
 import structlog
+from msgspec.structs import replace
 
 from actors.failpoints import reached
 from actors.fleet.lease import Fence, Fenced
@@ -15,9 +16,12 @@ from crewlet.broker.queue.decode import event_of
 from crewlet.errors import StoreUnavailable
 from crewlet.events.ids import is_named
 from crewlet.turns.hooks import CompletedTurn
-from crewlet.turns.ledger import message_key, resumed_key
+from crewlet.turns.ledger import Result, message_key, resumed_key
 from crewlet.turns.runs.events import triggers_of
 from crewlet.turns.services import Services
+from crewlet.turns.turn_inquiries import TurnInquiries
+
+T = TypeVar("T")
 
 LEDGER_RETRY_S: Final = 1.0
 LEDGER_TRIES: Final = 30
@@ -32,6 +36,15 @@ class CompletionRecorder:
     def __init__(self, services: Services) -> None:
         self._services = services
 
+    async def with_inquiries(
+        self, turn: CompletedTurn, inquiries: TurnInquiries | None
+    ) -> CompletedTurn | None:
+        """Add the turn to its inquiries, before `record`. None if the result stays unknown."""
+        if inquiries is None or (result := turn.result) is None:
+            return turn
+        found = await self._retried(turn, lambda: inquiries.end(turn.turn_id, result))
+        return None if found is None else replace(turn, inquiries=found)
+
     async def record(
         self, turn: CompletedTurn, fence: Fence | None, shown: Sequence[str] = ()
     ) -> list[str] | None:
@@ -43,15 +56,20 @@ class CompletionRecorder:
         """
         own = [message.id for message in turn.messages]
         triggers = triggers_of([event_of(message) for message in turn.messages])
-        resumed = [resumed_key(id) for id in triggers if id not in own and is_named(id)]
+        results = _results_by_caller(turn)
+        ended = [id for id in triggers if id not in results]
+        ended += [id for id, result in results.items() if result is not None]
+        resumed = [resumed_key(id) for id in ended if id not in own and is_named(id)]
         ids = list(dict.fromkeys((*own, *resumed, *map(message_key, shown))))
+        return await self._retried(turn, lambda: self._record(turn, ids, fence))
 
+    async def _retried(self, turn: CompletedTurn, write: Callable[[], Awaitable[T]]) -> T | None:
         def failed(error: Exception) -> None:
             log.warning("ledger_unwritable", turn=turn.turn_id, error=str(error))
 
         try:
             return await retry_until_answered(
-                lambda: self._record(turn, ids, fence),
+                write,
                 StoreUnavailable,
                 tries=LEDGER_TRIES,
                 pause_s=LEDGER_RETRY_S,
@@ -79,11 +97,15 @@ class CompletionRecorder:
             at=services.clock.now(),
             fence=fence,
             result=turn.result,
+            instead=_results_by_caller(turn),
         )
         return notes
 
     async def send(self, turn: CompletedTurn) -> list[str]:
         """Send the stored replies of a recorded turn."""
-        handle = turn.handle
-        messages = turn.messages
-        return [await outbox.send(handle, messages) for outbox in self._services.outboxes]
+        outboxes = self._services.outboxes
+        return [await one.send(turn.handle, turn.messages, *turn.inquiries) for one in outboxes]
+
+
+def _results_by_caller(turn: CompletedTurn) -> dict[str, Result | None]:
+    return {id: one.result for one in turn.inquiries for id in one.callers}

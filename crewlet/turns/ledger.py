@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import Final
@@ -137,16 +137,18 @@ class Ledger:
         at: datetime,
         fence: Fence | None = None,
         result: Result | None = None,
+        instead: Mapping[str, Result | None] | None = None,
     ) -> None:
         """Write a row for each id. An existing row stays, whichever turn wrote it.
 
         With a fence, the rows are written atomically and only while this node owns the seat; Fenced
         means that nothing was or will be written. After StoreUnavailable a row may be missing, and
-        the caller must not ack. The `result` is kept only for named tasks.
+        the caller must not ack. The `result` is kept only for named tasks. Those in `instead` get
+        another, or none yet.
         """
         rows = [Worked(turn_id, event_id, node, at) for event_id in event_ids]
         if result is not None:
-            _add_result(rows, result)
+            _add_result(rows, result, instead or {})
         if fence is None:
             self.expect(seat, event_ids)
             await asyncio.gather(*(self._write(seat, row) for row in rows))
@@ -200,21 +202,22 @@ class Ledger:
         await self._store.delete(LEDGER, ledger_key(seat, event_id))
 
 
-def _add_result(rows: list[Worked], result: Result) -> None:
+def _add_result(rows: list[Worked], result: Result, instead: Mapping[str, Result | None]) -> None:
     """An answer can have 1 MiB, so only one row of a turn holds it."""
-    holder = ""
+    holders: dict[Result, str] = {}
     for at, row in enumerate(rows):
-        if not is_named(row.event_id.removeprefix(_RESUMED)):
+        task = row.event_id.removeprefix(_RESUMED)
+        if not is_named(task) or (own := instead.get(task, result)) is None:
             continue
-        if holder:
+        if holder := holders.get(own):
             rows[at] = structs.replace(row, result_in=holder)
         else:
-            rows[at] = structs.replace(row, result=result)
-            holder = row.event_id
+            rows[at] = structs.replace(row, result=own)
+            holders[own] = row.event_id
 
 
 def resumed_key(event_id: str) -> str:
-    """The ledger id for the end of a named task whose own row was written at a suspension."""
+    """The ledger id for the end of a named task whose own row an earlier turn has written."""
     return _RESUMED + event_id
 
 

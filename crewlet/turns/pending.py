@@ -56,6 +56,11 @@ class PendingTurn:
         self._done: list[str] = []
         self._postponed: list[str] = []
 
+    @property
+    def has_model(self) -> bool:
+        """Whether the model loop or an agent program answers, and not a user's code."""
+        return self.runs_model or bool(getattr(self.handler, "program", ""))
+
     def finish(self, ids: Collection[str]) -> None:
         """Mark these messages as done: they are acked whatever happens to the rest."""
         self._done += [message.id for message in self.messages if message.id in ids]

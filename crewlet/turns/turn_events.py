@@ -15,13 +15,18 @@ from crewlet.events.bodies import (
     AgentTurnStopped,
     end_in_words,
 )
+from crewlet.events.bodies.turns import InquiryState
 from crewlet.turns.attempt import (
     ABANDONED,
+    SUSPENDED,
     Attempt,
     Settlement,
     resumed_turn_id,
 )
+from crewlet.turns.context import conversation_in
+from crewlet.turns.inquiry import Inquiry
 from crewlet.turns.running import RunningTurn
+from crewlet.turns.runs.events import ENDS
 
 TRACEBACK_CHARS: Final = 8000
 
@@ -34,7 +39,7 @@ def started(attempt: Attempt, woken_by: str) -> Event:
         agent_id=seat.agent_id,
         agent_role=seat.handle,
         triggers=tuple(event.id for event in turn.events),
-        conversation_key=turn.conversation.conversation_identity,
+        conversation_key=_conversation(attempt),
         attempt=turn.attempt,
         woken_by=woken_by,
         woken_as=turn.events[-1].event_type,
@@ -56,7 +61,7 @@ def stopped(attempt: Attempt, by: str, now: datetime, running: RunningTurn | Non
         stopped_by=by,
         stopped_by_seat=running.stopped_by_seat if running else "",
         reason=running.stop_reason if running else "",
-        conversation_key=turn.conversation.conversation_identity,
+        conversation_key=_conversation(attempt),
     )
     return Event.new(types.AGENT_TURN_STOPPED, at=now, trace=attempt.trace.child(), body=body)
 
@@ -66,6 +71,7 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
     turn = attempt.turn
     outcome = settlement.settled
     reason = _noted(attempt) if isinstance(outcome, Ack) else outcome.reason
+    answer = outcome.answer if isinstance(outcome, Ack) else None
     spend = attempt.context.state.spend()
     used = "" if spend is None else str(spend)
     item = turn.work_item
@@ -78,9 +84,9 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
         agent_id=seat.agent_id,
         agent_role=seat.handle,
         triggers=tuple(event.id for event in turn.events),
-        conversation_key=turn.conversation.conversation_identity,
+        conversation_key=_conversation(attempt),
         outcome=settlement.outcome_name,
-        answer=outcome.answer if isinstance(outcome, Ack) else None,
+        answer=answer,
         reason=reason,
         failed=isinstance(outcome, Nak) or settlement.outcome_name == ABANDONED,
         suspended=settlement.run_id or None,
@@ -93,10 +99,39 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
         work=attempt.context.state.work or UNSET,
         work_failed=attempt.context.state.work_failed or UNSET,
         verdict=attempt.context.state.verdict or UNSET,
+        continues=_continued(attempt) or UNSET,
+        inquiries=tuple(inquiry_state(one, answer) for one in attempt.inquiries) or UNSET,
         summary=end_in_words(seat.handle, settlement.outcome_name, reason)
         + (used and f" ({used})"),
     )
     return Event.new(types.AGENT_TURN_COMPLETED, at=now, trace=attempt.trace.child(), body=body)
+
+
+def inquiry_state(inquiry: Inquiry, turns_answer: str | None = None) -> InquiryState:
+    if (result := inquiry.result) is None:
+        return InquiryState(
+            callers=inquiry.callers, outcome=SUSPENDED, due=inquiry.due, awaits=inquiry.awaits
+        )
+    return InquiryState(
+        callers=inquiry.callers,
+        outcome=result.outcome,
+        answer=UNSET if result.answer == turns_answer else result.answer,
+        reason=result.reason,
+        work=result.work,
+        verdict=result.verdict,
+    )
+
+
+def _continued(attempt: Attempt) -> tuple[str, ...]:
+    ends = (event for event in attempt.turn.events if event.type in ENDS)
+    return tuple(id for event in ends for id in event.metadata.get("triggers") or ())
+
+
+def _conversation(attempt: Attempt) -> str:
+    """A chat lists its turns, so it needs the one in which a model hears its colleague."""
+    if attempt.context.inquiries is not None:
+        return conversation_in(attempt.turn)
+    return attempt.turn.conversation.conversation_identity
 
 
 def _traceback(attempt: Attempt) -> str:

@@ -69,6 +69,7 @@ class Desk:
             queue=self.acts(record="announce"),
             turns=Fields(running=lambda *args: None),
             outages=outages,
+            inquiries=None,
         )
 
     async def settle(self, outcome, sender="", **delivery):
@@ -78,7 +79,8 @@ class Desk:
         work = Fields(seat=ACME.seat("dev"), handler=self, messages=messages, partition=partition)
         place = Fields(conversation_identity="chat:C1")
         turn = Fields(turn_id="t1", events=[Fields(sender=sender)], conversation=place)
-        self.attempt = Attempt(turn, work, Trace.root(), START, Fields(state=self.state))
+        context = Fields(state=self.state, inquiries=None)
+        self.attempt = Attempt(turn, work, Trace.root(), START, context)
         one = settler.TurnSettler(self.services())
         if isinstance(outcome, Exception):
             return await one.settle_panic(work, "t1", Trace.root(), outcome)

@@ -84,6 +84,15 @@ async def test_a_program_uses_the_seats_tools_and_gets_no_other_secret(company):
     assert ENV["DEV_KEY"] not in json.dumps(run)
 
 
+@in_loop
+async def test_a_caller_gets_the_answer_that_follows_the_colleagues_reply(company):
+    calls = [["a2a_ask", {"handle": "qa", "brief": "Ok?"}]]
+    asks = {"calls": calls, "result": {"result": "I have asked QA."}}
+    async with company(asks, {"result": {"result": "QA agrees."}}) as acme:
+        assert await acme.node.request("dev", "Ship?", timeout_s=90) == "QA agrees."
+    assert ["Only the answer" in run["stdin"] for run in acme.runs] == [False, True]
+
+
 @pytest.mark.certifies(351)
 @in_loop
 async def test_a_conversation_resumes_its_session_and_another_node_starts_from_a_summary(company):

@@ -132,7 +132,8 @@ class DeadLetterStored(Body, frozen=True, kw_only=True):
     """A message failed for good. `letter_id` is its id in `crewlet dlq`.
 
     `agent_role` is empty for a shared mailbox, and the event fields for a body that is no event.
-    `notified` is the seat that got a task about it, if any.
+    `notified` is the seat that got a task about it, if any. `continues` has the earlier messages
+    whose answer waited for this one.
     """
 
     letter_id: str
@@ -145,6 +146,7 @@ class DeadLetterStored(Body, frozen=True, kw_only=True):
     event_type: str
     notified: str
     summary: str
+    continues: tuple[str, ...] | UnsetType = UNSET
 
 
 @event_type(ANSWER_POSTED, "notification")

@@ -70,6 +70,23 @@ class AgentTurnStarted(_OfTurn, frozen=True, kw_only=True):
     work_item_basis: Basis | UnsetType = UNSET
 
 
+class InquiryState(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What the `callers` of a seat that has asked colleagues get, in place of a turn's result.
+
+    `outcome` is `suspend` while messages are `due`; `awaits` names the colleagues who owe them.
+    `answer` is absent if it is the turn's own.
+    """
+
+    callers: tuple[str, ...]
+    outcome: str
+    due: tuple[str, ...] = ()
+    awaits: tuple[str, ...] = ()
+    answer: str | UnsetType = UNSET
+    reason: str = ""
+    work: str = ""
+    verdict: str = ""
+
+
 @event_type("agent_turn_completed", "system", "{summary}: {answer}")
 class AgentTurnCompleted(_OfTurn, frozen=True, kw_only=True):
     """A turn ended. `outcome` is ack, nak, defer, suspend, unavailable, stopped or abandon.
@@ -79,7 +96,9 @@ class AgentTurnCompleted(_OfTurn, frozen=True, kw_only=True):
     `spend` has the totals of its phases, if it had any. If the handler raised, `traceback` has the
     end of its traceback, without variables. `work` is the node's own line about the checkout of a
     model or a program: what was pushed, what was not, or `no change`. `work_failed` is set if
-    that line tells of a failed check, or of work that may not be pushed.
+    that line tells of a failed check, or of work that may not be pushed. `continues` has the
+    triggers from before a suspension. `inquiries` says what callers get if the seat has asked
+    colleagues for them.
     """
 
     triggers: tuple[str, ...]
@@ -98,6 +117,8 @@ class AgentTurnCompleted(_OfTurn, frozen=True, kw_only=True):
     work: str | UnsetType = UNSET
     work_failed: bool | UnsetType = UNSET
     verdict: str | UnsetType = UNSET
+    continues: tuple[str, ...] | UnsetType = UNSET
+    inquiries: tuple[InquiryState, ...] | UnsetType = UNSET
     summary: str = ""
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import nullcontext
 from itertools import takewhile
 from typing import Final
 
@@ -22,7 +23,7 @@ from crewlet.features.a2a.channel import Channel, Withdrawn, channel_id
 from crewlet.features.a2a.closing import ChannelCloser
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.feature import Host
-from crewlet.turns.context import AskOrigin, OpenQuestion
+from crewlet.turns.context import AskOrigin, OpenQuestion, Sending
 from crewlet.turns.contract.turn import SeatView
 
 MAX_DEPTH: Final = 3
@@ -60,7 +61,14 @@ class AskService:
         self._channels = channels
         self._closing = closing
 
-    async def ask(self, asker: AskOrigin, ordinal: int, handle: str, brief: str) -> str:
+    async def ask(
+        self,
+        asker: AskOrigin,
+        ordinal: int,
+        handle: str,
+        brief: str,
+        sending: Sending = nullcontext,
+    ) -> str:
         """Ask a question and return its channel id. See `crewlet.turns.context.Asks`."""
         brief = brief.encode("utf-8", "replace").decode()
         if why := refusal(self._company(), asker, handle, brief):
@@ -83,10 +91,11 @@ class AskService:
         )
         channel, is_new = await self._channels.open(wanted)
         reached("after_channel_opened")
-        if channel.state == "open":
-            await self._publish(channel)
-        elif channel.state == "closed" and channel.reply is None:
-            raise AskRefused(channel.reason)
+        async with sending(channel.id):
+            if channel.state == "open":
+                await self._publish(channel)
+            elif channel.state == "closed" and channel.reply is None:
+                raise AskRefused(channel.reason)
         if not is_new:
             log.info(
                 "question_already_asked", channel=channel.id, seat=asker.handle, turn=asker.turn_id

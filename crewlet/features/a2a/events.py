@@ -19,6 +19,7 @@ from crewlet.events.bodies import (
 )
 from crewlet.events.ids import derived_id
 from crewlet.features.a2a.channel import Channel
+from crewlet.turns.inquiry import reply_id
 
 
 def request_id(channel_id: str) -> str:
@@ -121,7 +122,7 @@ def message(channel: Channel) -> Event:
     )
     return Event.new(
         types.A2A_MESSAGE,
-        id=derived_id(channel.id, "message"),
+        id=reply_id(channel.id),
         at=reply.at,
         trace=reply.trace.child(),
         source=reply.by or "system",

@@ -27,7 +27,7 @@ class A2AService:
         self.channels = ChannelStore(host.store)
         closing = ChannelCloser(self.channels, host.queue, host.clock)
         self.asking = AskService(host, self.channels, closing)
-        self.answering = ReplyOutbox(self.channels, closing)
+        self.answering = ReplyOutbox(self.channels, closing, host.company)
         self.sweep = ChannelMaintenance(host, self.channels, self.answering)
 
 

@@ -1,7 +1,7 @@
 """The singleton that finishes, expires and deletes channels for the whole fleet.
 
-It sweeps every 15 minutes and whenever a question becomes a dead letter. It also checks each answer
-that has not been delivered within 20 s.
+It sweeps every 15 minutes and whenever a question or a reply becomes a dead letter. It also checks
+each answer that has not been delivered within 20 s.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from crewlet.features.a2a.maintenance_rules import LATE_S, LATE_TRIES, SWEEP_S, 
 from crewlet.features.a2a.replies import ReplyOutbox
 from crewlet.features.a2a.store import ChannelStore, StoredChannel
 from crewlet.features.feature import Host
+from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.runs.store import RunStore
 
 SETTLE_S: Final = 1.0
@@ -40,6 +41,7 @@ DEAD: Final = 200
 has been idle for long enough."""
 
 _QUESTION: Final = f'"{types.A2A_REQUEST}"'.encode()
+_REPLY: Final = f'"{types.A2A_MESSAGE}"'.encode()
 
 log = structlog.get_logger(__name__)
 
@@ -90,6 +92,7 @@ class ChannelMaintenance:
         self._ledger = host.ledger
         self._kept = timedelta(hours=host.settings.stream.channel_retention_hours)
         self._runs = RunStore(host.store)
+        self._inquiries = InquiryStore(host.store)
         self._channels = channels
         self._answering = answering
         self._late = UndeliveredReplies()
@@ -164,12 +167,19 @@ class ChannelMaintenance:
             return Facts(now)
         proof = channel.reply.proof if channel.reply is not None else ""
         seat = self._company().seat(channel.target)
+        request = request_id(channel.id)
+        inquiries = await self._inquiries.of(channel.target, [request])
+        needed = [request, *(id for one in inquiries for id in one.due)]
+        active = [worked[id] for id in needed if id in worked]
+        for question in (each for one in inquiries for each in one.questions):
+            if (asked := await self._channels.get(question.channel)) is not None:
+                active.append(asked.channel.closed_at or now)
         return Facts(
             now=now,
             completed=bool(proof) and await self._ledger.has(channel.target, proof),
-            dead=dead.get(request_id(channel.id)),
+            dead=next((dead[id] for id in needed if id in dead), None),
             gone=seat is None or not seat.is_agent,
-            worked_until=worked.get(request_id(channel.id)),
+            worked_until=max(active, default=None),
         )
 
     async def _worked(self) -> dict[str, datetime]:
@@ -205,7 +215,7 @@ class ChannelMaintenance:
         """Subscribe to dead letters. Best effort: the next sweep finds any that are missed."""
 
         def on_dead_letter(_: str, body: bytes) -> None:
-            if _QUESTION in body:
+            if _QUESTION in body or _REPLY in body:
                 nudged.set()
 
         try:

@@ -33,9 +33,9 @@ active revision catches up much sooner."""
 class Facts(Struct, frozen=True):
     """What a sweep knows about a channel.
 
-    `completed`: the answering turn is in the ledger. `dead`: why the question became a dead letter,
-    if it did. `gone`: the target seat has left the company. `worked_until`: when a long run for the
-    question was last active, if there is one.
+    `completed`: the answering turn is in the ledger. `dead`: why the question, or a reply that its
+    answer waits for, became a dead letter. `gone`: the target seat has left the company.
+    `worked_until`: when the target last had a long run or an open question of its own for it.
     """
 
     now: datetime

@@ -2,23 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 import structlog
+from msgspec.structs import replace
 
 from actors.delivery import ReceivedMessage
 from actors.failpoints import reached
 from actors.ports import BrokerError
 from crewlet.broker.queue.decode import event_of
+from crewlet.company import Company
 from crewlet.errors import CrewletError, ReplyRefused
 from crewlet.events import types
-from crewlet.events.ids import work_key
+from crewlet.events.ids import is_derived, is_named, work_key
 from crewlet.features.a2a.channel import Channel, ChannelReply, Owed, over
 from crewlet.features.a2a.closing import ChannelCloser, format_error
 from crewlet.features.a2a.events import request_id
 from crewlet.features.a2a.store import ChannelStore
+from crewlet.turns.attempt import FINISHED
 from crewlet.turns.hooks import CompletedTurn
+from crewlet.turns.inquiry import Inquiry
+from crewlet.turns.ledger import Result
+from crewlet.turns.settler import reply_text
 
 REFUSED: Final = "its answer was not taken: "
 
@@ -35,7 +41,10 @@ class ReplyOutbox:
     complete.
     """
 
-    def __init__(self, channels: ChannelStore, closing: ChannelCloser) -> None:
+    def __init__(
+        self, channels: ChannelStore, closing: ChannelCloser, company: Callable[[], Company]
+    ) -> None:
+        self._company = company
         self._channels = channels
         self._closing = closing
 
@@ -44,9 +53,19 @@ class ReplyOutbox:
 
         A rerun would not help, so the reason only goes into the turn's completion event.
         """
-        asked_on = await self._asked_on(finished.handle, finished.messages)
+        asked_on = await self._asked_on(finished.handle, finished.messages, finished.inquiries)
         refused = [await self._keep(finished, channel) for channel in asked_on]
+        for channel, result in await self._ended(finished.handle, finished.inquiries):
+            text = self._text_of(result, finished, channel)
+            refused.append(await self._keep(replace(finished, answer=text), channel.id))
         return "; ".join(filter(None, refused))
+
+    def _text_of(self, result: Result, finished: CompletedTurn, channel: Channel) -> str:
+        if result.outcome == FINISHED:
+            return reply_text(self._company(), channel.asker, result.answer, result.work)
+        if finished.result is not None and finished.result.outcome == result.outcome:
+            return finished.answer  # it says who stopped the turn, or why it was given up
+        return f"given up: {result.reason or 'the turn was stopped'}"
 
     async def _keep(self, finished: CompletedTurn, channel_id: str) -> str:
         reply = ChannelReply(
@@ -67,12 +86,16 @@ class ReplyOutbox:
         reached("after_answer_kept")
         return ""
 
-    async def send(self, handle: str, messages: Sequence[ReceivedMessage]) -> str:
+    async def send(
+        self, handle: str, messages: Sequence[ReceivedMessage], *inquiries: Inquiry
+    ) -> str:
         """Send the stored answers. The question's next delivery or the sweep retries a failure."""
         try:
+            channels = await self._asked_on(handle, messages, inquiries)
+            channels += [channel.id for channel, _ in await self._ended(handle, inquiries)]
             sent = [
                 await self._send(handle, channel, [message.id for message in messages])
-                for channel in await self._asked_on(handle, messages)
+                for channel in channels
             ]
         except (BrokerError, CrewletError) as error:
             log.warning("answer_not_sent", seat=handle, error=format_error(error))
@@ -98,8 +121,10 @@ class ReplyOutbox:
         elif channel.state == "closed":
             await self._closing.announce(channel)
 
-    async def _asked_on(self, handle: str, messages: Sequence[ReceivedMessage]) -> Sequence[str]:
-        """The channels that these messages ask the seat to answer on.
+    async def _asked_on(
+        self, handle: str, messages: Sequence[ReceivedMessage], inquiries: Sequence[Inquiry]
+    ) -> list[str]:
+        """The channels that get the turn's own answer, and not that of an inquiry.
 
         A message counts if it is a question, or the end of a run that a question started.
         """
@@ -108,7 +133,28 @@ class ReplyOutbox:
         ends = [e for e in events if e.type in (types.RUN_COMPLETED, types.RUN_FAILED)]
         worked = {id for e in ends for id in e.value("triggers", tuple[str, ...], ())}
         if worked:
-            for channel in (stored.channel for stored in await self._channels.all()):
-                if channel.target == handle and request_id(channel.id) in worked:
-                    found.append(channel.id)
-        return found
+            found += [channel.id for channel in await self._of_requests(handle, worked)]
+        return [id for id in found if not any(request_id(id) in one.callers for one in inquiries)]
+
+    async def _ended(
+        self, handle: str, inquiries: Sequence[Inquiry]
+    ) -> list[tuple[Channel, Result]]:
+        """The channels whose inquiry has its result."""
+        return [
+            (channel, one.result)
+            for one in inquiries
+            if one.result is not None
+            for channel in await self._of_inquiry(handle, one)
+        ]
+
+    async def _of_inquiry(self, handle: str, inquiry: Inquiry) -> list[Channel]:
+        if inquiry.channel:
+            stored = await self._channels.get(inquiry.channel)
+            return [] if stored is None else [stored.channel]
+        if any(is_derived(id) and not is_named(id) for id in inquiry.callers):
+            return await self._of_requests(handle, inquiry.callers)
+        return []
+
+    async def _of_requests(self, handle: str, ids: Collection[str]) -> list[Channel]:
+        channels = (stored.channel for stored in await self._channels.all())
+        return [one for one in channels if one.target == handle and request_id(one.id) in ids]

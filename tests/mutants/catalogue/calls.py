@@ -30,4 +30,4 @@ def only_the_broker_drops_repeats(patch: Patches) -> None:
 @TIER.fault(SIMULATED, lines=(1430,))
 def answers_are_only_events(patch: Patches) -> None:
     """The completion lacks the answer, so a kill or later turns leave a repeat without it."""
-    patch.set(ledger, "_add_result", lambda rows, result: None)
+    patch.set(ledger, "_add_result", lambda rows, result, instead: None)

@@ -37,9 +37,9 @@ def m1_completion_without_fence(patch: Patches) -> None:
         node: str,
         at: Any,
         fence: Fence | None = None,
-        result: Any = None,
+        **results: Any,
     ) -> None:
-        await record(ledger, seat, event_ids, turn_id=turn_id, node=node, at=at, result=result)
+        await record(ledger, seat, event_ids, turn_id=turn_id, node=node, at=at, **results)
 
     patch.set(Ledger, "record", unfenced)
 

@@ -1,0 +1,151 @@
+"""Finds the inquiries that a turn takes part in, and adds its questions and its end to them.
+
+A turn without a question reads no row. A reply is known by its type, and a caller whose turn runs
+again by a note in the conversation log, which that turn has read anyway.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from crewlet.broker.queue.decode import event_of
+from crewlet.errors import AskRefused
+from crewlet.events import types
+from crewlet.events.ids import is_derived, is_named, new_id
+from crewlet.turns.contract.attempt_state import AttemptState, Session
+from crewlet.turns.inquiry import (
+    Inquiry,
+    Question,
+    TurnEnd,
+    after_turn,
+    hears_last_reply,
+    may_be_silent,
+    with_callers,
+    with_question,
+    without_question,
+)
+from crewlet.turns.inquiry_store import InquiryStore
+from crewlet.turns.ledger import Ledger, Result
+from crewlet.turns.pending import PendingTurn
+from crewlet.turns.runs.events import ENDS, triggers_of
+
+NOTE: Final = "callers"
+NOTED: Final = 100
+"""Earlier callers in the note. The rerun of an older one finds its inquiry only by asking again."""
+
+
+class TurnInquiries:
+    """The part of one attempt. Every method raises StoreUnavailable, and may then be repeated."""
+
+    def __init__(
+        self, store: InquiryStore, ledger: Ledger, work: PendingTurn, state: AttemptState
+    ) -> None:
+        self._store = store
+        self._ledger = ledger
+        self._state = state
+        self._seat = work.seat.handle
+        self._events = [event_of(message) for message in work.messages]
+        self._triggers = triggers_of(self._events)
+        self._asked: list[str] = []
+        self._asking = asyncio.Lock()  # a program may ask several questions at once
+
+    async def hears_last_reply(self) -> bool:
+        return any(hears_last_reply(one, self._handled()) for one in await self._find())
+
+    async def may_be_silent(self) -> bool:
+        found = await self._find()
+        return bool(found) and all(may_be_silent(one, self._handled()) for one in found)
+
+    @asynccontextmanager
+    async def awaiting(self, session: Session, colleague: str, channel: str) -> AsyncIterator[None]:
+        """Store a question before the block sends it, so that no reply can come first."""
+        question = Question(channel, colleague)
+        await session.expect(channel)
+        async with self._asking:
+            self._asked.append(question.reply)
+            with session.log.guarded():
+                await self._add(session, question)
+        try:
+            yield
+        except AskRefused:
+            with session.log.guarded():
+                for one in await self._store.of(self._seat, [question.reply]):
+                    await self._store.change(one, partial(without_question, question=question))
+            raise
+
+    async def end(self, turn_id: str, result: Result) -> tuple[Inquiry, ...]:
+        """Add the turn's result to its inquiries, and return them."""
+        if not (found := await self._find()):
+            return ()
+        branch = self._state.branch
+        end = TurnEnd(
+            turn_id=turn_id,
+            messages=self._handled(),
+            result=result,
+            asked=tuple(self._asked),
+            branch=branch.name if branch else "",
+        )
+        # A redelivery may bring further callers along, who share the turn's answer.
+        if shared := [one for one in found if {*one.callers} & {*one.due} & {*self._triggers}]:
+            await self._join(shared[0], self._new_callers(found))
+        return tuple([await self._store.change(one, partial(after_turn, end=end)) for one in found])
+
+    async def _add(self, session: Session, question: Question) -> None:
+        found = await self._find()
+        inquiries = [one for one in found if one.result is None]
+        if callers := self._new_callers(found):
+            noted = [*self._noted()[-NOTED:], *callers]
+            await session.log.set_note(NOTE, msgspec.json.encode(noted).decode())
+            inquiries = inquiries or [Inquiry(id=new_id(), channel=self._asked_on())]
+            await self._join(inquiries[0], callers)
+        is_known = any(question in one.questions for one in found)
+        if is_known or await self._ledger.has(self._seat, question.reply):
+            return
+        await self._store.link(self._seat, question.reply, inquiries)
+        for one in inquiries:
+            await self._store.change(one, partial(with_question, question=question))
+
+    async def _join(self, inquiry: Inquiry, callers: Sequence[str]) -> None:
+        if callers:
+            for id in callers:
+                await self._store.link(self._seat, id, [inquiry])
+            await self._store.change(inquiry, lambda it: with_callers(it, callers, self._triggers))
+
+    async def _find(self) -> list[Inquiry]:
+        noted = self._noted()
+        ids = [id for id in self._handled() if self._asked or id in noted or self._may_be_reply(id)]
+        return await self._store.of(self._seat, ids)
+
+    def _may_be_reply(self, id: str) -> bool:
+        """Of a message from before a suspension, only the id is left."""
+        event = next((one for one in self._events if one.id == id), None)
+        if event is None:
+            return is_derived(id) and not is_named(id)
+        return event.type == types.A2A_MESSAGE
+
+    def _handled(self) -> tuple[str, ...]:
+        """A turn also finishes an interrupted one whose log it continues."""
+        session = self._state.session
+        logged = session.log.event_ids if session else ()
+        return tuple(dict.fromkeys((*self._triggers, *logged)))
+
+    def _new_callers(self, found: Sequence[Inquiry]) -> list[str]:
+        others = {one.id for one in self._events if one.type in (types.A2A_MESSAGE, *ENDS)}
+        others = others.union(*(one.messages for one in found))
+        return [id for id in self._handled() if id not in others]
+
+    def _noted(self) -> list[str]:
+        session = self._state.session
+        note = session.log.note(NOTE) if session else ""
+        return msgspec.json.decode(note, type=list[str]) if note else []
+
+    def _asked_on(self) -> str:
+        """A colleague's question is never merged with other messages."""
+        first = self._events[0]
+        return first.value("channel_id", str, "") if first.type == types.A2A_REQUEST else ""
