@@ -157,7 +157,7 @@ class TurnAnswer(Struct, frozen=True, kw_only=True):
 
     `events` are oldest first; `omitted` events were cut from the middle. `traceback` is set if the
     handler of the last attempt raised. `work` is the node's own line about the checkout.
-    `asked` is the colleague whom the turn has asked, if `answer` is only the receipt of that."""
+    `asked` names the colleagues whom the turn has asked, if `answer` has only the receipts."""
 
     summary: TurnRow | None
     input: tuple[TurnInput, ...]

@@ -63,8 +63,10 @@ def answer_of(events: Sequence[StoredEvent]) -> str | None:
 
 def asked_of(events: Sequence[StoredEvent]) -> str:
     receipt = ASK_RECEIPT.format(handle=r"([\w-]+)", channel=r"[\w-]+")
-    found = re.fullmatch(receipt, answer_of(events) or "")
-    return found[1] if found else ""
+    answer = answer_of(events) or ""
+    if re.sub(receipt, "", answer).strip():
+        return ""
+    return ", ".join(dict.fromkeys(re.findall(receipt, answer)))
 
 
 def work_of(events: Sequence[StoredEvent]) -> str:

@@ -144,9 +144,19 @@ export function Conversation({ agent, name, isNew, onSent }) {
   </div>`;
 }
 
+/** The latest message to the agent. The last turn may have begun with a colleague's reply. */
+function useTitle({ key, last_turn: id }) {
+  const taskOf = (texts) => texts?.input.find(({ row }) => row.type === "task_assigned")?.text;
+  const last = useTurnTexts(id ? { id } : null);
+  const path = last && !taskOf(last) ? "/turns" : null;
+  const turns = useGet(path, { conversation: key, limit: TURNS }).data?.rows;
+  const earlier = useTurnTexts(turns?.find((turn) => turn.woken_as !== "a2a_message") ?? null);
+  return taskOf(last) ?? taskOf(earlier);
+}
+
 function Earlier({ row, seat, current }) {
   const name = row.key.slice(PREFIX.length);
-  const text = useTurnTexts(row.last_turn ? { id: row.last_turn } : null)?.input[0]?.text;
+  const text = useTitle(row);
   return html`<a href=${href("chat", { seat, name })} aria-current=${name === current || null}>
     <span dir="auto">${(row.text ?? text)?.slice(0, 100) ?? "…"}</span>
     <${Time} at=${row.last_at} ago />

@@ -38,7 +38,9 @@ export function useTurnTexts(turn) {
   async function load(path) {
     asking = asking.catch(() => null).then(() => get(path));
     const texts = await asking;
-    return texts.asked ? { ...texts, answer: `I have asked ${nameOf(texts.asked)}.` } : texts;
+    if (!texts.asked) return texts;
+    const names = texts.asked.split(", ").map((handle) => nameOf(handle));
+    return { ...texts, answer: `I have asked ${names.join(" and ")}.` };
   }
   const path = turn && `/turns/${encodeURIComponent(turn.id)}`;
   return useLoad(path, load, { variant: turn?.outcome }).data;
