@@ -15,7 +15,7 @@ import click
 from crewlet.agents.secrets import PROGRAM_KEYS, PROVIDER_KEYS
 from crewlet.cli.data_place import about_a_checkout
 from crewlet.cli.exits import USAGE, Failed
-from crewlet.cli.local_repository import CommittedFiles, base_of, git_output
+from crewlet.cli.local_repository import CommittedFiles, base_of, git_output, repo_output
 from crewlet.cli.options import DEFAULT_DATA
 from crewlet.cli.terminal import visible
 from crewlet.company import env_file, proposals
@@ -136,7 +136,7 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
         git_output(folder, "init", "-b", NEW_BASE, NEW_REPO)
         git_output(folder / NEW_REPO, *author, "commit", "--allow-empty", "-m", "Start")
     is_local = team.repo and ":" not in team.repo.partition("/")[0]
-    if is_local and not git_output(folder / team.repo, "rev-parse", "--verify", "HEAD"):
+    if is_local and not repo_output(folder / team.repo, "rev-parse", "--verify", "HEAD"):
         yield f"the repository {team.repo} needs a first commit before an agent can work on it"
     if team.handler != "agent" and not shutil.which(team.handler):
         yield f"{team.handler} is not on the PATH; docs/reference/programs.md has its package"

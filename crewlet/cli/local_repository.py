@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from crewlet.agents.workspaces.git import bare_options
 from crewlet.text_files import decoded
 
 MAX_FILE_BYTES: Final = 256 * 1024
@@ -22,7 +23,7 @@ class CommittedFiles(Mapping[str, str]):
     def __init__(self, repo: Path, branch: str = "") -> None:
         self._repo = repo
         self._commit = f"refs/heads/{branch}" if branch else "HEAD"
-        listed = git_output(repo, "ls-tree", "-rz", "--name-only", self._commit)
+        listed = repo_output(repo, "ls-tree", "-rz", "--name-only", self._commit)
         self._texts: dict[str, str | None] = dict.fromkeys(filter(None, listed.split("\0")))
 
     def __iter__(self) -> Iterator[str]:
@@ -37,7 +38,8 @@ class CommittedFiles(Mapping[str, str]):
         return text
 
     def _read(self, path: str) -> str:
-        argv = ["git", "-C", str(self._repo), "cat-file", "blob", f"{self._commit}:{path}"]
+        words = [*bare_options(self._repo), "cat-file", "blob", f"{self._commit}:{path}"]
+        argv = ["git", "-C", str(self._repo), *words]
         with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as git:
             assert git.stdout is not None
             return decoded(git.stdout.read(MAX_FILE_BYTES), errors="replace")
@@ -45,14 +47,21 @@ class CommittedFiles(Mapping[str, str]):
 
 def base_of(repo: Path) -> str:
     """Return the main branch, even while the user works on another one; '' without a branch."""
-    branches = git_output(repo, "for-each-ref", "--format=%(refname:strip=2)", "refs/heads").split()
-    current = git_output(repo, "branch", "--show-current")
-    if current in _USUAL_BASES or git_output(repo, "rev-parse", "--is-bare-repository") == "true":
+    branches = repo_output(
+        repo, "for-each-ref", "--format=%(refname:strip=2)", "refs/heads"
+    ).split()
+    current = repo_output(repo, "branch", "--show-current")
+    if current in _USUAL_BASES or repo_output(repo, "rev-parse", "--is-bare-repository") == "true":
         candidates = [current, *_USUAL_BASES]
     else:
-        servers = git_output(repo, "symbolic-ref", "refs/remotes/origin/HEAD")
+        servers = repo_output(repo, "symbolic-ref", "refs/remotes/origin/HEAD")
         candidates = [servers.removeprefix("refs/remotes/origin/"), *_USUAL_BASES, current]
     return next((name for name in candidates if name in branches), "")
+
+
+def repo_output(repo: Path, *words: str) -> str:
+    """Like `git_output`, for a repository that may be bare."""
+    return git_output(repo, *bare_options(repo), *words)
 
 
 def git_output(folder: Path, *words: str) -> str:

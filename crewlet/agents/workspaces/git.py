@@ -169,6 +169,12 @@ def message_of(lines: Iterable[str]) -> str:
     return text[:half] + gap + text[-half:]
 
 
+def bare_options(repo: Path) -> list[str]:
+    """Return what must follow `git -C repo`: git 3 finds no bare repository by itself."""
+    exists = os.path.exists  # unlike `Path.exists`, it accepts a closed folder
+    return ["--git-dir=."] if exists(repo / "HEAD") and not exists(repo / ".git") else []
+
+
 def folder_of(url: str) -> Path | None:
     """Return the folder of a repository on this machine."""
     path = url.removeprefix("file://")

@@ -32,6 +32,7 @@ from crewlet.agents.workspaces.durable import (
 from crewlet.agents.workspaces.git import (
     TIMEOUT_S,
     GitFailed,
+    bare_options,
     failure,
     folder_of,
     git,
@@ -283,7 +284,8 @@ async def checkouts_of(url: str) -> list[OwnCheckout]:
         return []
     if not is_checkout(url) and not (folder / "worktrees").exists():
         return []
-    listing = await git(None, "-C", str(folder), "worktree", "list", "--porcelain")
+    place = ("-C", str(folder), *bare_options(folder))
+    listing = await git(None, *place, "worktree", "list", "--porcelain")
     found: list[OwnCheckout] = []
     for entry in listing.split("\n\n"):
         facts = dict(line.partition(" ")[::2] for line in entry.split("\n"))
