@@ -93,15 +93,24 @@ async def try_turns(
             if handler is not None and (handler.agent or seat.handle in workspaces):
                 spec = workspaces.get(seat.handle)
                 add_unless_doubted(await _turn(node, probe, seat.handle, spec))
-    for found in doubted:
-        note(f"the {found.check} has failed; trying whether the data folder's path is the cause")
-        handle = depends_on_path[found.check]
+
+    async def passes(check: str, in_path: list[str]) -> bool:
+        handle = depends_on_path[check]
         again: list[Finding] = []
         probe = _Probe(company, again.append)
-        async with _node(tried, folder, node_data, [], probe) as node:
+        async with _node(tried, folder, node_data, in_path, probe) as node:
             again.append(await _turn(node, probe, handle, workspaces[handle]))
-        passes = any((one.state, one.check) == ("ok", found.check) for one in again)
-        add(_blaming_the_path(found, node_data, folder) if passes and node_data else found)
+        return any((one.state, one.check) == ("ok", check) for one in again)
+
+    for found in doubted:
+        note(f"the {found.check} has failed; trying whether the data folder's path is the cause")
+        # In this order, a test that fails every second time does not seem to follow the path.
+        if node_data is None or not await passes(found.check, []):
+            add(found)
+        elif await passes(found.check, []) and not await passes(found.check, names):
+            add(_blaming_the_path(found, node_data, folder))
+        else:
+            add(_unstable(found))
     if not offline:
         async for found in try_budgets(company, folder):
             add(found)
@@ -113,6 +122,12 @@ def _running_scripts(workspaces: Mapping[str, WorkspaceSpec]) -> Iterator[tuple[
         yield _CHECK.format(handle), handle
         if spec.setup:
             yield _TURN.format(handle), handle
+
+
+def _unstable(found: Finding) -> Finding:
+    why = "it is unstable: it has both failed and passed, with the same names in its path"
+    fix = "mend the test or the download that fails at times, because it will also fail good work"
+    return replace(found, detail=f"{why}\n{found.detail}", fix=fix)
 
 
 def _blaming_the_path(found: Finding, data: Path, folder: Path) -> Finding:

@@ -121,3 +121,14 @@ def test_a_dot_in_the_temporary_folder_fails_no_check(tmp_path):
     (hidden := tmp_path / ".tmp").mkdir()
     rows = doctor(tmp_path, {"check": NO_DOT}, TMPDIR=str(hidden), CREWLET_DATA="data")
     assert rows["check of dev"]["state"] == "ok"
+
+
+@pytest.mark.parametrize("passes_if", ["$runs != 1", "$((runs % 2)) = 0", "$runs = 2"])
+def test_an_unstable_check_is_not_blamed_on_the_path(tmp_path, passes_if):
+    make_repository(tmp_path / "app", "true")
+    check = f"echo >> {tmp_path}/runs; runs=$(wc -l < {tmp_path}/runs); [ {passes_if} ]"
+    workspace = {"repo": "app", "sandbox": "off", "check": check}
+    role = {"name": "Dev", "handler": {"command": ["true"]}, "workspace": workspace}
+    found = findings(tmp_path, {"roles": [role]})["check of dev"]
+    assert found["state"] == "failed" and "unstable" in found["detail"]
+    assert ".crewlet" not in found["detail"] + found["fix"]
