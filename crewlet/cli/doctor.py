@@ -78,7 +78,8 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
     if _has_valid_file(found):
         if not offline:
             add(send_test(company))
-        for one in _without_node(company, offline) if offline else _tool_servers(company, data):
+        servers = _without_node(company, data, offline) if offline else _tool_servers(company, data)
+        for one in servers:
             add(one)
     if out.format != "table":
         out.rows(map(msgspec.json.encode, found), columns_of("state check detail fix"))
@@ -89,15 +90,14 @@ def _has_valid_file(found: list[Finding]) -> bool:
     return any((one.state, one.check) == ("ok", "file") for one in found)
 
 
-def _without_node(file: Path, offline: bool) -> list[Finding]:
+def _without_node(file: Path, data: Path, offline: bool) -> list[Finding]:
     import asyncio
 
+    from crewlet.cli.doctor_turns import try_tool_servers
     from crewlet.company import load_company
-    from crewlet.node.doctor import Finding
-    from crewlet.node.doctor_connections import tool_servers
 
-    lines = asyncio.run(tool_servers(load_company(file), file.absolute().parent, offline=offline))
-    return [Finding(*line) for line in lines]
+    folder = file.absolute().parent
+    return asyncio.run(try_tool_servers(load_company(file), folder, data, offline=offline))
 
 
 def _tool_servers(file: Path, data: Path) -> Iterator[Finding]:
@@ -112,7 +112,7 @@ def _tool_servers(file: Path, data: Path) -> Iterator[Finding]:
         try:
             rows = [*map(json.loads, ask(data, "tools.ls", {"handle": seat.handle}, follow=True))]
         except NoNode:
-            yield from _without_node(file, offline=False)
+            yield from _without_node(file, data, offline=False)
             return
         except Failed as error:
             yield Finding("failed", check, str(error), f"crewlet apply {argument(str(file))}")

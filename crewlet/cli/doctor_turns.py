@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from crewlet.agents.job import job_of
 from crewlet.agents.models.scripted import ScriptedModel, standing_in
+from crewlet.agents.tools.folders import wants_checkout
 from crewlet.agents.turn_workspace import open_workspace, spec_of
 from crewlet.agents.workspaces.bases import copy_bases
 from crewlet.agents.workspaces.toolchains import search_path
@@ -39,11 +40,13 @@ from crewlet.events.bodies import AccessRefused
 from crewlet.features.checks.git.trial import Trials, named, workspaces_of
 from crewlet.features.checks.turn.claims import has_checkout
 from crewlet.features.coding.shell import Shell, last_words, may_run, output_of
-from crewlet.features.feature import Host, Parts
+from crewlet.features.feature import Feature, Host, Parts
 from crewlet.features.outbound import Poster
 from crewlet.features.polling import feature as polling
 from crewlet.node import Node
 from crewlet.node.doctor import WAIT_S, Finding
+from crewlet.node.doctor_connections import tool_servers
+from crewlet.node.operator_scope import operator_scope
 from crewlet.node.verbs.answer import Awaited, progress_of
 from crewlet.testing.offline import offline as cut_off
 from crewlet.turns.attempt import Stopped
@@ -73,9 +76,7 @@ async def try_turns(
 ) -> None:
     """Call `add` with each finding. With `offline`, neither `setup` nor `check` runs."""
     workspaces = dict(_workspaces(company, offline))
-    tried = replace(cut_off(company, lambda spec: spec.agent is None), workspaces=workspaces)
-    apps = {} if offline else company.posting.apps
-    tried = replace(tried, posting=replace(tried.posting, apps=apps))
+    tried = _scripted(company, workspaces, offline)
     names = unusual_names(node_data) if node_data else []
     depends_on_path = dict(_running_scripts(workspaces)) if names else {}
     doubted: list[Finding] = []
@@ -85,8 +86,8 @@ async def try_turns(
         (doubted.append if is_doubted else add)(found)
 
     probe = _Probe(company, add_unless_doubted)
-    async with _node(tried, folder, node_data, names, probe) as node:
-        for name in apps:
+    async with _node(tried, folder, node_data, names, probe.setup) as node:
+        for name in tried.posting.apps:
             add(await _app(node, name))
         for seat in company.agents():
             handler = company.handler_of(seat)
@@ -98,7 +99,7 @@ async def try_turns(
         handle = depends_on_path[check]
         again: list[Finding] = []
         probe = _Probe(company, again.append)
-        async with _node(tried, folder, node_data, in_path, probe) as node:
+        async with _node(tried, folder, node_data, in_path, probe.setup) as node:
             again.append(await _turn(node, probe, handle, workspaces[handle]))
         return any((one.state, one.check) == ("ok", check) for one in again)
 
@@ -114,6 +115,31 @@ async def try_turns(
     if not offline:
         async for found in try_budgets(company, folder):
             add(found)
+
+
+async def try_tool_servers(
+    company: Company, folder: Path, node_data: Path, *, offline: bool
+) -> list[Finding]:
+    """Try them while no node runs. A temporary one makes the checkouts that they need."""
+    seats = [
+        seat
+        for seat in company.agents()
+        if has_checkout(company, seat.handle) and any(map(wants_checkout, seat.tools))
+    ]
+    if offline or not seats:
+        return [Finding(*line) for line in await tool_servers(company, folder, offline=offline)]
+    specs = {one.handle: replace(company.workspaces[one.handle], tools="all") for one in seats}
+    tried = _scripted(company, specs, offline)
+    async with _node(tried, folder, node_data, unusual_names(node_data)) as node:
+        scopes = {seat.handle: await operator_scope(node.parts.agents, seat) for seat in seats}
+        lines = await tool_servers(company, folder, offline=False, scopes=scopes)
+    return [Finding(*line) for line in lines]
+
+
+def _scripted(company: Company, workspaces: Mapping[str, WorkspaceSpec], offline: bool) -> Company:
+    tried = cut_off(company, lambda spec: spec.agent is None)
+    apps = {} if offline else company.posting.apps
+    return replace(tried, workspaces=workspaces, posting=replace(tried.posting, apps=apps))
 
 
 def _running_scripts(workspaces: Mapping[str, WorkspaceSpec]) -> Iterator[tuple[str, str]]:
@@ -138,7 +164,7 @@ def _blaming_the_path(found: Finding, data: Path, folder: Path) -> Finding:
 
 @asynccontextmanager
 async def _node(
-    tried: Company, folder: Path, node_data: Path | None, names: list[str], probe: _Probe
+    tried: Company, folder: Path, node_data: Path | None, names: list[str], *added: Feature
 ) -> AsyncIterator[Node]:
     """It has the bases of `node_data`, and the folders `names` in the path of its own data."""
     with temporary_data(names) as data, standing_in(ScriptedModel(lambda request: "OK")):
@@ -147,7 +173,7 @@ async def _node(
         broker = MemoryBroker().client("doctor")
         node = Node(tried, folder=folder, broker=broker, data=data, web=False)
         node.features.remove(polling.setup)
-        node.features.append(probe.setup)
+        node.features.extend(added)
         async with node:
             try:
                 yield node

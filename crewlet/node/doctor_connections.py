@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final, Literal, TypeAlias
 
 from crewlet import network
+from crewlet.agents.tools.caller import Scope
+from crewlet.agents.tools.folders import wants_checkout
 from crewlet.agents.tools.offer import check_rules
 from crewlet.agents.tools.toolbox import Toolbox
 from crewlet.company import Company, env_file
@@ -29,18 +31,24 @@ _URL_VARIABLES: Final = {
 _PROGRAM_PROVIDERS: Final = {"claude": "anthropic", "codex": "openai", "gemini": "gemini"}
 
 
-async def tool_servers(company: Company, folder: Path, *, offline: bool) -> list[Line]:
-    """Only while no node runs: a second process of a server might disturb the node's."""
+async def tool_servers(
+    company: Company, folder: Path, *, offline: bool, scopes: Mapping[str, Scope] | None = None
+) -> list[Line]:
+    """Only while no node runs: a second process of a server might disturb the node's.
+
+    `scopes` has the seats whose servers can be given a checkout."""
     found = []
     # Without a data folder, a server that has a folder of its own is tried in an empty one.
     toolbox = Toolbox(lambda: company, folder=folder)
-    tried: list[ToolServerSpec] = []
+    tried = []
     try:
         for seat in company.agents():
+            scope = (scopes or {}).get(seat.handle, Scope())
             for spec in seat.tools:
-                if (spec.read or spec.write) and spec not in tried:
-                    tried.append(spec)
-                    found.append(await _tool_server(toolbox, seat.handle, spec, offline))
+                place = scope.conversation if wants_checkout(spec) else ""
+                if (spec.read or spec.write) and (spec, place) not in tried:
+                    tried.append((spec, place))
+                    found.append(await _tool_server(toolbox, seat.handle, spec, scope, offline))
     finally:
         await toolbox.stop()
     return found
@@ -84,15 +92,18 @@ def network_settings(folder: Path) -> Iterator[Line]:
                 yield "warning", "network", f"{value} has no certificate in PEM form", fix
 
 
-async def _tool_server(toolbox: Toolbox, handle: str, spec: ToolServerSpec, offline: bool) -> Line:
+async def _tool_server(
+    toolbox: Toolbox, handle: str, spec: ToolServerSpec, scope: Scope, offline: bool
+) -> Line:
     check = f"tool server {spec.name}"
-    where = f"; {toolbox.folders.describe(spec, handle)}" if spec.address.command else ""
+    whose = f"for {handle}, " if wants_checkout(spec) else ""
+    where = f"; {whose}{toolbox.folders.describe(spec, handle)}" if spec.address.command else ""
     has_app = any(APP_REFERENCE.search(value.reveal()) for _, value in spec.address.headers)
-    # Only a node has logins, apps' tokens and checkouts.
-    if offline or has_app or spec.address.oauth or spec.per != "seat":
+    # Only a node has logins and apps' tokens.
+    if offline or has_app or spec.address.oauth:
         return "skipped", check, f"`crewlet tools ls {handle}` tries it{where}", ""
     try:
-        check_rules(spec, await toolbox.listing(handle, spec))
+        check_rules(spec, await toolbox.listing(handle, spec, scope, cached=False))
     except ToolsUnavailable as error:
         return "failed", check, f"{error}{where}", error.fix or "check the server and the network"
     return "ok", check, f"it lists its tools{where}", ""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
 from msgspec import Struct
@@ -11,15 +12,17 @@ from crewlet.agents.tools.forms import CANCEL, Form, Reply, reply_to
 
 
 class Scope(Struct, frozen=True):
-    """The turn for which a server is used. An operator has no turn and no conversation.
+    """The turn for which a server is used. An operator has no turn.
 
     `confined` puts a command into the sandbox of the `checkout`. It may raise SeatBlocked.
+    Without a turn, `open` provides both for as long as one server runs.
     """
 
     turn_id: str = ""
     conversation: str = ""
     checkout: Path | None = None
     confined: Callable[[Sequence[str]], Sequence[str]] = tuple
+    open: Callable[[], AbstractAsyncContextManager[Scope]] | None = None
 
 
 class Caller:

@@ -8,13 +8,15 @@ import re
 import shutil
 import tempfile
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Final
 
 from msgspec import Struct
 
 from crewlet.agents.tools.caller import Scope
+from crewlet.agents.tools.hidden_files import fix_for_hidden
+from crewlet.agents.tools.limits import StartFailed
 from crewlet.company.sections.tools import ServerAddress, ToolServerSpec
 
 _PROJECT_FILES: Final = {
@@ -98,10 +100,9 @@ class Folders:
             yield Place(self.company, (program, *words))
             return
         command = (program, *map(self._anchored, words))
-        if spec.per == "conversation" and scope.checkout is not None and not spec.address.cwd:
-            # Git, `npx` and `python -m` run what a model has written there.
-            confined = tuple(scope.confined(command))
-            yield Place(scope.checkout, confined, {} if confined == command else _CACHES)
+        if wants_checkout(spec) and (scope.checkout or scope.open):
+            async with _in_checkout(command, scope) as place:
+                yield place
         elif spec.per == "seat":
             folder = self._own() / (seat or ".shared") / spec.name
             folder.mkdir(parents=True, exist_ok=True)
@@ -133,6 +134,24 @@ class Folders:
             (root / ".conversations").mkdir(exist_ok=True)
             self._root = root
         return self._root
+
+
+def wants_checkout(spec: ToolServerSpec) -> bool:
+    """Whether the server runs in the turn's checkout, if there is one."""
+    return bool(spec.address.command) and spec.per == "conversation" and not spec.address.cwd
+
+
+@asynccontextmanager
+async def _in_checkout(command: tuple[str, ...], scope: Scope) -> AsyncIterator[Place]:
+    """In the sandbox, because git, `npx` and `python -m` run what a model has written there."""
+    async with scope.open() if scope.open else nullcontext(scope) as opened:
+        assert opened.checkout is not None
+        confined = tuple(opened.confined(command))
+        try:
+            yield Place(opened.checkout, confined, {} if confined == command else _CACHES)
+        except StartFailed as failure:
+            failure.fix = failure.fix or await fix_for_hidden(command, opened)
+            raise
 
 
 def _has_relative_paths(address: ServerAddress, folder: Path) -> bool:

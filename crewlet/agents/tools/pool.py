@@ -20,6 +20,7 @@ from crewlet.agents.tools.folders import Folders, Place
 from crewlet.agents.tools.limits import StartFailed
 from crewlet.agents.tools.listings import Listings
 from crewlet.company.sections.tools import ServerAddress, ToolServerSpec
+from crewlet.errors import SeatBlocked
 
 if TYPE_CHECKING:
     from crewlet.agents.tools.connection import Connection
@@ -214,7 +215,8 @@ class ServerPool:
             ):
                 await self._connect(server, place, started)
         except Exception as error:
-            unexpected = StartFailed(f"could not be started: {error}")
+            fix = error.fix if isinstance(error, SeatBlocked) else ""
+            unexpected = StartFailed(f"could not be started: {error}", fix=fix)
             failure = error if isinstance(error, StartFailed) else unexpected
             log.warning("tool_server_failed", server=spec.name, seat=key.seat, reason=str(failure))
             if not server.ready.is_set():
