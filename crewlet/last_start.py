@@ -17,7 +17,7 @@ def remember(data: Path, arguments: Sequence[str]) -> None:
     path = data / FILE
     with suppress(OSError, UnicodeError):  # the file only improves a hint
         path.unlink(missing_ok=True)
-        if arguments or _was_member(data):
+        if arguments or was_member(data):
             path.touch(mode=0o600)
             path.write_text(shlex.join(arguments), encoding="utf-8")
 
@@ -26,11 +26,11 @@ def arguments_of(data: Path) -> list[str]:
     """Return what `crewlet up` needs for this folder beside `--data`."""
     with suppress(OSError, ValueError), (data / FILE).open(encoding="utf-8") as file:
         return shlex.split(file.read(MAX_CHARS))
-    return ["--node", "NODE.yaml"] if _was_member(data) else []
+    return ["--node", "NODE.yaml"] if was_member(data) else []
 
 
-def _was_member(data: Path) -> bool:
-    """A host program, or an older release, keeps no arguments."""
+def was_member(data: Path) -> bool:
+    """Whether its broker was in a cluster. A host program or an old release keeps no arguments."""
     with suppress(OSError):
         return any(data.glob("*/jetstream/$SYS/_js_")) or any(data.glob("*/member.json"))
     return False

@@ -18,7 +18,7 @@ from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible
 
 if TYPE_CHECKING:
-    from crewlet.company import Company, Problem
+    from crewlet.company import Company, NodeSettings, Problem
     from crewlet.company.load import CompanyFile
     from crewlet.features.domains.register import StateLog
 
@@ -108,9 +108,18 @@ def check(
         sink.write_text(_lines(errors) or _summary(read.report.file, read.accepted()))
         if not errors:
             changed = changed_defaults.notes(read.accepted(), Path(file).parent, settings)
-            for line in (*openings(read.accepted()), *changed):
+            split = _fleet_notes(read.accepted(), settings)
+            for line in (*openings(read.accepted()), *changed, *split):
                 click.echo(f"note: {line}", err=True)
     return FAILED if errors else OK
+
+
+def _fleet_notes(company: Company, settings: NodeSettings | None) -> list[str]:
+    if settings is None or settings.stream.alone:
+        return []
+    from crewlet.node.stray_work import split_in_a_fleet
+
+    return [f"{one.detail}: {one.fix}" for one in split_in_a_fleet(company)]
 
 
 def _read(file: str, *, imports: bool, file_only: bool) -> CompanyFile:

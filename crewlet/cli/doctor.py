@@ -45,6 +45,7 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
 
     from crewlet import logs
     from crewlet.cli.doctor_forge import forges
+    from crewlet.cli.doctor_node import node_warnings
     from crewlet.cli.doctor_turns import try_turns
     from crewlet.cli.notices import send_test
     from crewlet.company import load_company
@@ -76,6 +77,8 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
     logs.configure(quiet=True)
     asyncio.run(run())
     if _has_valid_file(found):
+        for one in node_warnings(load_company(company), folder, data):
+            add(one)
         if not offline:
             add(send_test(company))
         servers = _without_node(company, data, offline) if offline else _tool_servers(company, data)

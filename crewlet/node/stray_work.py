@@ -1,0 +1,78 @@
+"""Finds the set-ups in which turns succeed, but their work is dropped or split. No I/O."""
+
+from __future__ import annotations
+
+import posixpath
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from crewlet.agents.tools.folders import wants_checkout
+from crewlet.company import Company
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.checks.turn.claims import has_checkout
+from crewlet.features.domains.seats import is_agent_or_program
+
+_FIX_COMMAND: Final = (
+    "if it should write in the company file's folder, without a sandbox, give its role no "
+    "`workspace`, and move the outer `workspace` into the roles that work on code"
+)
+_FIX_SERVER: Final = "to keep them, give the server `per: seat` and `cwd: own` in this role"
+_FIX_COPIES: Final = (
+    "let open work end, merge what each copy has into one repository that all nodes reach, and "
+    "write its URL as `workspace.repo`"
+)
+
+
+class Stray(NamedTuple):
+    subject: str
+    detail: str
+    fix: str
+
+
+def dropped_files(company: Company) -> Iterator[Stray]:
+    """Yield each command and tool server whose files do not stay in one folder."""
+    specs = company.workspaces
+    of_models = {
+        spec.repo for handle, spec in specs.items() if is_agent_or_program(company, handle)
+    }
+    for seat in company.agents():
+        handler = company.handler_of(seat)
+        spec = specs.get(seat.handle, WorkspaceSpec())
+        if handler and handler.command and (place := _place_of_command(spec, of_models)):
+            yield Stray(f"files of {seat.handle}", f"its command runs in {place}", _FIX_COMMAND)
+        for server in seat.tools:
+            if server.write and wants_checkout(server) and not has_checkout(company, seat.handle):
+                why = "the seat has no checkout, so the server's folder is deleted when it stops"
+                yield Stray(f"files of {server.name} for {seat.handle}", why, _FIX_SERVER)
+
+
+def _place_of_command(spec: WorkspaceSpec, of_models: set[str]) -> str:
+    """'' for a place that is fine. A repository that no model works on was meant for commands."""
+    if spec.repo:
+        is_doubtful = spec.repo in of_models and spec.per != "seat"
+        own = f"a checkout of {spec.repo} for each conversation, with files of its own"
+        return own if is_doubtful else ""
+    if spec.read is not None or spec.wrapper:
+        return "a sandbox, whose folder is deleted after each turn with all files in it"
+    if spec.mode == "required":
+        return "a sandbox, where the company file's folder is read-only"
+    return ""
+
+
+def split_in_a_fleet(company: Company) -> Iterator[Stray]:
+    """Yield each repository that is a path, unless all its seats are placed on one node."""
+    nodes: dict[str, set[str]] = defaultdict(set)
+    for seat in company.agents():
+        spec = company.workspaces.get(seat.handle)
+        if spec and spec.is_local and has_checkout(company, seat.handle):
+            nodes[posixpath.normpath(spec.repo.removeprefix("file://"))].add(
+                seat.placement.node if seat.placement else ""
+            )
+    for repo, ids in nodes.items():
+        if len(ids) > 1 or "" in ids:
+            why = (
+                f"the repository {repo} is a path; unless all nodes of the fleet share that "
+                "folder, each pushes and merges into its own copy"
+            )
+            yield Stray(f"copies of {repo}", why, _FIX_COPIES)
