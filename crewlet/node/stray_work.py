@@ -15,7 +15,7 @@ from crewlet.features.domains.seats import is_agent_or_program
 
 _FIX_COMMAND: Final = (
     "if it should write in the company file's folder, without a sandbox, give its role no "
-    "`workspace`, and move the outer `workspace` into the roles that work on code"
+    "`workspace`, and move the outer `workspace` into each other agent's role"
 )
 _FIX_SERVER: Final = "to keep them, give the server `per: seat` and `cwd: own` in this role"
 _FIX_COPIES: Final = (

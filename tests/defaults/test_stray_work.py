@@ -53,7 +53,10 @@ def test_a_command_keeps_its_files_after_the_advice(folder, vendor, own, left_ou
 
         assert "move the outer `workspace`" in found["fix"]
         with acme.editing() as (company, roles):
-            roles["Dev"]["workspace"] = company.pop("workspace")
+            roles["Clerk"].pop("workspace", None)
+            outer = company.pop("workspace")
+            for role in (roles["Lead"], roles["Dev"]):
+                role["workspace"] = outer | role.get("workspace", {})
         acme.apply()
         Client(acme.data).request("clerk", "Two")
         assert (folder / "orders.log").read_text() == "order\n"
