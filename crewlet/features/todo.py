@@ -12,6 +12,7 @@ from actors.admin import Caller
 from crewlet import topics
 from crewlet.broker.port import CompanyBroker, DeadLetter
 from crewlet.broker.queue.decode import conversation_identity
+from crewlet.company import Company
 from crewlet.errors import CorruptEvent
 from crewlet.events import decode
 from crewlet.features.people import includes, is_local
@@ -59,6 +60,12 @@ class Todo(Struct, frozen=True, kw_only=True):
 def command_of(kind: RequestKind | ReportKind, id: str) -> str:
     """Return the command with which a person takes up a request."""
     return _COMMANDS.get(kind, "crewlet approve {}").format(argument(id))
+
+
+def has_lost_its_seat(row: Todo, company: Company) -> bool:
+    """Whether it is a request of a removed seat. Only the seat's node could take the answer."""
+    seat = company.seat(row.handle)
+    return row.kind in ("approval", "question", "loop") and not (seat and seat.is_agent)
 
 
 async def open_requests(

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Final, TypeVar
 
 from msgspec.structs import asdict, replace
 
 from crewlet.broker.delayed_events import has_lost_since
+from crewlet.company import Company
 from crewlet.company.sections.budget import MICRO
 from crewlet.events import Event, decode, types
 from crewlet.events.bodies import BackupRequested, WorkChecked
@@ -19,13 +20,13 @@ from crewlet.features.alarms.feature import NodeAlarms, alarms_of_fleet
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
-from crewlet.features.report import needs, text
+from crewlet.features.report import needs, removed, text
 from crewlet.features.report.finished import finished, last_checks, merge_of
-from crewlet.features.report.results import CompanyReport, ReportCoverage, Waiting
+from crewlet.features.report.results import CompanyReport, Need, ReportCoverage, Waiting
 from crewlet.features.retention.keepers import NodeRetention
 from crewlet.features.stalls import rules, survey
 from crewlet.features.stalls.seats import ITSELF
-from crewlet.features.todo import Todo, open_requests
+from crewlet.features.todo import Todo, has_lost_its_seat, open_requests
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.progress import (
     CLOSED,
@@ -37,6 +38,7 @@ from crewlet.features.tracker.progress import (
     Since,
 )
 from crewlet.redaction import redacted
+from crewlet.sources.native import TRACKER
 from crewlet.storage.history.answers import Coverage
 from crewlet.storage.history.arguments import EventsArgs, SpendArgs
 from crewlet.storage.history.wire import NO_BODY
@@ -106,13 +108,15 @@ class Reader:
         ]
         by_conversation = {needs.conversation_of(one): one for one in items}
         rows = self.report.needs_you
-        rows += [needs.of_request(row, by_conversation) for row in requests or ()]
+        rows += _of_requests(requests or (), by_conversation, host.company())
         covered = {row.conversation for row in rows if row.kind != "lesson"}
         rows += needs.of_seats(facts) if facts else ()
         rows += [row for alarm in self.alarms if (row := needs.of_alarm(alarm, rows))]
         humans = {seat.handle for seat in host.company().seats if not seat.is_agent}
+        unmerged = await self._part("items", self._unmerged(items)) or ()
         for conversation, progress in by_conversation.items():
             row = needs.of_item(progress, {person} if person else humans, facts, host.company())
+            row = row and removed.to_reassign(row, host.company(), unmerged)
             if row is not None and not (
                 row.kind in ("review", "unassigned") and conversation in covered
             ):
@@ -122,6 +126,14 @@ class Reader:
                 self._add_waiting(progress, facts)
         rows.sort(key=lambda row: _ITEM_ORDER.get(row.kind, 0))
         self._mark_moving(items)
+
+    async def _unmerged(self, items: Sequence[OpenItem]) -> set[str]:
+        """Return the keys of the items with a merge to come, if any assignee has left."""
+        if not any(removed.has_left(self._host.company(), one.item.assignee) for one in items):
+            return set()
+        rows = await LandingStore(self._host.store).open()
+        begun = (row for row in rows if row.requests or row.has_pull or row.is_under_way)
+        return {key for row in begun for key in row.keys}
 
     def _mark_moving(self, items: Sequence[OpenItem]) -> None:
         """An item is not stuck if all that it waits for goes on by itself."""
@@ -249,6 +261,19 @@ class Reader:
     def _miss(self, part: str, reason: str) -> None:
         self.report.coverage.complete = False
         self.report.coverage.missing[part] = redacted(reason)
+
+
+def _of_requests(
+    requests: Sequence[Todo], items: Mapping[str, OpenItem], company: Company
+) -> Iterator[Need]:
+    """An item's own row stands for a removed seat's request about it."""
+    without_item = []
+    for row in requests:
+        if not has_lost_its_seat(row, company):
+            yield needs.of_request(row, items)
+        elif not row.conversation.startswith(f"{TRACKER}:"):
+            without_item.append(row)
+    yield from removed.of_requests(without_item)
 
 
 async def questions_on_items(host: Host, handle: str) -> list[Todo]:

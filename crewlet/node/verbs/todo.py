@@ -7,7 +7,7 @@ from typing import Final
 from actors.admin import Caller
 from crewlet.features.operation import Nothing, Rows, Verbs
 from crewlet.features.todo import FAILED_SHOWN as FAILED_SHOWN  # a released name
-from crewlet.features.todo import Todo, open_requests
+from crewlet.features.todo import Todo, has_lost_its_seat, open_requests
 from crewlet.node.parts import NodeParts
 
 VERBS: Final = Verbs[NodeParts]()
@@ -16,4 +16,5 @@ VERBS: Final = Verbs[NodeParts]()
 @VERBS.add("todo", Nothing, route="GET /todo", about="What waits for a person", row=Todo)
 async def todo(node: NodeParts, args: Nothing, caller: Caller) -> Rows:
     for row in await open_requests(node.runs, node.broker, node.features.todo):
-        yield row.shown_to(caller)
+        if not has_lost_its_seat(row, node.company):
+            yield row.shown_to(caller)
