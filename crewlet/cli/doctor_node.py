@@ -8,19 +8,35 @@ from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
 
+import msgspec
+
 from crewlet import last_start
 from crewlet.cli.exits import Failed
 from crewlet.cli.node_client import ask
+from crewlet.cli.state import StateCall
 from crewlet.company import Company, env_file
 from crewlet.company.node_file import read_node_settings
 from crewlet.company.problems import Report
+from crewlet.features.people import Person
 from crewlet.node.doctor import Finding
 from crewlet.node.stray_work import split_in_a_fleet
+from crewlet.node.unseated import unseated
 
 
 def node_warnings(company: Company, folder: Path, data: Path) -> Iterator[Finding]:
     if (split := list(split_in_a_fleet(company))) and _is_in_a_fleet(folder, data):
         yield from (Finding("warning", *one) for one in split)
+    if company.iam:
+        with suppress(Failed):  # only a running node knows the people
+            yield from (Finding("warning", *one) for one in unseated(_people(data), company))
+
+
+def _people(data: Path) -> Iterator[Person]:
+    after: str | None = ""
+    while after is not None:
+        page = StateCall(data, True, {}).read("iam.ls", {"after": after})
+        yield from msgspec.convert(page["people"], list[Person])
+        after = page["next"]
 
 
 def _is_in_a_fleet(folder: Path, data: Path) -> bool:

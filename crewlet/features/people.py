@@ -79,6 +79,9 @@ class People(Protocol):
     async def find(self, by: Lookup, value: str = "", *, fresh: bool = False) -> Person | None:
         """Without `fresh`, the answer may lack the changes of the last seconds."""
 
+    async def all(self) -> list[Person]:
+        """Return all people, also the disabled ones."""
+
     async def sign_in(self, visitor: Visitor) -> Person:
         """Return the visitor's active person. Raises Refused `unknown_person` if there is none."""
 

@@ -52,6 +52,19 @@ class Directory:
         cache[by, value] = found.person
         return found.person
 
+    async def all(self) -> list[Person]:
+        from crewlet.features.identity import arguments, domain
+
+        access = self._access("rest", "identity")
+        people: list[Person] = []
+        after: str | None = ""
+        with _cannot_tell():
+            while after is not None:
+                page = (await access.read(domain.LIST, arguments.ListPeople(after=after))).value
+                people += page.people
+                after = page.next
+        return people
+
     async def sign_in(self, visitor: Visitor) -> Person:
         from crewlet.features.identity import arguments, domain, rules
 

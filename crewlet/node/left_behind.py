@@ -1,0 +1,50 @@
+"""Warns of the requests and logins that a company file leaves without their seat."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from contextlib import suppress
+from typing import Final
+
+from actors.admin import Refused
+from crewlet.company import Company
+from crewlet.errors import StoreUnavailable
+from crewlet.node.parts import NodeParts
+from crewlet.node.removed_seats import NAMED
+from crewlet.node.unseated import unseated
+from crewlet.turns.runs.state_machine import RunState
+from crewlet.wording import counted
+
+WAIT_S: Final = 2.0
+"""A warning must not hold up a start or a revision, so what takes longer is left out."""
+
+
+async def left_behind(node: NodeParts, company: Company) -> list[str]:
+    """Call it before the node switches to `company`."""
+    found: list[str] = []
+    with suppress(Refused, StoreUnavailable, TimeoutError):
+        async with asyncio.timeout(WAIT_S):
+            found += await _requests(node, company)
+            found += await _logins(node, company)
+    more = len(found) - NAMED
+    return [*found[:NAMED], f"and {more} more"] if more > 0 else found
+
+
+async def _requests(node: NodeParts, company: Company) -> list[str]:
+    removed = {seat.handle for seat in node.company.agents()}
+    removed -= {seat.handle for seat in company.agents()}
+    runs = await node.runs.all() if removed else ()
+    asking = Counter(run.handle for run in runs if run.state is RunState.ASKING)
+    return [
+        f"{handle} has {counted(asking[handle], 'open request')}, which cannot be answered "
+        f"without the seat; give a role `handle: {handle}`, or reassign its items"
+        for handle in sorted(removed & asking.keys())
+    ]
+
+
+async def _logins(node: NodeParts, company: Company) -> list[str]:
+    if not (company.iam and node.company.iam):
+        return []
+    people = await node.bindings.people.all()
+    return [f"{one.detail}; {one.fix}" for one in unseated(people, company)]

@@ -1,0 +1,29 @@
+"""Finds the people whose login is bound to a seat that the company lacks. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from crewlet.company import Company
+from crewlet.features.domains.seats import is_person
+from crewlet.features.people import Person
+from crewlet.wording import argument
+
+
+class Unseated(NamedTuple):
+    subject: str
+    detail: str
+    fix: str
+
+
+def unseated(people: Iterable[Person], company: Company) -> Iterator[Unseated]:
+    for one in people:
+        if one.state == "active" and one.seat and not is_person(company, one.seat):
+            command = f"crewlet iam set {argument(one.login)}"
+            yield Unseated(
+                f"login {one.login}",
+                f"the login {one.login} still works, but the file has no human seat {one.seat}",
+                f"give a renamed role `handle: {one.seat}`, or run `{command} --seat HANDLE`; "
+                f"if the person has left, run `{command} --disable`",
+            )
