@@ -117,7 +117,7 @@ def check(
 def _fleet_notes(company: Company, settings: NodeSettings | None) -> list[str]:
     if settings is None or settings.stream.alone:
         return []
-    from crewlet.node.stray_work import split_in_a_fleet
+    from crewlet.cli.stray_work import split_in_a_fleet
 
     return [f"{one.detail}: {one.fix}" for one in split_in_a_fleet(company)]
 

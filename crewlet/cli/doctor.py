@@ -45,8 +45,8 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
 
     from crewlet import logs
     from crewlet.cli.doctor_forge import forges
-    from crewlet.cli.doctor_node import node_warnings
     from crewlet.cli.doctor_turns import try_turns
+    from crewlet.cli.doctor_warnings import warnings_about
     from crewlet.cli.notices import send_test
     from crewlet.company import load_company
     from crewlet.node.doctor import Finding, findings
@@ -77,7 +77,7 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
     logs.configure(quiet=True)
     asyncio.run(run())
     if _has_valid_file(found):
-        for one in node_warnings(load_company(company), folder, data):
+        for one in warnings_about(load_company(company), folder, data):
             add(one)
         if not offline:
             add(send_test(company))

@@ -43,10 +43,10 @@ from crewlet.features.coding.shell import Shell, last_words, may_run, output_of
 from crewlet.features.feature import Feature, Host, Parts
 from crewlet.features.outbound import Poster
 from crewlet.features.polling import feature as polling
+from crewlet.features.tool_trials.scope import operator_scope
 from crewlet.node import Node
 from crewlet.node.doctor import WAIT_S, Finding
 from crewlet.node.doctor_connections import tool_servers
-from crewlet.node.operator_scope import operator_scope
 from crewlet.node.verbs.answer import Awaited, progress_of
 from crewlet.testing.offline import offline as cut_off
 from crewlet.turns.attempt import Stopped

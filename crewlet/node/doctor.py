@@ -35,7 +35,6 @@ from crewlet.company.sections.models import ModelSpec
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
 from crewlet.node import doctor_connections
-from crewlet.node.stray_work import dropped_files
 from crewlet.wording import argument
 
 WAIT_S: Final = 60.0
@@ -70,8 +69,6 @@ async def findings(
         yield found
     for line in doctor_connections.ignored_urls(company, folder):
         yield Finding(*line)
-    for stray in dropped_files(company):
-        yield Finding("warning", *stray)
     specs = sorted(company.workspaces.values(), key=must_push)  # the last of equal ones counts
     repos = {(one.repo, one.token, one.base): one for one in specs}
     tries = [

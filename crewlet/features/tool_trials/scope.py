@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 
@@ -44,9 +44,10 @@ def _latest_checkout(job: Job) -> Path | None:
 
 
 @asynccontextmanager
-async def _opened(job: Job, checkout: Path | None) -> AsyncIterator[Scope]:
+async def _opened(job: Job, latest: Path | None) -> AsyncIterator[Scope]:
     async with AsyncExitStack() as stack:
-        checkout = checkout or await stack.enter_async_context(_temporary_checkout(job))
+        place = nullcontext(latest) if latest else _temporary_checkout(job)
+        checkout = await stack.enter_async_context(place)
         if job.spec.is_closed:
             from crewlet.agents.gateway.turn_gateway import new_gateway  # it imports httpx
 

@@ -1,4 +1,4 @@
-"""The warnings of `crewlet doctor` that depend on the data folder's node."""
+"""The warnings of `crewlet doctor` about dropped files, split work and logins without a seat."""
 
 from __future__ import annotations
 
@@ -14,16 +14,17 @@ from crewlet import last_start
 from crewlet.cli.exits import Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.state import StateCall
+from crewlet.cli.stray_work import dropped_files, split_in_a_fleet
 from crewlet.company import Company, env_file
 from crewlet.company.node_file import read_node_settings
 from crewlet.company.problems import Report
 from crewlet.features.people import Person
 from crewlet.node.doctor import Finding
-from crewlet.node.stray_work import split_in_a_fleet
 from crewlet.node.unseated import unseated
 
 
-def node_warnings(company: Company, folder: Path, data: Path) -> Iterator[Finding]:
+def warnings_about(company: Company, folder: Path, data: Path) -> Iterator[Finding]:
+    yield from (Finding("warning", *one) for one in dropped_files(company))
     if (split := list(split_in_a_fleet(company))) and _is_in_a_fleet(folder, data):
         yield from (Finding("warning", *one) for one in split)
     if company.iam:

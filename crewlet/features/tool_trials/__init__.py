@@ -1,0 +1,1 @@
+"""Lets an operator try a tool server that runs in a checkout."""
