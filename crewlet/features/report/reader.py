@@ -21,6 +21,7 @@ from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 from crewlet.features.report import needs, removed, text
+from crewlet.features.report.crashes import crashes_since
 from crewlet.features.report.finished import finished, last_checks, merge_of
 from crewlet.features.report.results import CompanyReport, Need, ReportCoverage, Waiting
 from crewlet.features.retention.keepers import NodeRetention
@@ -227,14 +228,10 @@ class Reader:
         self.report.backup_overdue = noted is None or noted < since
 
     async def _crashes(self) -> None:
-        running = set()
-        for event in await self._events("", "org_*", None):
-            if event.type == types.ORG_STOPPED:
-                running.discard(event.node)
-            elif event.node not in running:
-                running.add(event.node)
-            elif event.timestamp >= self.report.since:
-                self.report.crashes.append(event.timestamp)
+        events = await self._events("", "org_*", None)
+        if crashes_since(self.report.since, events):  # the acts are many, and seldom matter
+            events += await self._events("", types.OPERATOR_ACTED, None)
+        self.report.crashes = crashes_since(self.report.since, events)
 
     async def _events(self, part: str, kind: str, since: datetime | None) -> list[Event]:
         """Return the oldest first. A gap in the history makes a named `part` incomplete."""
