@@ -5,20 +5,25 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from crewlet.sources.quoting import ATTACHED, ATTACHED_PART
+
 _QUOTE_LINE: Final = re.compile(r"\s*(?:>|bq\. )")
 _BLOCK_MARK: Final = re.compile(r"\{quote\}|^>>>[ \t]*$", re.MULTILINE)
 """Starts and ends a quote at Jira and at GitLab."""
 
 _WROTE: Final = "wrote|schrieb|a écrit|escribió|ha scritto|escreveu|schreef|skrev|napisał"
 _ATTRIBUTION: Final = re.compile(
-    rf"^(?:On|Am|Le|El|Il|Em|Op|Den|W dniu) [^\n]{{0,40}}\d[^\n]{{0,200}}\s(?:[^\n]{{0,200}}\s)?"
+    r"^(?![^\n]*, lines? \d)"  # the location of a code comment
+    rf"(?:On|Am|Le|El|Il|Em|Op|Den|W dniu) [^\n]{{0,40}}\d[^\n]{{0,200}}\s(?:[^\n]{{0,200}}\s)?"
     rf"(?:{_WROTE})\b[^\n]{{0,200}}(?:\n[^\n]{{0,200}})?:\s*^(?=>)",
     re.MULTILINE,
 )
 """The line with which a mail program introduces the quoted mail. It may be wrapped once."""
 
 _EARLIER_MAIL: Final = re.compile(r"^(?:-{3,20} ?Original Message ?-{3,20}|_{20,80}\nFrom: )", re.M)
-_SIGNATURE: Final = re.compile(r"^-- \n(?:[^>\n].*\n?){0,8}|^Sent from my [\w ]{1,30}$", re.M)
+_SIGNATURE: Final = re.compile(
+    r"^-- \n(?:(?!\[forwarded\])[^>\n].*\n?){0,8}|^Sent from my [\w ]{1,30}$", re.M
+)
 
 _CODE_BLOCK: Final = re.compile(
     r"(?P<fence>`{3,}+|~{3,}+)(?s:.*?)(?:(?P=fence)|\Z)"
@@ -38,7 +43,16 @@ MAX_READ: Final = 200_000
 
 
 def own_and_quoted(said: str) -> tuple[str, str]:
-    """Return the sender's words, without the frame of an e-mail, and the quoted ones."""
+    """Return the sender's words, without the frame of an e-mail, and the quoted ones.
+
+    Attached text is in neither, so it cannot choose the request or undo a no. Its mark ends the
+    sender's words, which are then no yes: the attachment may hold a condition."""
+    typed, attachments = ATTACHED_PART.subn("", said)
+    own, quoted = _parted(typed)
+    return (f"{own}\n{ATTACHED}".lstrip() if attachments else own), quoted
+
+
+def _parted(said: str) -> tuple[str, str]:
     if len(said) > MAX_READ:
         return said, ""
     text, *earlier = _EARLIER_MAIL.split(said.replace("\r\n", "\n"), maxsplit=1)
@@ -55,8 +69,8 @@ def own_words(said: str) -> str:
     A block that is never closed lasts to the end. A message that is too long has no own words."""
     if len(said) > MAX_READ:
         return ""
-    text = _LIST.sub(_less_indented, said.replace("\r\n", "\n"))
-    return own_and_quoted(_CODE_BLOCK.sub("", text))[0]
+    text = _LIST.sub(_less_indented, ATTACHED_PART.sub("", said).replace("\r\n", "\n"))
+    return _parted(_CODE_BLOCK.sub("", text))[0]
 
 
 def _less_indented(items: re.Match[str]) -> str:

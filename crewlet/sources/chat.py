@@ -10,6 +10,7 @@ from typing import Final
 from msgspec import Struct
 
 from crewlet.sources.mentions import MAX_MENTIONS, MAX_SCANNED
+from crewlet.sources.quoting import quoted_below
 
 _SECONDS: Final = re.compile(r"[0-9]{1,11}(\.[0-9]{1,9})?")
 _FENCE: Final = "```"
@@ -59,8 +60,7 @@ def _outside(text: str, mark: str) -> str:
 
 def quoted(text: str, author: str = "", url: str = "") -> str:
     """Format a forwarded message as a quotation, so that it is not read as the sender's words."""
-    head = " ".join(filter(None, ("[forwarded]", author, url)))
-    return "\n".join((head, *(f"> {line}" for line in text.splitlines())))
+    return quoted_below(" ".join(f"[forwarded] {author} {url}".split()), text)
 
 
 def distinct(names: Iterable[str], *without: str) -> tuple[str, ...]:
