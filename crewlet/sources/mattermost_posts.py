@@ -19,6 +19,8 @@ from crewlet.sources import fields
 from crewlet.sources.body import Unreadable, decode
 from crewlet.sources.chat import ChatPlace, distinct, moment, prose, quoted
 from crewlet.sources.fields import Payload
+from crewlet.sources.layout import LayoutReader, beyond, merged
+from crewlet.sources.quoting import with_attached
 
 UNKNOWN: Final = "unknown"
 POSTED: Final = "posted"
@@ -35,6 +37,10 @@ _ID: Final = re.compile(r"[a-z0-9]{1,64}")
 _NAME: Final = re.compile(r"(?<![A-Za-z0-9_@.-])_{0,3}@([A-Za-z0-9][A-Za-z0-9._-]{0,63})")
 _EVERYBODY: Final = frozenset({"channel", "all", "here"})
 _LISTED_FILES: Final = 20
+_LAYOUTS: Final = ("mm_blocks", "blocks", "cards", "attachments", "app_bindings", "card")
+"""The keys of a post's `props` that Mattermost shows."""
+
+_PREVIEW: Final = ("site_name", "title", "description")
 
 
 class PostReading(Struct, frozen=True, kw_only=True):
@@ -48,6 +54,7 @@ class PostReading(Struct, frozen=True, kw_only=True):
     text: str = ""
     facts: Mapping[str, Any]
     forwarded: tuple[str, ...] = ()
+    attached: str = ""
     occurrence: str = ""
     involved: tuple[str, ...] = ()
     sender_follows: bool = False
@@ -81,15 +88,19 @@ def of_frame(frame: Payload) -> PostReading:
         return _answer(place, sender or UNKNOWN, identifier(answered, "user_id"), facts)
     from_human = event == POSTED and is_from_human(post)
     root_author = identifier(fields.obj(frame, CONTEXT), "root_author")
+    text = fields.text(post, "message")
+    reader = LayoutReader()
+    layout = _layout(post, reader)
     return PostReading(
         place=place,
         sender=sender or UNKNOWN,
         addressed=_addressed(frame, post, sender) if from_human else (),
         from_human=from_human,
         fault=fault if event == POSTED else "",
-        text=_text(post),
+        text=merged(text, layout) if _by_bot(post) else text,
         facts=facts,
-        forwarded=tuple(_forwarded(post)),
+        forwarded=tuple(_forwarded(post, reader)),
+        attached="" if _by_bot(post) else beyond(text, layout),
         occurrence=place.message if event == POSTED else "",
         involved=(root_author,) if root_author else (),
         sender_follows=event == POSTED and _is_message(post),
@@ -111,16 +122,19 @@ def _answer(place: ChatPlace, sender: str, author: str, facts: Payload) -> PostR
 
 
 def body_of(reading: PostReading) -> str:
-    """Return the text, the file names or the number of files, and forwarded posts."""
-    named = reading.facts.get("files", [])
-    count = len(reading.facts.get("file_ids", []))
-    lines = [
+    """Return the text, the files, forwarded posts, and what a person's post has attached."""
+    files = _file_lines(reading.facts.get("files", []), len(reading.facts.get("file_ids", [])))
+    parts = [part for part in (reading.text, *files, *reading.forwarded) if part.strip()]
+    return with_attached("\n".join(parts), reading.attached)
+
+
+def _file_lines(named: list[dict[str, Any]], count: int) -> list[str]:
+    if count and not named:
+        return [f"[{count} file{'s' if count > 1 else ''}]"]
+    return [
         f"[file] {file.get('name', 'unnamed')} ({file.get('type', 'unknown type')})"
         for file in named
     ]
-    if count and not named:
-        lines = [f"[{count} file{'s' if count > 1 else ''}]"]
-    return "\n".join(part for part in (reading.text, *lines, *reading.forwarded) if part.strip())
 
 
 def of_post(post: Payload) -> PostReading:
@@ -128,21 +142,25 @@ def of_post(post: Payload) -> PostReading:
     return of_frame({"event": POSTED, "data": {"post": post}})
 
 
-def _text(post: Payload) -> str:
-    """An integration's post often has only attachments."""
-    attached = (
-        fields.text(entry, "text") or fields.text(entry, "fallback")
-        for entry in fields.items(post, "props", "attachments")
-    )
-    return fields.text(post, "message") or "\n".join(filter(None, attached))
+def _layout(post: Payload, reader: LayoutReader, *more: str) -> str:
+    """Return the text of a post's blocks, attachments and link previews, and then `more`."""
+    previews = (fields.text(page, key) for page in _embedded(post, "opengraph") for key in _PREVIEW)
+    return reader.read([*(fields.at(post, "props", key) for key in _LAYOUTS), *previews, *more])
 
 
-def _forwarded(post: Payload) -> Iterator[str]:
+def _embedded(post: Payload, kind: str) -> list[Payload]:
+    embeds = fields.items(post, "metadata", "embeds")
+    return [fields.obj(embed, "data") for embed in embeds if fields.text(embed, "type") == kind]
+
+
+def _forwarded(post: Payload, reader: LayoutReader) -> Iterator[str]:
     """Yield the posts that this one forwards or links to. The server embeds them."""
-    for embed in fields.items(post, "metadata", "embeds"):
-        text = fields.text(embed, "data", "post", "message")
-        if text and fields.text(embed, "type") == "permalink":
-            yield quoted(text, identifier(fields.obj(embed, "data", "post"), "user_id"))
+    for embed in _embedded(post, "permalink"):
+        original = fields.obj(embed, "post")
+        text = fields.text(original, "message")
+        files = _file_lines(_files(original), len(fields.items(original, "file_ids")))
+        if shown := with_attached(text, beyond(text, _layout(original, reader, *files))):
+            yield quoted(shown, identifier(original, "user_id"))
 
 
 def of_hook(payload: Payload) -> PostReading:

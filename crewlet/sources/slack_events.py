@@ -16,7 +16,15 @@ from crewlet.sources import fields
 from crewlet.sources.body import header
 from crewlet.sources.chat import ChatPlace, distinct, moment
 from crewlet.sources.fields import Payload
-from crewlet.sources.slack_text import body, called, calls_everybody, files, groups
+from crewlet.sources.slack_text import (
+    body,
+    by_bot,
+    called,
+    calls_everybody,
+    files,
+    groups,
+    hidden_links,
+)
 
 SAID: Final = frozenset({"", "file_share", "thread_broadcast", "me_message"})
 """Message subtypes that contain a user's text. All other subtypes are notices."""
@@ -90,12 +98,6 @@ def stamp(payload: object, *path: str) -> str:
     """Return the valid `ts` value at `path`, or ''. Slack uses it as the message id."""
     value = fields.text(payload, *path)
     return value if _STAMP.fullmatch(value) else ""
-
-
-def by_bot(message: Payload) -> bool:
-    """Return whether an app, a webhook or one of our agents posted the message."""
-    stated = (fields.at(message, key) for key in ("bot_id", "bot_profile"))
-    return fields.text(message, "subtype") == _BOT or any(stated)
 
 
 def is_direct(event: Payload, channel: str) -> bool:
@@ -256,6 +258,7 @@ def _facts(event: Payload, message: Payload) -> dict[str, Any]:
             "everybody": True if calls_everybody(fields.text(message, "text")) else None,
             "groups": groups(fields.text(message, "text")),
             "files": files(message),
+            "links": hidden_links(message),
             "reaction": fields.name(event, "reaction"),
             "item_user": identifier(event, "item_user"),
         }

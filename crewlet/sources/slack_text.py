@@ -1,4 +1,4 @@
-"""Parse Slack's markup: mentions, readable text and attached files."""
+"""Parse Slack's markup: mentions, readable text, blocks and attached files."""
 
 from __future__ import annotations
 
@@ -9,12 +9,22 @@ from typing import Any, Final
 from crewlet.sources import fields
 from crewlet.sources.chat import distinct, prose, quoted
 from crewlet.sources.fields import Payload
+from crewlet.sources.layout import MAX_CHARS, LayoutReader, beyond, linked, merged
+from crewlet.sources.quoting import with_attached
 
 _ANGLE: Final = re.compile(r"<([^<>|]{1,2000})(?:\|([^<>]{0,2000}))?>")
 _USER: Final = re.compile(r"@([A-Z0-9_]{1,32})")
 _TEAM: Final = re.compile(r"!subteam\^([A-Z0-9_]{1,32})")
 _EVERYBODY: Final = frozenset({"!here", "!channel", "!everyone"})
 _ESCAPES: Final = (("&lt;", "<"), ("&gt;", ">"), ("&amp;", "&"))
+_WORD: Final = re.compile(r"[^\W_]+")
+_LITERAL: Final = frozenset({"text", "raw_text", "link", "markdown"})
+"""The types of elements whose text has neither Slack's markup nor its escapes."""
+
+_FORWARD_FRAME: Final = re.compile(
+    r"text|fallback|files|footer|color|(message_)?blocks|(author|channel)_.*"
+)
+"""The keys of a forwarded message that are read by themselves, or are not its content."""
 
 MAX_FILES: Final = 20
 
@@ -49,10 +59,34 @@ def plain(text: str) -> str:
 
     Members stay `<@U...>`, because a reply mentions them in the same form.
     """
-    shown = _ANGLE.sub(_labelled, text)
+    return _unescaped(_ANGLE.sub(_labelled, text))
+
+
+def _unescaped(text: str) -> str:
     for escape, character in _ESCAPES:
-        shown = shown.replace(escape, character)
-    return shown
+        text = text.replace(escape, character)
+    return text
+
+
+def _readable(text: str, kind: str = "") -> str:
+    """Like `plain`, but every link keeps its address. `kind` is the type of the text's element."""
+    if kind in _LITERAL:
+        return text
+    return _unescaped(text if kind == "plain_text" else _ANGLE.sub(_addressed, text))
+
+
+def _addressed(match: re.Match[str]) -> str:
+    return _labelled(match) if match[1][0] in "@#!" else linked(match[2] or "", match[1])
+
+
+def hidden_links(message: Payload) -> list[str]:
+    """Return the addresses that `plain` drops because they end with their label, like `ABC-1`."""
+    links = (
+        _unescaped(target)
+        for target, label in _ANGLE.findall(fields.text(message, "text")[:MAX_CHARS])
+        if label and target.partition("://")[2][1:].endswith(label)
+    )
+    return list(dict.fromkeys(links))
 
 
 def _labelled(match: re.Match[str]) -> str:
@@ -67,20 +101,74 @@ def _labelled(match: re.Match[str]) -> str:
     return f"{label} ({target})" if label and not target.endswith(label) else label or target
 
 
+def by_bot(message: Payload) -> bool:
+    """Return whether an app, a webhook or one of our agents posted the message."""
+    stated = (fields.at(message, key) for key in ("bot_id", "bot_profile"))
+    return fields.text(message, "subtype") == "bot_message" or any(stated)
+
+
 def body(message: Payload, otherwise: str) -> str:
-    """Return the text, each file's name, type and link, and forwarded messages, or `otherwise`."""
-    attachments = fields.items(message, "attachments")
-    text = plain(fields.text(message, "text"))
-    if not text.strip():
-        attached = (_attached(entry) for entry in attachments if not _is_forwarded(entry))
-        text = "\n".join(filter(None, attached))
-    forwarded = (_forwarded(entry) for entry in attachments if _is_forwarded(entry))
+    """Return the text, files, forwarded messages, blocks and attachments, or `otherwise`.
+
+    In a person's message, the blocks and attachments are quoted."""
+    written = fields.text(message, "text")
+    text = plain(written)
+    reader = LayoutReader(_readable)
+    blocks = _without_copies(_entries(message, "blocks"), written)
+    attachments = _entries(message, "attachments")
+    first = attachments[: fields.MAX_ITEMS]
+    own = [entry for entry in first if not _is_forwarded(entry)]
+    layout = reader.read([*blocks, *own, *attachments[len(first) :]])
+    added = ""
+    if layout and by_bot(message):
+        text = _of_bot(_readable(written), layout, has_blocks=bool(blocks))
+    elif layout:
+        added = beyond(_readable(written), layout)
+    forwarded = (_forwarded(entry, reader) for entry in first if _is_forwarded(entry))
     parts = [part for part in (text, *_file_lines(message), *forwarded) if part.strip()]
-    return "\n".join(parts) or otherwise
+    return with_attached("\n".join(parts), added) or otherwise
 
 
-def _attached(entry: Payload) -> str:
-    return plain(fields.text(entry, "text") or fields.text(entry, "fallback"))
+def _of_bot(text: str, layout: str, *, has_blocks: bool) -> str:
+    """Slack shows blocks in place of the text, which is usually their summary."""
+    is_summary = has_blocks and set(_WORD.findall(text)) <= set(_WORD.findall(layout))
+    return layout if is_summary and beyond(text, layout) else merged(text, layout)
+
+
+def _entries(payload: object, *path: str) -> list[Any]:
+    value = fields.at(payload, *path)
+    if isinstance(value, list):
+        return value
+    return [value] if isinstance(value, dict) else []
+
+
+def _without_copies(blocks: list[Any], written: str) -> list[Any]:
+    """Drop the `rich_text` blocks if they only copy the text, as in each message that is typed."""
+    rich = [block for block in blocks if fields.text(block, "type") == "rich_text"]
+    if not rich or not written.strip():
+        return blocks
+    letters = _letters(written)
+    at = 0
+    for piece in map(_letters, _typed(rich)):
+        if (at := letters.find(piece, at)) < 0:
+            return blocks
+        at += len(piece)
+    return [block for block in blocks if fields.text(block, "type") != "rich_text"]
+
+
+def _typed(rich: list[Any]) -> Iterator[str]:
+    """Yield the words and addresses in order. Mentions and emoji have other forms in the text."""
+    stack = rich[::-1]
+    while stack:
+        node = stack.pop()
+        stack += reversed(_entries(node, "elements"))
+        if (kind := fields.text(node, "type")) in ("text", "link"):
+            yield fields.text(node, "url" if kind == "link" else "text")
+
+
+def _letters(text: str) -> str:
+    """A typed `&amp;` is escaped once more in the text than in its copy."""
+    return "".join(_WORD.findall(re.sub(r"&(?:amp;|(?!))*+(?:[lg]t;)?", "", text)))
 
 
 def _is_forwarded(entry: object) -> bool:
@@ -88,10 +176,19 @@ def _is_forwarded(entry: object) -> bool:
     return bool(fields.flag(entry, "is_share") or fields.flag(entry, "is_msg_unfurl"))
 
 
-def _forwarded(entry: Payload) -> str:
+def _forwarded(entry: Payload, reader: LayoutReader) -> str:
     author = fields.name(entry, "author_name") or fields.name(entry, "author_id")
-    text = "\n".join(filter(None, (_attached(entry), *_file_lines(entry))))
-    return quoted(text, author, fields.short(entry, "from_url"))
+    written = fields.text(entry, "text")
+    originals = fields.items(entry, "message_blocks")
+    blocks = [block for one in originals for block in _entries(one, "message", "blocks")]
+    blocks = _without_copies(blocks or _entries(entry, "blocks"), written)
+    attachments = [fields.at(one, "message", "attachments") for one in originals]
+    content = {key: value for key, value in entry.items() if not _FORWARD_FRAME.fullmatch(key)}
+    layout = reader.read([*blocks, content, *attachments])
+    text = _readable(written if written or layout else fields.text(entry, "fallback"))
+    words = "\n".join(filter(None, (text, *_file_lines(entry))))
+    added = "\n".join(filter(None, (beyond(text, layout), reader.read([entry.get("footer")]))))
+    return quoted(with_attached(words, added), author, fields.short(entry, "from_url"))
 
 
 def _file_lines(message: Payload) -> Iterator[str]:

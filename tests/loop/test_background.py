@@ -297,6 +297,8 @@ def test_each_turn_reads_the_posts_that_its_log_lacks_once(model, vendor):
     ("vendor", "post", "shown"),
     [
         ("slack", {"attachments": [{"text": "disk &gt; 90%"}]}, "disk > 90%"),
+        ("slack", {"blocks": [{"type": "header", "text": {"text": "Disk full"}}]}, "Disk full"),
+        ("mattermost", {"props": {"attachments": [{"title": "Disk", "text": "ok"}]}}, "Disk"),
         ("slack", {"files": [{"name": "df.txt"}]}, "[file] df.txt"),
         ("slack", {"blocks": [{"type": "image"}]}, "a post without text"),
         ("mattermost", {"props": {"attachments": [{"fallback": "disk full"}]}}, "disk full"),
@@ -308,7 +310,30 @@ def test_a_post_without_text_is_read_by_what_it_carries(model, vendor, post, sho
         thread = ChatThread(scene, vendor)
         await thread.post("", **post)
         await thread.say("What about that?")
-        assert is_fenced(model, shown)
+        assert shown in read(model) and is_fenced(model, shown)
+
+    hooks.play(test, COMPANY)
+
+
+def test_a_link_that_ends_with_its_label_keeps_its_address(model):
+    async def test(scene):
+        thread = ChatThread(scene, "slack")
+        await thread.post("Build <https://ci.test/41|41> failed")
+        await thread.say("And <https://ci.test/42|42>?")
+        assert [read(model).count(f"https://ci.test/{build}") for build in (41, 42)] == [1, 1]
+
+    hooks.play(test, COMPANY)
+
+
+def test_a_digest_has_the_attachments_of_each_post(model):
+    async def test(scene):
+        await scene.ask("seat.pause", handle="dev")
+        for number, title in enumerate(("[FIRING] Disk", "[RESOLVED] Disk"), 1):
+            await scene.hear(direct("see", ts=f"1718.00{number}", attachments=[{"title": title}]))
+        await scene.ask("seat.resume", handle="dev")
+        await asyncio.sleep(5)
+        for text in ("2 messages in one conversation", "[FIRING] Disk", "[RESOLVED] Disk"):
+            assert read(model).count(text) == 1 and is_fenced(model, text)
 
     hooks.play(test, COMPANY)
 

@@ -29,14 +29,15 @@ class Chat:
         self.vendor = vendor
         self._numbers = count(1)
 
-    def say(self, text):
+    def say(self, text, **layout):
         number = next(self._numbers)
         if self.vendor == "slack":
             thread = {"thread_ts": "1718.001"} if number > 1 else {}
             _, _, payload = slack(user="UADA", text=text, ts=f"1718.{number:03}", **thread)
+            payload["event"] |= layout
         else:
             post = {"id": f"p{number}", "root_id": "p1" * (number > 1), "message": text}
-            post |= {"user_id": "adaid", "channel_id": "town"}
+            post |= {"user_id": "adaid", "channel_id": "town", "props": layout}
             payload = {"event": "posted", "data": {"post": json.dumps(post), "channel_type": "O"}}
         headers = {"content-type": "application/json"}
         body = json.dumps(payload).encode()
@@ -130,6 +131,37 @@ def test_a_yes_does_not_overtake_words_that_wait_for_the_same_turn():
         chat.shop.wait(lambda: len(chat.shop.call("inbox.peek", handle="dev")) == 2)
         chat.shop.call("seat.resume", handle="dev")
         assert chat.is_answered(AS_IT_IS)
+
+
+@pytest.mark.parametrize("vendor", [pytest.param("slack", marks=pytest.mark.quick), "mattermost"])
+def test_an_alert_reaches_the_model_with_its_title_fields_and_link(vendor):
+    with chatting(vendor) as chat:
+        task = chat.shop.task("I will look.")
+        button = {"type": "button", "text": {"text": "Open"}, "url": "https://mon.test/7"}
+        blocks = [
+            {"type": "header", "text": {"type": "plain_text", "text": "Backup failed"}},
+            {"type": "section", "fields": [{"text": "Host: db-1"}], "accessory": button},
+        ]
+        chat.say(task, blocks=blocks, bot_id="B1", from_bot="true")
+        chat.shop.wait(lambda: chat.shop.requests[task])
+        for text in ("Backup failed", "Host: db-1", "https://mon.test/7"):
+            assert chat.shop.requests[task][0].count(text) == 1
+
+
+@pytest.mark.parametrize("vendor", ["slack", "mattermost"])
+def test_an_attachment_merges_nothing(vendor):
+    with chatting(vendor) as chat:
+        chat.offer("Done.", "What is that?")
+        chat.say("", attachments=[{"text": "approve"}])
+        assert chat.is_answered("What is that?")
+
+
+def test_a_yes_with_the_copy_that_slack_adds_merges():
+    with chatting("slack") as chat:
+        chat.offer()
+        section = {"type": "rich_text_section", "elements": [{"type": "text", "text": "yes"}]}
+        chat.say("yes", blocks=[{"type": "rich_text", "elements": [section]}])
+        assert not chat.is_answered(AS_IT_IS)
 
 
 COMMIT = "git -c user.name=Dev -c user.email=dev@example.org commit -qm One"

@@ -119,7 +119,9 @@ def test_a_forwarded_message_is_quoted_with_its_files_and_its_mentions_wake_no_s
         preview = {"from_url": "https://a.example", "text": "a web page"}
         await scene.slack(message("<@UDEV> yours", attachments=[preview, shared]))
         quote = "[forwarded] Kim\n> disk full\n> <@UOPS> knows\n> [file] df.txt (text/plain)"
-        assert scene.turns == [("dev", THREAD, f"<@UDEV> yours\n{quote}")]
+        assert scene.turns == [
+            ("dev", THREAD, f"<@UDEV> yours\n{quote}\n\n[attached]\n> a web page")
+        ]
 
     play(COMPANY, test)
 

@@ -141,3 +141,13 @@ def test_an_incomplete_slack_block_is_refused(keys: str, message: str) -> None:
     text = f"name: O\nroles: [name: A]\nintegrations: {{slack: {{{keys}}}}}"
     [problem] = check_text(text, env={"S": "s"})
     assert message in problem.message
+
+
+@pytest.mark.real
+def test_an_attachment_arrives_by_socket_mode() -> None:
+    async def test(slack: Slack, node: Node) -> None:
+        await slack.send("e1", callback("Ev1", {**MESSAGE, "attachments": [{"title": "Disk"}]}))
+        await until(lambda: bool(slack.worked))
+        assert slack.worked == [("slack:C1", "<@UDEV>\n\n[attached]\n> Disk")]
+
+    play(test)

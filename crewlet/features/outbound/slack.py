@@ -98,5 +98,12 @@ def _comment(item: object) -> Comment:
         at=moment(chat.moment(fields.text(item, "ts"))),
         marker=fields.text(item, "metadata", "event_payload", "id"),
         text=fields.text(item, "text"),
-        shown=slack_text.body(fields.obj(item), ""),
+        shown=_shown(fields.obj(item)),
     )
+
+
+def _shown(message: fields.Payload) -> str:
+    """An earlier post has no metadata, so its text lists the links."""
+    body = slack_text.body(message, "")
+    links = (f"[link] {url}" for url in slack_text.hidden_links(message) if url not in body)
+    return "\n".join((body, *links))
