@@ -11,6 +11,7 @@ from crewlet.sources import gitlab_rules as rules
 from crewlet.sources.fields import Payload
 
 _LISTED_COMMITS: Final = 20
+MAX_JOBS: Final = 20
 _OLD_TIME: Final = re.compile(r"(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d) UTC", re.ASCII)
 _SIGNS: Final[Mapping[str, str]] = {"merge_request": "!", "epic": "&", "snippet": "$"}
 _WORDS: Final[Mapping[str, str]] = {"build": "job", "note": "comment", "wiki_page": "wiki page"}
@@ -46,7 +47,9 @@ def body(payload: Payload, metadata: Mapping[str, Any]) -> str:
     if kind == "note":
         text = fields.text(thing, "note")
         path = metadata.get("path")
-        return f"On {path}:\n\n{text}" if text and path else text
+        return f"On {path}{_lines(thing)}:\n\n{text}" if text and path else text
+    if kind == "pipeline":
+        return "\n".join([happening(metadata), *_failed_jobs(payload)])
     if kind in ("push", "tag_push"):
         return _commits(payload, metadata)
     if kind in rules.ITEMS and rules.opened(payload):
@@ -56,6 +59,41 @@ def body(payload: Payload, metadata: Mapping[str, Any]) -> str:
     if kind == "wiki_page":
         return fields.text(thing, "content")
     return fields.text(payload, "description") if kind == "release" else ""
+
+
+def _lines(note: Payload) -> str:
+    """Return a code comment's place in its file, such as `, line 3`, or ''."""
+    position = fields.obj(note, "position")
+    for side, remark in (("new_line", ""), ("old_line", " of the old version")):
+        if line := fields.number(position, side):
+            first = fields.number(position, "line_range", "start", side) or line
+            last = fields.number(position, "line_range", "end", side) or line
+            place = f"lines {first} to {last}" if first < last else f"line {line}"
+            return f", {place}{remark}"
+    return ""
+
+
+def _failed_jobs(payload: Payload) -> list[str]:
+    builds = fields.at(payload, "builds")
+    jobs = builds if isinstance(builds, list) else []
+    failed = [job for job in jobs if fields.text(job, "status") == "failed"]
+    lines = [_failed_job(job) for job in failed[:MAX_JOBS]]
+    if len(failed) > len(lines):
+        lines.append(f"- and {len(failed) - len(lines)} more")
+    return lines
+
+
+def _failed_job(job: Payload) -> str:
+    facts = {
+        "id": fields.number(job, "id"),
+        "stage": fields.name(job, "stage"),
+        "reason": fields.name(job, "failure_reason"),
+    }
+    details = [f"{key}: {value}" for key, value in fields.stated(facts).items()]
+    if fields.flag(job, "allow_failure"):
+        details.append("allowed to fail")
+    line = f"- failed job: {fields.name(job, 'name') or 'unnamed'}"
+    return f"{line} ({'; '.join(details)})" if details else line
 
 
 def superseded(payload: Payload) -> bool:
