@@ -5,16 +5,16 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Mapping
-from html import unescape
 from typing import Any, Final
 
-from crewlet.sources import fields
+from crewlet.sources import fields, plane_html
 from crewlet.sources import plane_rules as rules
 from crewlet.sources.body import header
 from crewlet.sources.changes import is_bookkeeping, lasting_change, spoken
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
 from crewlet.sources.fields import Payload
 from crewlet.sources.notification import Parsed
+from crewlet.sources.quoting import with_attached
 from crewlet.sources.signatures import signed
 from crewlet.sources.source import Source
 
@@ -24,6 +24,11 @@ _END: Final = re.compile(r"<br\s{0,9}/?>|</(?:p|div|li|h[1-6]|pre|blockquote|tr)
 
 _QUOTE: Final = re.compile(r"</?blockquote[^<>]{0,2000}>", re.IGNORECASE)
 """A quote stays marked, because its words are not the sender's."""
+
+_CONSENT: Final = re.compile(r"(?<![a-z])(?:yes|approved?|merge|ship)(?![a-z])", re.IGNORECASE)
+"""Every yes and go-ahead has one of these words."""
+
+_NO_APPROVAL: Final = "This comment has several lines or formatting, so it approves no request."
 
 _VERBS: Final[Mapping[str, str]] = {"create": "created", "update": "updated", "delete": "deleted"}
 """Older releases send actions in the present tense."""
@@ -62,6 +67,7 @@ class Plane(Source):
             return [refused(self.name, event, "the payload does not name its work item")]
         facts = _metadata(event, payload)
         happening = _happening(event, facts)
+        description = _description(fields.obj(payload, "data"))
         read = VendorReading(
             event_type=event,
             identity=identity,
@@ -71,9 +77,9 @@ class Plane(Source):
             superseded=rules.kind(event) in _ITEM_EVENTS and not rules.is_creation(event, payload),
             occurrence=_occurrence(event, identity, payload),
             subject=fields.short(payload, "data", "name"),
-            body=_body(event, payload, happening),
+            body=_body(event, payload, happening, description),
             happening=happening,
-            description=_plain(fields.obj(payload, "data"), "description"),
+            description=description,
             metadata=facts,
             involved=tuple(rules.involved(event, payload)),
         )
@@ -101,18 +107,37 @@ def _shown(value: object) -> str:
     return ",".join(str(entry) for entry in entries if isinstance(entry, str | int | float))
 
 
-def _body(event: str, payload: Payload, happening: str) -> str:
+def _body(event: str, payload: Payload, happening: str, description: str) -> str:
     """Return the text that the user wrote, or ''."""
     if comment := rules.comment(payload):
-        return _plain(comment, "comment")
+        return _comment(comment)
     data = fields.obj(payload, "data")
     if rules.kind(event).endswith(".link"):
         return _link(data, happening)
     if rules.is_creation(event, payload):
-        return _plain(data, "description")
-    if rules.field(payload) == "description" and (description := _plain(data, "description")):
+        return description
+    if rules.field(payload) == "description" and description:
         return f"{happening}\n\n{description}"
     return ""
+
+
+def _description(item: Payload) -> str:
+    """Read the HTML, because Plane's `_stripped` fields glue lines together and have no links."""
+    return plane_html.text(fields.text(item, "description_html")) or _plain(item, "description")
+
+
+def _comment(comment: Payload) -> str:
+    """Only a comment whose HTML adds nothing to its plain text can be a yes."""
+    plain = _plain(comment, "comment")
+    html = fields.text(comment, "comment_html")
+    if plain.strip() and _words(plane_html.text(html, mentions=False)) in ([], _words(plain)):
+        return plain
+    shown = plane_html.text(html)
+    return with_attached(shown, _NO_APPROVAL) if _CONSENT.search(shown) else shown
+
+
+def _words(text: str) -> list[list[str]]:
+    return [words for line in text.splitlines() if (words := line.split())]
 
 
 def _plain(thing: Payload, text: str) -> str:
@@ -122,7 +147,7 @@ def _plain(thing: Payload, text: str) -> str:
     if not stripped.strip() or _QUOTE.search(html):
         lines = _END.sub("\n", _QUOTE.sub("\n>>>\n", html))
         stripped = _TAG.sub("", lines).strip()
-    return unescape(stripped)
+    return plane_html.unescaped(stripped)
 
 
 def _link(data: Payload, happening: str) -> str:
