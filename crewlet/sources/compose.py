@@ -87,10 +87,10 @@ def compose(source: str, read: VendorReading) -> Notification:
     )
 
 
-def bounded(description: str) -> str:
-    """A description travels with each event of its conversation, which must fit a message."""
-    if (more := len(description) - MAX_DESCRIPTION) > 0:
-        return f"{description[:MAX_DESCRIPTION]} [{more} more characters]"
+def bounded(description: str, limit: int = MAX_DESCRIPTION) -> str:
+    """Cut a text after `limit` characters, and say so. Its event must fit a message."""
+    if (more := len(description) - limit) > 0:
+        return f"{description[:limit]} [{more} more characters]"
     return description
 
 

@@ -9,9 +9,12 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Final
 
+import msgspec
+
 from crewlet.sources import fields
 from crewlet.sources.body import RULE, header
 from crewlet.sources.chat import distinct
+from crewlet.sources.compose import bounded
 from crewlet.sources.generic_rule import ANYBODY, PREFIX, Rule, rule_of
 from crewlet.sources.json_path import BadPath, values
 from crewlet.sources.notification import Notification, Parsed, Skip
@@ -22,6 +25,8 @@ from crewlet.sources.source import Source
 UNKNOWN: Final = "unknown"
 EVENT: Final = "event"
 """The event type if the rule has no `event` path."""
+
+MAX_JSON_CHARS: Final = 40_000
 
 _MAX_NAME: Final = 200
 _KEPT: Final = 120
@@ -82,7 +87,7 @@ class Generic(Source):
         sender = _one(payload, rule.sender) or UNKNOWN
         names = _names(payload, rule.addressed)
         addressed = distinct(names, sender)
-        subject = _text(payload, rule.subject)[: fields.MAX_TEXT]
+        subject = _text(payload, rule.subject, _MAX_NAME)[: fields.MAX_TEXT]
         happened = f"{event} from {self.name.removeprefix(PREFIX)}"
         return Notification(
             source=self.name,
@@ -93,7 +98,7 @@ class Generic(Source):
             sender=sender,
             addressed=addressed,
             subject=subject,
-            body=_text(payload, rule.body) or happened,
+            body=_text(payload, rule.body, MAX_JSON_CHARS) or happened,
             metadata=_metadata(rule, event, conversation, _missing(rule, payload)),
         )
 
@@ -138,9 +143,18 @@ def _unusable(what: str, payload: object, path: str) -> str:
     return f"no {what} at {path}"
 
 
-def _text(payload: object, path: str) -> str:
-    """Return the whole text at a path. Several values are joined as lines."""
-    return "\n".join(filter(None, map(_as_text, values(payload, path)))) if path else ""
+def _text(payload: object, path: str, json_chars: int) -> str:
+    """Return a line for each value at a path: the whole texts, then objects and lists as JSON."""
+    found = values(payload, path) if path else []
+    nested = "\n".join(_as_json(one) for one in found if one and isinstance(one, dict | list))
+    return "\n".join(filter(None, (*map(_as_text, found), bounded(nested, json_chars))))
+
+
+def _as_json(value: object) -> str:
+    try:
+        return msgspec.json.format(msgspec.json.encode(value), indent=0).decode()
+    except RecursionError:
+        return "[a value is left out: nested too deep]"
 
 
 def _one(payload: object, path: str) -> str:
