@@ -16,6 +16,7 @@ from crewlet.events import types
 from crewlet.inbound.acts import act_in
 from crewlet.inbound.quotes import own_words
 from crewlet.sources import Notification
+from crewlet.sources.jira_fields import SIDE_FIELDS
 from crewlet.sources.native import BY_MACHINE
 from crewlet.turns.contract.turn import TurnEvent
 
@@ -81,6 +82,8 @@ def are_trusted(events: Sequence[TurnEvent], company: Company, trusted_text: str
         if event.type == types.TASK_ASSIGNED and event.metadata.get("schedule"):
             continue
         if words_in(event, company) is None or own_words(event.body) != event.body.strip():
+            return False
+        if SIDE_FIELDS in event.metadata:
             return False
         if event.source == "tracker" and event.event_type not in (*_OPENINGS, *_PLAIN_COMMENTS):
             return False

@@ -2,20 +2,43 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from crewlet.sources import fields
+from crewlet.sources.chat import moment
+from crewlet.sources.compose import bounded
+from crewlet.sources.quoting import attached
 
-_BLOCKS: Final = frozenset({"paragraph", "heading", "rule", "blockCard", "taskItem"})
+MAX_CHARS: Final = 1_000_000
+"""The text of a document can be longer than its JSON, and must fit a message."""
+
 _QUOTE: Final = "{quote}\n"
+_CELL_END: Final = " | "
+_ROW_END: Final = " |\n"
+_ENDS: Final[Mapping[str, str]] = {
+    **dict.fromkeys(("paragraph", "heading", "rule", "blockCard", "embedCard"), "\n"),
+    **dict.fromkeys(("taskItem", "decisionItem"), "\n"),
+    "codeBlock": "\n```\n",
+    "blockquote": _QUOTE,
+    "tableCell": _CELL_END,
+    "tableHeader": _CELL_END,
+    "tableRow": _ROW_END,
+}
+_REPLACES: Final[Mapping[str, str]] = {_CELL_END: "\n", _ROW_END: _CELL_END}
+"""A cell's end replaces that of its last paragraph, and a row's end that of its last cell."""
 
 
 def text(value: object) -> str:
     """Return a document as text. A string is returned unchanged, and any other value gives ''."""
     if isinstance(value, str):
         return value
-    return "".join(map(_text_of, _nodes(value))).strip()
+    pieces = [""]
+    for piece in filter(None, map(_text_of, _nodes(value))):
+        if pieces[-1] == _REPLACES.get(piece):
+            pieces.pop()
+        pieces.append(piece)
+    return bounded("".join(pieces).strip(), MAX_CHARS)
 
 
 def mentions(document: object) -> Iterator[str]:
@@ -36,10 +59,8 @@ def _nodes(document: object) -> Iterator[object]:
         yield node
         kind = fields.text(node, "type")
         content = fields.at(node, "content")
-        if kind in _BLOCKS or kind == "codeBlock":
-            stack.append({"type": "text", "text": "\n```\n" if kind == "codeBlock" else "\n"})
-        if kind == "blockquote":
-            stack.append({"type": "text", "text": _QUOTE})
+        if kind in _ENDS:
+            stack.append({"type": "text", "text": _ENDS[kind]})
         if isinstance(content, list):
             stack += reversed(content)
 
@@ -49,16 +70,38 @@ def _text_of(node: object) -> str:
         case "text":
             links = (fields.short(mark, "attrs", "href") for mark in fields.items(node, "marks"))
             words = fields.text(node, "text")
+            if "strike" in fields.names(node, ["marks"], "type"):
+                words = f"~~{words}~~"
             link = fields.first(links)
             return f"{words} ({link})" if link and link != words else words
         case "hardBreak":
             return "\n"
-        case "listItem":
+        case "listItem" | "decisionItem":
             return "- "
+        case "taskItem" if fields.text(node, "attrs", "state") == "DONE":
+            return "[x] "
+        case "tableRow":
+            return "| "
+        case "date":
+            return _date(node)
+        case "media" | "mediaInline":
+            named = f"{_attribute(node, 'alt')} {_attribute(node, 'url')}".strip()
+            return f"\n{attached('[file] ' + (named or 'unnamed'))}\n"
+        case "expand" | "nestedExpand" if title := _attribute(node, "title"):
+            return f"\n{attached(title)}\n"
         case "codeBlock":
             return "```\n"
         case "blockquote":
             return _QUOTE
         case "mention":
             return fields.short(node, "attrs", "text") or f"@{fields.name(node, 'attrs', 'id')}"
-    return fields.first(fields.short(node, "attrs", key) for key in ("text", "url", "shortName"))
+    return fields.first(_attribute(node, key) for key in ("text", "url", "shortName"))
+
+
+def _attribute(node: object, key: str) -> str:
+    return fields.short(node, "attrs", key)
+
+
+def _date(node: object) -> str:
+    epoch_ms = str(fields.number(node, "attrs", "timestamp") or _attribute(node, "timestamp"))
+    return moment(epoch_ms[:-3]).partition("T")[0] or "[date]"

@@ -10,6 +10,7 @@ from crewlet.sources import jira_rules as rules
 from crewlet.sources.atlassian import person
 from crewlet.sources.changes import NOTHING, change, lasting_change
 from crewlet.sources.fields import Payload
+from crewlet.sources.jira_fields import SIDE_FIELDS, side_fields
 
 _REST: Final = "/rest/"
 _MAX_LABEL: Final = 255  # Jira's own limit
@@ -93,6 +94,7 @@ def metadata(payload: Payload) -> dict[str, Any]:
             "assignee": next(iter(person(issue, "assignee")), ""),
             "reporter": next(iter(person(issue, "reporter")), ""),
             "restricted": True if fields.at(issue, "security") else None,
+            SIDE_FIELDS: side_fields(issue),
             "changed": [fields.short(entry, "field") for entry in rules.changes(payload)],
             "comment_id": fields.name(payload, "comment", "id"),
             "comment": rules.comment_deed(payload),
