@@ -4,7 +4,7 @@ import pytest
 
 from crewlet import Client
 from tests.checks.shop import claim, finished, work
-from tests.defaults.edited import Edited, keys_in
+from tests.defaults.edited import Edited, EditedProcess, keys_in
 from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.real, needs_bwrap]
@@ -84,3 +84,16 @@ def test_a_login_without_its_seat_is_named_until_it_has_one(folder, vendor, keep
         (row,) = needs(acme)
         acme.text(*row["command"].split()[1:])
         acme.reaches(key, "done")
+
+
+def test_up_names_a_login_without_its_seat(folder, vendor):
+    with EditedProcess(folder, vendor) as acme:
+        acme.wait(lambda: acme.cli("iam", "ls"))
+        acme.stop()
+        rename_ada(acme)
+        acme.start()
+        acme.wait(lambda: "crewlet iam set ada --seat" in acme.log.read_text(), 30)
+        assert "`crewlet iam set ada --disable`" in acme.apply()
+        acme.text("iam", "add", "kim", "--role", "admin")
+        acme.text("iam", "set", "ada", "--disable")
+        assert acme.apply() == ""
