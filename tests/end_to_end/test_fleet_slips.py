@@ -94,6 +94,22 @@ def test_the_guides_way_from_a_fleet_to_one_node(fleet):
 
 
 @pytest.mark.long
+def test_members_that_keep_their_ids_in_a_repair_keep_their_turns(fleet):
+    def turns(n):
+        return fleet.nodes[n].call("history.turns")[0]["rows"]
+
+    fleet.start(1, 2, 4)
+    until(lambda: [one["seats"] for one in fleet.nodes[1].call("node.ls")] == [1, 1, 1], 120)
+    for seat in ("dev", "ops", "qa"):
+        fleet.nodes[1].send(seat, "hello")
+    until(lambda: [one["outcome"] for one in turns(1)] == ["ack"] * 3)
+    before = turns(1)
+    fleet.follow_the_guide("Repairing a cluster")
+    until(lambda: turns("new-2") == before)
+    assert "crash" not in fleet.cli("report", "--data", "new-2")
+
+
+@pytest.mark.long
 @pytest.mark.certifies(1612)
 def test_the_guides_way_from_one_members_disk(fleet):
     def has_all():
