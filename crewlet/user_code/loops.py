@@ -1,0 +1,150 @@
+"""Lends an event loop to each call of a plain function, although each call has a new thread.
+
+A framework's `run_sync` uses its thread's loop, leaves it open, and binds kept connections to it.
+With a new loop for each call, those connections fail or leak. The threads are not reused instead,
+because a thread would carry an open transaction into the next turn.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import itertools
+import os
+import threading
+from collections import defaultdict
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Final
+
+CANCEL_S: Final = 1.0
+"""How long the tasks that a call has left get to handle their cancellation."""
+
+MAX_IDLE: Final = 64
+"""How many idle loops are kept. Each has three open files."""
+
+_runs: Final = itertools.count(1)
+
+
+class _Loop:
+    """An event loop that notices when a function runs it."""
+
+    def __init__(self) -> None:
+        self.loop = asyncio.new_event_loop()
+        self.last_run = 0
+        """Orders the loops by when a function last ran them; 0 if none has."""
+        self._marker = self.loop.call_soon(self._note_run)
+
+    def _note_run(self) -> None:
+        self.last_run = next(_runs)
+
+    def reset(self) -> bool:
+        """Make the loop idle, and return whether that worked. The call's result counts anyway."""
+        if self.loop.is_closed() or self.loop.is_running():
+            return False
+        if self._is_untouched():
+            return True
+        self._marker.cancel()
+        try:
+            _cancel_all(self.loop)
+        except BaseException:  # also a task's SystemExit
+            self.close()
+            return False
+        self._marker = self.loop.call_soon(self._note_run)
+        return True
+
+    def _is_untouched(self) -> bool:
+        """The common case, which then needs no system call. Only asyncio's own loop can tell."""
+        loop: Any = self.loop
+        has_only_marker = list(getattr(loop, "_ready", ())) == [self._marker]
+        return has_only_marker and not (loop._scheduled or loop._stopping)
+
+    def close(self) -> None:
+        with suppress(RuntimeError):  # a thread of the function runs it
+            self.loop.close()
+
+
+class _Pool:
+    """The idle loops of one process, in the order of their return."""
+
+    def __init__(self) -> None:
+        self.idle: list[_Loop] = []
+        self._lock = threading.Lock()
+
+    def take(self, *, only_unused: bool) -> _Loop:
+        """Prefer the loop that ran last, because it has the open connections."""
+        with self._lock:
+            if fitting := [one for one in self.idle if not (only_unused and one.last_run)]:
+                lent = max(fitting, key=lambda one: one.last_run)
+                self.idle.remove(lent)
+                return lent
+        return _Loop()
+
+    def give_back(self, lent: _Loop) -> None:
+        if lent.reset():
+            with self._lock:
+                self.idle.append(lent)
+                while len(self.idle) > MAX_IDLE:
+                    self.idle.pop(0).close()
+
+
+_pools: Final[defaultdict[int, _Pool]] = defaultdict(_Pool)
+"""By process id. A forked child shares its parent's selectors, so it may not use or close them."""
+
+
+class LoopBorrower:
+    """Takes the loops for one function, and learns whether it runs them.
+
+    One that does not gets a spare loop, so that its long calls keep no connections from others.
+    """
+
+    def __init__(self) -> None:
+        self._was_called = False
+        self._runs_loop = False
+
+    def with_loop(self, function: Callable[..., Any]) -> Callable[..., Any]:
+        """Wrap the function for one call in a new thread. A loop that it makes is left alone.
+
+        The loop is taken now: during a system call in the thread, a virtual clock would jump."""
+        pool = _pools[os.getpid()]
+        try:
+            lent = pool.take(only_unused=self._was_called and not self._runs_loop)
+        except OSError:  # too many open files; the function may need none
+            return function
+
+        def call(argument: object) -> object:
+            run_before = lent.last_run
+            asyncio.set_event_loop(lent.loop)
+            try:
+                return function(argument)
+            finally:
+                if lent.last_run != run_before:
+                    self._runs_loop = True
+                self._was_called = True
+                pool.give_back(lent)
+
+        return call
+
+
+def _cancel_all(loop: asyncio.AbstractEventLoop) -> None:
+    """Leave nothing that would run in a later call. Raises TimeoutError if a task does not end."""
+    deadline = loop.time() + CANCEL_S
+    while True:
+        tasks = asyncio.all_tasks(loop)
+        timers = getattr(loop, "_scheduled", ())  # asyncio has no public list of them
+        for one in (*tasks, *timers):
+            one.cancel()
+        loop.stop()
+        loop.run_forever()  # one round, for the callbacks that are due
+        if tasks:
+            loop.run_until_complete(asyncio.wait(tasks, timeout=deadline - loop.time()))
+        elif not asyncio.all_tasks(loop):
+            return
+        if loop.time() >= deadline:
+            raise TimeoutError
+
+
+@atexit.register
+def _close_idle() -> None:
+    for lent in _pools.pop(os.getpid(), _Pool()).idle:
+        lent.close()

@@ -1,0 +1,180 @@
+"""Plain handlers that use their thread's event loop, as the `run_sync` of frameworks does."""
+
+import asyncio
+import multiprocessing
+import sqlite3
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+
+import httpx
+import psutil
+import pytest
+from handler_turns import a_turn
+
+from crewlet.handlers import wrap
+from crewlet.turn import Ack
+from crewlet.turns.contract.outcomes import outcome_of
+from tests.doubles import Vendor
+
+pytestmark = [pytest.mark.real, pytest.mark.quick]
+
+
+def thread_loop():
+    with suppress(RuntimeError):
+        if not (loop := asyncio.get_event_loop()).is_closed():
+            return loop
+    asyncio.set_event_loop(loop := asyncio.new_event_loop())
+    return loop
+
+
+def run_sync(awaitable):
+    return thread_loop().run_until_complete(awaitable)
+
+
+def play(handler):
+    outcome = outcome_of(asyncio.run(handler(a_turn())))
+    assert isinstance(outcome, Ack), outcome
+    return outcome.answer
+
+
+def noting(loops):
+    return wrap(lambda turn: loops.append(run_sync(asyncio.sleep(0, thread_loop()))))
+
+
+def test_two_handlers_share_a_kept_connection_and_leave_no_files():
+    client = httpx.AsyncClient(trust_env=False, verify=False)
+
+    def ask(turn):
+        return run_sync(client.get(f"{vendor.url}/v1/models")).status_code
+
+    with Vendor("").serving() as vendor:
+        handlers, files = [wrap(ask), wrap(ask)], []
+        for handler in handlers * 10:
+            assert play(handler) == "200"
+            files.append(psutil.Process().num_fds())
+        play(wrap(lambda turn: run_sync(client.aclose())))
+    assert min(files[10:]) <= files[0]
+
+
+def test_a_threads_connection_and_its_open_transaction_end_with_the_turn(tmp_path):
+    local = threading.local()
+
+    def write(turn):
+        assert not vars(local)
+        with closing(sqlite3.connect(tmp_path / "db", timeout=0)) as local.connection:
+            local.connection.execute("begin exclusive")
+        return psutil.Process().num_fds()
+
+    handler = wrap(write)
+    files = [int(play(handler)) for _ in range(20)]
+    assert files[-1] <= files[1]  # the second turn may add a spare loop
+
+
+@pytest.mark.parametrize("how", ["unstarted", "waiting", "spawning", "stubborn", "exiting"])
+def test_a_task_that_a_turn_leaves_never_runs_in_a_later_one(how, monkeypatch):
+    monkeypatch.setattr("crewlet.user_code.loops.CANCEL_S", 0.02 if how == "stubborn" else 60)
+    steps, tasks = [], []
+
+    async def busy(how):
+        while True:
+            try:
+                steps.append(await asyncio.sleep(0))
+            except asyncio.CancelledError:
+                if how == "spawning":
+                    tasks.append(asyncio.create_task(busy("waiting")))
+                if how == "exiting":
+                    raise SystemExit from None
+                if how != "stubborn":
+                    raise
+
+    def leave(turn):
+        tasks.append(thread_loop().create_task(busy(how)))
+        if how != "unstarted":
+            run_sync(asyncio.sleep(0))
+        return "done"
+
+    assert play(wrap(leave)) == "done"
+    steps.clear()
+    play(noting([]))
+    assert not steps
+    assert all(task.done() for task in tasks) == (how != "stubborn")
+
+
+def test_a_turn_that_raises_leaves_no_timer():
+    timers = []
+
+    def leave(turn):
+        timers.append(thread_loop().call_later(3600, print))
+        raise ValueError("wrong")
+
+    assert "wrong" in asyncio.run(wrap(leave)(a_turn())).reason
+    assert timers[0].cancelled()
+
+
+@pytest.mark.parametrize(
+    "other",
+    [
+        lambda turn: thread_loop().close(),
+        lambda turn: thread_loop().stop(),
+        lambda turn: asyncio.run(asyncio.sleep(0)),
+    ],
+)
+def test_a_handler_cannot_spoil_the_loop_of_the_next(other):
+    play(wrap(other))
+    play(noting([]))
+
+
+def test_a_loop_that_the_handler_made_keeps_its_tasks_and_is_not_lent():
+    with closing(asyncio.new_event_loop()) as own:
+        task = own.create_task(asyncio.sleep(0, "kept"))
+        play(wrap(lambda turn: asyncio.set_event_loop(own)))
+        play(noting(loops := []))
+        assert own not in loops
+        assert own.run_until_complete(task) == "kept"
+
+
+def test_turns_that_overlap_have_different_loops_of_which_only_some_are_kept(monkeypatch):
+    monkeypatch.setattr("crewlet.user_code.loops.MAX_IDLE", 2)
+    loops = set()
+    together = threading.Barrier(3, timeout=60)
+    handler = wrap(lambda turn: loops.add(thread_loop()) or together.wait())
+    with ThreadPoolExecutor(3) as pool:
+        list(pool.map(play, [handler] * 3))
+    assert sorted(loop.is_closed() for loop in loops) == [False, False, True]
+
+
+def test_a_slow_handler_without_asyncio_does_not_take_the_loop_away():
+    desk, meanwhile = noting(loops := []), []
+    slow = wrap(lambda turn: [play(handler) for handler in meanwhile])
+    play(desk)
+    play(slow)
+    meanwhile.append(desk)
+    play(slow)
+    play(desk)
+    assert loops == [loops[0]] * 3
+
+
+def test_a_handler_that_uses_asyncio_in_some_turns_keeps_its_loop():
+    loops, wanted = [], iter([False, True, False, True])
+    handler = wrap(
+        lambda turn: next(wanted) and loops.append(run_sync(asyncio.sleep(0, thread_loop())))
+    )
+    for _ in range(4):
+        play(handler)
+    assert loops[0] is loops[1]
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_child_has_its_own_loops():
+    handler = noting(loops := [])
+
+    def in_child():
+        play(handler)
+        assert loops[0] is not loops[1]
+
+    play(handler)
+    child = multiprocessing.get_context("fork").Process(target=in_child)
+    child.start()
+    child.join()
+    assert child.exitcode == 0
