@@ -208,3 +208,12 @@ def test_the_guides_script_posts_its_answer_to_the_issue(tmp_path, monkeypatch):
         assert asyncio.run(call(turn)) == Ack(text)
     posted = (tmp_path / "posted").read_text().splitlines()
     assert posted == ["api", "repos/o/r/issues/7/comments", "--raw-field", f"body={text}"]
+
+
+@pytest.mark.skipif(not shutil.which("jq"), reason="needs jq")
+@pytest.mark.real
+@pytest.mark.parametrize("digest", ["", "two messages"])
+def test_the_guides_first_command_reads_the_turns_text(digest):
+    turn = msgspec.structs.replace(with_event(type="task_assigned", body=r"C:\new"), digest=digest)
+    look = handler("sh", "-c", printed_script("look.sh"))
+    assert asyncio.run(look(turn)) == Ack(f"looked at {turn.text}")

@@ -126,6 +126,8 @@ PARTS = {
         "pydantic-ai-slim[openai]==2.82.0 langgraph==1.3.6 langchain==1.7.1 "
         "langchain-openai==1.8.11 openai-agents==0.28.0",
     ),
+    "orms": Part(pip, "django==5.2.20 sqlalchemy==2.1.10 psycopg[binary]==3.3.11"),
+    "postgresql": Part(conda, "postgresql=17"),
     "compose": Part(conda, "docker-compose"),
     "docker-py": Part(pip, "docker==7.1.0"),
     "llama.cpp": Part(conda, "llama.cpp=9222=cpu*"),
