@@ -4,6 +4,9 @@ A full collection blocks the process for 0.1 to 0.3 s with up to a thousand seat
 whenever the number of live objects has grown by a quarter, which happens just when seats are
 acquired. The young generations are still collected, and reference counting frees nearly everything
 else.
+
+That holds for crewlet's own code. A user's code can leave buffers and connections in cycles, so
+`crewlet up` collects as often as Python does while the company has Python handlers or lookups.
 """
 
 from __future__ import annotations
@@ -14,6 +17,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
+from crewlet.company import Company
+from crewlet.features.feature import Host, Parts
+
 EVERY_S: Final = 600.0
 """Interval between full collections."""
 
@@ -22,6 +28,10 @@ YOUNG: Final = (20_000, 50)
 
 NEVER: Final = 1_000_000
 """Threshold of generation 2: so high that Python starts no full collection itself."""
+
+USUAL: Final = (700, 10, 10)
+"""The thresholds of Python 3.11. Young collections alone would not do: a large cycle, such as a
+parsed document, reaches generation 2 while it is built."""
 
 
 @asynccontextmanager
@@ -42,6 +52,22 @@ async def collected_seldom(every_s: float = EVERY_S) -> AsyncIterator[None]:
             await collecting
         gc.set_threshold(*before)
         gc.unfreeze()
+
+
+async def collect_for_user_code(host: Host) -> Parts:
+    """A feature for a node inside `collected_seldom`: it sets the thresholds for each revision."""
+
+    async def follow(company: Company) -> None:
+        gc.set_threshold(*thresholds_for(company))
+
+    return Parts(follow=(follow,))
+
+
+def thresholds_for(company: Company) -> tuple[int, int, int]:
+    handlers = (company.handler_of(seat) for seat in company.agents())
+    if any(one and one.python for one in handlers) or company.integrations.lookups():
+        return USUAL
+    return (*YOUNG, NEVER)
 
 
 async def _collect(every_s: float) -> None:

@@ -6,7 +6,10 @@ import asyncio
 import gc
 import weakref
 
-from crewlet.node.garbage import EVERY_S, NEVER, YOUNG, collected_seldom
+import pytest
+
+from crewlet.company import parse_company
+from crewlet.node.garbage import EVERY_S, NEVER, YOUNG, collected_seldom, thresholds_for
 from crewlet.testing import run_virtual
 
 
@@ -49,6 +52,20 @@ def test_an_old_cycle_is_collected_by_the_timer() -> None:
             assert old() is None and full() == began + 1
 
     run_virtual(main, seed=1)
+
+
+@pytest.mark.parametrize(
+    ("more", "is_seldom"),
+    [
+        ("", True),
+        ("handler: {command: [cat]}", True),
+        ("handler: {python: 'desk:turn'}", False),
+        ("integrations: {jira: {secret: '${S}', lookup: 'desk:look'}}", False),
+    ],
+)
+def test_only_a_users_code_gets_frequent_collections(more, is_seldom):
+    company = parse_company(f"name: Acme\nroles: [{{name: dev}}]\n{more}", env={"S": "s" * 32})
+    assert (thresholds_for(company) == (*YOUNG, NEVER)) == is_seldom
 
 
 def test_the_previous_gc_settings_are_restored() -> None:
