@@ -112,6 +112,13 @@ def test_the_first_approve_after_the_chases_question_merges(forge, keys, way):
         team.until_state(key, "done")
 
 
+def test_the_chase_offers_no_merge_where_only_people_merge(forge):
+    with working(forge, merge="off", **SOON) as team:
+        key, _ = held(team, "It waits for 1.4.")
+        assert chase_of(team, key)["commit"] == ""
+        assert "answered" in team.text("approve", key)
+
+
 def test_a_hold_outlasts_a_closing(forge, keys):
     with working(forge, **keys) as team:
         key, pull = held(team, claim(), "It is finished.")

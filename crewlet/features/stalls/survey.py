@@ -97,6 +97,7 @@ def _mergeable(
         (key, row.seat): row.head
         for key, row in waiting
         if branches[key] == 1 and was_shown(row, now) and company.workspaces[row.seat].merges
+        if row.is_mergeable or row.state == "approved"
     }
 
 
