@@ -54,3 +54,13 @@ def test_a_mention_in_a_direct_message_on_mattermost(kind, mention, ids, meaning
     (found,) = registry.find("mattermost").parse({}, frame)
     assert "d1" in found.addressed
     assert meaning_of(found) == meaning
+
+
+def test_a_name_in_a_links_preview_does_not_undo_a_no():
+    preview = {"type": "opengraph", "data": {"title": "Bump @types/node"}}
+    post = {"id": "p1", "channel_id": "c1", "user_id": "a1", "metadata": {"embeds": [preview]}}
+    post["message"] = "@Robot no, wait for https://forge.test/7"
+    data = {"post": post, "channel_type": "O", "mentions": '["d1"]'}
+    frame = {"event": "posted", "data": data, "crewlet": {"user_ids": {"robot": "d1"}}}
+    (found,) = registry.find("mattermost").parse({}, frame)
+    assert meaning_of(found) == "no"

@@ -10,6 +10,7 @@ from crewlet.features.approvals.grammar import names_in
 from crewlet.inbound.recipients import seat_of
 from crewlet.sources import Notification, mattermost_posts
 from crewlet.sources.native import NODE
+from crewlet.sources.quoting import ATTACHED_PART
 
 
 def own_names(company: Company, handle: str, *logins: str) -> set[str]:
@@ -24,6 +25,7 @@ def own_names_in(event: Event, said: str, company: Company, handle: str) -> set[
     """Add the one name by which a message addresses the seat, which the company file may lack.
 
     A direct message addresses the seat without a name, so its mention may be another account."""
+    said = ATTACHED_PART.sub("", said)
     mentioned = names_in(said)
     if len(mentioned) != 1 or event.value("why", str, "") != "addressed":
         return own_names(company, handle)
