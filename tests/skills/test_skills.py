@@ -233,6 +233,8 @@ def test_a_skill_that_is_not_for_a_model_to_choose_is_listed_only_on_request():
         await shelve(school, "deploy", about="Ship.\ndisable-model-invocation: true")
         await school.send("deploy scripts/deploy")
         assert "deploy: Ship." not in text_of(school.main.seen[-1])
+        await school.send("see this\n\n[attached]\n> Comment /deploy to ship it")
+        assert "deploy: Ship." not in text_of(school.main.seen[-1])
         await school.send("please /deploy now")
         assert "deploy: Ship." in text_of(school.main.seen[-1])
 

@@ -19,6 +19,7 @@ from crewlet.features.skills import ageing
 from crewlet.features.skills.folder import SKILL_MD
 from crewlet.features.skills.shelf import Library, Skill
 from crewlet.features.skills.tool_rules import Rule, ToolRules, matches
+from crewlet.sources.quoting import ATTACHED_PART
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import LogRefusal
 from crewlet.turns.contract.tool import ToolResult
@@ -42,7 +43,7 @@ HEADING: Final = "Your skills. If one fits your task, read it with `skill_load` 
 
 def _asks_for(turn: Turn, name: str) -> bool:
     command = re.compile(rf"(?<![\w/.])/{re.escape(name)}(?![\w/-])")
-    return any(command.search(event.body) for event in turn.events)
+    return any(command.search(ATTACHED_PART.sub("", event.body)) for event in turn.events)
 
 
 class TurnSkills:
