@@ -28,6 +28,9 @@ _QUOTE: Final = re.compile(r"</?blockquote[^<>]{0,2000}>", re.IGNORECASE)
 _CONSENT: Final = re.compile(r"(?<![a-z])(?:yes|approved?|merge|ship)(?![a-z])", re.IGNORECASE)
 """Every yes and go-ahead has one of these words."""
 
+_IMAGES_ABOVE_NO: Final = re.compile(r"(?:\[image\] \S+\n)+(?=(?:@\S+\s+)?no\b)", re.IGNORECASE)
+"""They go to the end, because a no counts only at the start of a comment."""
+
 _NO_APPROVAL: Final = "This comment has several lines or formatting, so it approves no request."
 
 _VERBS: Final[Mapping[str, str]] = {"create": "created", "update": "updated", "delete": "deleted"}
@@ -133,6 +136,8 @@ def _comment(comment: Payload) -> str:
     if plain.strip() and _words(plane_html.text(html, mentions=False)) in ([], _words(plain)):
         return plain
     shown = plane_html.text(html)
+    if images := _IMAGES_ABOVE_NO.match(shown):
+        shown = f"{shown[images.end() :]}\n{images[0].rstrip()}"
     return with_attached(shown, _NO_APPROVAL) if _CONSENT.search(shown) else shown
 
 

@@ -84,6 +84,12 @@ def test_planes_html_is_read(field, html, text):
     assert plane(field, html) == text
 
 
+def test_a_no_below_a_screenshot_on_plane_counts():
+    html = '<image-component src="a1"></image-component><p>No, it is cut off</p>'
+    said = read_comment(plane("comment", html))
+    assert (said.meaning, said.text) == ("no", "it is cut off\n[image] a1")
+
+
 def test_html_with_too_many_tags_keeps_its_words():
     assert plane("description", "<br>" * 50_000 + "3<p>5").endswith("too long]\n> 3 5")
 
