@@ -53,6 +53,7 @@ class TaskTracker:
         """The task's seat, once it has asked a colleague."""
         self.awaits: tuple[str, ...] = ()
         self._due: set[str] = set()
+        self._arrived: set[str] = set()
         self._seen: set[str] = set()
         self._suspended: set[str] = set()
 
@@ -71,6 +72,7 @@ class TaskTracker:
             return Progress(
                 outcome=outcome, final=False, reason=started.run_id, deadline=started.deadline
             )
+        self._arrived |= self.messages.intersection(ids_in(event))
         if outcome == "suspend":
             self.resumes_as(turn_id)
         row = Progress(
@@ -111,6 +113,8 @@ class TaskTracker:
         )
 
     def timeout(self) -> Progress:
+        if self._due <= self._arrived:  # a reply stays due while its turn waits or is retried
+            return Progress(outcome="timeout", final=True)
         awaits = self.awaits or UNSET
         return Progress(outcome="timeout", final=True, reason=self._asked(), awaits=awaits)
 

@@ -206,6 +206,16 @@ def test_a_person_is_asked_too(seat, steps):
     assert seat == "lead" or FINAL in read_by(office, "lead")[1]
 
 
+@with_and_without_id
+@pytest.mark.parametrize("ends", [[], [Defer("later", retry_after_s=60)]], ids=["person", "defer"])
+def test_a_time_out_does_not_blame_a_colleague_who_has_replied(ends, id):
+    office = Office(lead=[ask("dev"), PERSON], dev=["42"])
+    on_reply(office, "lead", *ends)
+    with pytest.raises(TimeoutError, match="; last: lead") as raised:
+        office.answer(id=id, timeout_s=15)
+    assert "dev" not in str(raised.value)
+
+
 def test_a_call_without_an_id_follows_a_turn_that_resumes_under_another_id():
     office = Office(lead=[PERSON, FINAL])
 
