@@ -48,6 +48,17 @@ def test_the_merge_of_a_removed_seat_is_reassigned_and_then_listed_once(folder, 
         assert acme.apply() == ""
 
 
+def test_a_reassigned_item_does_not_wait_for_the_removed_seats_request(folder, vendor):
+    with Edited(folder, vendor) as acme:
+        key = acme.file("dev", *work("touch README"))
+        acme.wait(lambda: acme.waiting(key))
+        rename_dev(acme)
+        acme.write("work.set", key=key, assignee="lead", state="doing")
+        acme.after(key, turns=2)
+        (row,) = acme.wait(lambda: acme.call("report")[0]["stuck"])
+        assert row["code"] == "stalled"
+
+
 def test_a_request_without_an_item_returns_with_the_old_handle(folder, vendor):
     with Edited(folder, vendor) as acme:
         Client(acme.data).send("dev", acme.task(*finished("touch README")))

@@ -71,6 +71,7 @@ async def facts_about(host: Host, items: Sequence[OpenItem], letters: int = FAIL
     wanted = {*with_mail, *(one.item.assignee for one in items), *agents[:IDLE_SEATS]}
     start = await host.store.get(CONFIG, CHASED_FROM)
     runs = await host.runs.all() if items else ()
+    runs = [run for run in runs if company.seat(run.handle)]  # a removed seat moves no item
     pending = await _pending(host, runs, letters) if items else {}
     rows = await LandingStore(host.store).open() if items and company.workspaces else []
     landings = [row for row in rows if row.seat in company.workspaces and not row.in_turn]
