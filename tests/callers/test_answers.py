@@ -54,16 +54,19 @@ async def say_yes(office, seat):
     ],
     ids=["one", "in a row", "at once", "own receipt", "empty reply", "silent"],
 )
+@pytest.mark.certifies(1700)
 def test_the_caller_gets_the_last_words(lead, id):
     assert Office(lead=lead, dev=["42"], qa=["Right"]).answer(id=id) == FINAL
 
 
+@pytest.mark.certifies(1700)
 def test_a_chain_passes_its_answer_up():
     office = Office(lead=[ask("dev"), FINAL], dev=[ask("qa"), "QA says 42"], qa=["42"])
     assert office.answer(timeout_s=15) == FINAL
     assert "QA says 42" in read_by(office, "lead")[1]
 
 
+@pytest.mark.certifies(1701)
 def test_the_model_is_told_with_the_last_reply_only():
     office = Office(lead=[[ask("dev"), ask("qa")], "Noted.", FINAL], dev=["42"], qa=["Right"])
     assert office.answer() == FINAL
@@ -84,6 +87,7 @@ def test_a_seat_with_several_turns_at_once():
     assert office.answer() == FINAL
 
 
+@pytest.mark.certifies(1702)
 def test_a_time_out_names_the_colleague_also_when_the_events_are_gone(monkeypatch):
     office = Office(lead=[[ask("dev"), ask("qa")], "Noted.", FINAL], dev=["42"], qa=["Right"])
 
@@ -112,6 +116,7 @@ def test_a_time_out_names_the_colleague_also_when_the_events_are_gone(monkeypatc
         (Nak("no", retry=False), "dead_letter"),
     ],
 )
+@pytest.mark.certifies(1703)
 def test_a_failure_after_the_question_is_the_callers(end, outcome, id):
     office = Office(lead=[ask("dev"), FINAL], dev=["42"])
     on_reply(office, "lead", end)
@@ -216,6 +221,7 @@ def test_a_time_out_does_not_blame_a_colleague_who_has_replied(ends, id):
     assert "dev" not in str(raised.value)
 
 
+@pytest.mark.certifies(1707)
 def test_a_call_without_an_id_follows_a_turn_that_resumes_under_another_id():
     office = Office(lead=[PERSON, FINAL])
 
@@ -227,6 +233,7 @@ def test_a_call_without_an_id_follows_a_turn_that_resumes_under_another_id():
     assert found[:2] == [FINAL, FINAL]
 
 
+@pytest.mark.certifies(1706)
 def test_a_call_without_a_question_reads_no_row(monkeypatch):
     office = Office(lead=[ask("dev"), FINAL, "Hello."], dev=["42"])
     read = []
@@ -245,6 +252,7 @@ def test_a_call_without_a_question_reads_no_row(monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.certifies(1702)
 def test_the_hour_of_a_question_stands_still_while_its_seat_waits():
     office = Office(lead=[ask("dev"), FINAL], dev=[ask("away"), "I guess 42"])
 

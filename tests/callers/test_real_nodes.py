@@ -63,6 +63,7 @@ def test_an_embedded_node(company, tmp_path, monkeypatch):
 
 
 @pytest.mark.long
+@pytest.mark.certifies(1700)
 def test_each_caller_on_another_node_and_after_a_kill(company, tmp_path):
     with ExitStack() as stack:
         server = stack.enter_context(nats_server(tmp_path / "server"))
@@ -104,6 +105,7 @@ def test_each_caller_on_another_node_and_after_a_kill(company, tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.certifies(1704)
 def test_a_check_that_failed_before_the_question_still_fails_the_command():
     with shop.running({"dev": {"check": "sh check.sh"}, "lead": {"repo": "none"}}) as running:
         question = shop.call("a2a_ask", handle="lead", brief=running.task("No idea."))
@@ -122,6 +124,7 @@ def test_a_check_that_failed_before_the_question_still_fails_the_command():
 
 
 @pytest.mark.long
+@pytest.mark.certifies(1706)
 def test_the_open_questions_of_an_earlier_release_go_on(tmp_path):
     old = checkout(tmp_path / "code", WITH_RECEIPTS)
     with shop.running({seat: {"repo": "none"} for seat in ("lead", "dev", "qa")}, code=old) as node:

@@ -183,6 +183,7 @@ class Trees(Office):
         *(pytest.param(seed, marks=pytest.mark.campaign) for seed in range(40, 300)),
     ],
 )
+@pytest.mark.certifies(1703)
 def test_each_caller_gets_its_scripts_answer_or_a_named_failure(seed, monkeypatch):
     trees = Trees(seed)
     monkeypatch.setattr(failpoints, "_armed", dict.fromkeys(STEPS))

@@ -8,6 +8,7 @@ from tests.doubles import Answer
 
 @pytest.mark.long
 @pytest.mark.real
+@pytest.mark.certifies(1705)
 def test_a_chat_ends_with_the_answer_and_keeps_its_title(open_tab):
     with shop.running({seat: {"repo": "none"} for seat in ("lead", "dev", "ops")}) as running:
         asks = [("a2a_ask", {"handle": to, "brief": running.task("42")}) for to in ("dev", "ops")]
