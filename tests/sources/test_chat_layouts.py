@@ -9,6 +9,8 @@ from msgspec.structs import replace
 from crewlet.features.approvals.grammar import read_comment
 from crewlet.inbound.quotes import own_words
 
+pytestmark = pytest.mark.certifies(1740, 1741, 1742)
+
 ID = "approval-3f9c0a11d2"
 URL = "https://mon.test/7"
 in_both = pytest.mark.parametrize("vendor", CHATS)

@@ -18,6 +18,8 @@ from crewlet.features.approvals.grammar import read_comment
 from crewlet.inbound.quotes import own_words
 from crewlet.turns.contract.turn import TurnEvent
 
+pytestmark = pytest.mark.certifies(1741, 1743)
+
 UUID = "22222222-2222-4222-8222-222222222222"
 MENTION = f'<mention-component entity_identifier="{UUID}"></mention-component>'
 

@@ -134,6 +134,7 @@ def test_a_yes_does_not_overtake_words_that_wait_for_the_same_turn():
 
 
 @pytest.mark.parametrize("vendor", [pytest.param("slack", marks=pytest.mark.quick), "mattermost"])
+@pytest.mark.certifies(1740)
 def test_an_alert_reaches_the_model_with_its_title_fields_and_link(vendor):
     with chatting(vendor) as chat:
         task = chat.shop.task("I will look.")
