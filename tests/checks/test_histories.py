@@ -188,6 +188,7 @@ NOT_TOLD = (126, 489)
 )
 @pytest.mark.parametrize("is_eager", [False, True], ids=["chased", "eager"])
 @pytest.mark.parametrize("merge", ["ask", "auto"])
+@pytest.mark.certifies(1760)
 def test_no_model_ends_a_stop(merge, is_eager, seeds):
     reasons = set()
     for seed in seeds:
@@ -198,6 +199,7 @@ def test_no_model_ends_a_stop(merge, is_eager, seeds):
 
 @pytest.mark.quick
 @pytest.mark.parametrize("has_forge", [False, True], ids=["push", "forge"])
+@pytest.mark.certifies(1762)
 def test_only_a_go_ahead_for_offered_work_is_a_yes_despite_the_chase(has_forge):
     offered = "commit claim, rest, ci-green, rest, doing"
     for before, comment, reason in [

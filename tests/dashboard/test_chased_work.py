@@ -8,6 +8,7 @@ from tests.workspaces.conftest import needs_bwrap
 pytestmark = [pytest.mark.long, pytest.mark.real, needs_bwrap]
 
 
+@pytest.mark.certifies(1762)
 def test_the_chase_of_work_that_was_set_back_has_a_button_to_merge(open_tab):
     with running({"dev": {"check": "true", "merge": "ask"}}, stalled_after_s=1) as shop:
         shop.after(key := shop.file("dev", *work("echo one > a.txt"), claim("doing"), "I wait."))

@@ -253,6 +253,7 @@ def test_a_chase_of_an_earlier_release_counts():
 
 
 @pytest.mark.quick
+@pytest.mark.certifies(1762)
 def test_the_question_is_withdrawn_once_the_item_is_in_review():
     async def test(night):
         await night.new(assignee="dev", wait_s=600)

@@ -59,6 +59,7 @@ def merges_only_as_told(team, key, pull):
 
 
 @pytest.mark.parametrize("is_review_first", [True, False], ids=["review-chase", "chase-review"])
+@pytest.mark.certifies(1760, 1761)
 def test_a_chased_agent_cannot_end_a_hold(forge, keys, is_review_first):
     may_claim = threading.Event()
 
@@ -82,6 +83,7 @@ def test_a_chased_agent_cannot_end_a_hold(forge, keys, is_review_first):
 
 
 @pytest.mark.parametrize("no", ["no", "no: Not before 1.4"], ids=["plain", "reason"])
+@pytest.mark.certifies(1535)
 def test_a_refusal_holds_against_the_only_commenter(forge, keys, no):
     with working(forge, **keys) as team:
         key, _, pull, head = opened(team, claim(), "It is the default.", *HOLDS)
@@ -95,6 +97,7 @@ def test_a_refusal_holds_against_the_only_commenter(forge, keys, no):
 
 
 @pytest.mark.parametrize("way", ["comment", "command"])
+@pytest.mark.certifies(1762)
 def test_the_first_approve_after_the_chases_question_merges(forge, keys, way):
     with working(forge, **keys, **SOON) as team:
         key, pull = held(team, "It waits for 1.4.")
@@ -119,6 +122,7 @@ def test_the_chase_offers_no_merge_where_only_people_merge(forge):
         assert "answered" in team.text("approve", key)
 
 
+@pytest.mark.certifies(1760)
 def test_a_hold_outlasts_a_closing(forge, keys):
     with working(forge, **keys) as team:
         key, pull = held(team, claim(), "It is finished.")
@@ -131,6 +135,7 @@ def test_a_hold_outlasts_a_closing(forge, keys):
         merges_only_as_told(team, key, pull)
 
 
+@pytest.mark.certifies(1760)
 def test_a_hold_that_comes_with_the_reopening_counts(forge, keys):
     def claims_when_chased(asked):
         last = asked.messages[-1]
@@ -152,6 +157,7 @@ def test_a_hold_that_comes_with_the_reopening_counts(forge, keys):
         merges_only_as_told(team, key, pull)
 
 
+@pytest.mark.certifies(1760)
 def test_a_requested_change_needs_only_the_next_review(forge, keys):
     with working(forge, **keys) as team:
         key, _, pull, _ = opened(team, claim("doing"), *mend("echo two > a.txt"))
@@ -164,6 +170,7 @@ def test_a_requested_change_needs_only_the_next_review(forge, keys):
 
 
 @pytest.mark.quick
+@pytest.mark.certifies(1760)
 def test_auto_asks_if_the_agent_claims_what_a_person_has_set_back(forge):
     with working(forge) as team:
         key, issue, pull, head = opened(team, claim(), "It is finished.")
@@ -179,6 +186,7 @@ def test_auto_asks_if_the_agent_claims_what_a_person_has_set_back(forge):
 
 
 @pytest.mark.quick
+@pytest.mark.certifies(1761, 1762)
 def test_a_go_ahead_after_the_chase_merges_only_what_was_offered():
     with embedded({"dev": ASK}, stalled_after_s=0.5) as shop:
         draft = shop.file("dev", *unclaimed("echo draft > b.txt"))

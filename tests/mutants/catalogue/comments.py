@@ -5,11 +5,13 @@ from __future__ import annotations
 from crewlet.features.approvals import answers, chat, grammar
 from crewlet.features.checks import comments
 from crewlet.features.checks.machine import approvals, thread
+from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.people import holds
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("comments")
 STORY = "tests/stories/test_comments.py::test_"
+STOPPED = "tests/stories/test_stopped_work.py::test_"
 THREADS = "tests/checks/test_thread.py::test_a_short_comment_is_for_the_node_only_in_a_quiet_thread"
 
 
@@ -32,6 +34,12 @@ def every_chat_is_quiet(patch: Patches) -> None:
 def a_review_lifts_any_hold(patch: Patches) -> None:
     """A colleague's "LGTM" merges work that its owner has asked to hold."""
     patch.set(approvals, "may_be_held", lambda row, reviewer, remarks: False)
+
+
+@TIER.fault(f"{STOPPED}auto_asks_if_the_agent_claims_what_a_person_has_set_back", lines=(1760,))
+def a_claim_ends_a_stop(patch: Patches) -> None:
+    """An agent merges the commit that a person has set back, by calling it finished again."""
+    patch.set(Landing, "is_stopped", property(lambda row: False))
 
 
 @TIER.fault(THREADS, lines=(1503,))
