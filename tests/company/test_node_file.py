@@ -200,6 +200,7 @@ def test_a_cluster_member_needs_its_own_id(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("line", "variable"), [("node: {id: node-0}", ""), ("", "node-0")])
+@pytest.mark.certifies(1781)
 def test_a_member_may_have_the_default_id_if_it_is_written(tmp_path, line, variable):
     env = {"B": "b", "CREWLET_CLUSTER_SECRET": "s" * 32, "CREWLET_NODE_ID": variable}
     settings = load_node_settings(written(tmp_path, CLUSTER + line), env=env)

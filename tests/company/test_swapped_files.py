@@ -11,6 +11,7 @@ FLEET = Path(__file__).parents[2] / "examples" / "fleet"
 
 
 @pytest.mark.parametrize("name", ["node-1.yaml", "hosts/node.yaml"])
+@pytest.mark.certifies(1783)
 def test_a_node_file_as_the_company_gets_one_error_that_names_the_option(name):
     (problem,) = check_company(FLEET / name)
     assert "this is a node file" in str(problem) and "--node" in str(problem)

@@ -77,6 +77,7 @@ def is_excused(before, after, path):
     return any(fnmatchcase(path, one) or path.startswith(f"{one}/") for one in patterns)
 
 
+@pytest.mark.certifies(1780)
 def test_each_member_answers_every_read_as_the_single_node_did(fleet):
     def answers(n):
         found = {verb: read(fleet.data(n), verb, arguments.get(verb, {})) for verb in verbs}
@@ -118,6 +119,7 @@ def restore(fleet, n):
 
 
 @pytest.mark.parametrize("first", [0, 2, None], ids=["restored", "empty", "together"])
+@pytest.mark.certifies(1781)
 def test_two_members_called_node_0_are_refused_and_lose_nothing(fleet, first):
     def ended():
         return [n for n in (0, 2) if fleet.nodes[n].process.poll() is not None]
@@ -146,6 +148,7 @@ def test_two_members_called_node_0_are_refused_and_lose_nothing(fleet, first):
     fleet.check_whole(2)
 
 
+@pytest.mark.certifies(1782, 1783)
 def test_a_restore_under_a_new_id_warns_and_its_alarm_says_when_it_ends(fleet):
     fleet.fill([ONE])
     assert "with the id node-0" in restore(fleet, 1)
@@ -166,6 +169,7 @@ def test_a_restore_under_a_new_id_warns_and_its_alarm_says_when_it_ends(fleet):
     assert "no company file was given" in advice and relay.NAME not in advice
 
 
+@pytest.mark.certifies(1784)
 def test_a_grown_demo_does_not_repeat_its_story(fleet, monkeypatch):
     def launch(n, file=None):
         company = fleet.companies[n]
