@@ -11,7 +11,7 @@ from tests.cli.test_init_workspace import MAKEFILE, commit, examined, key
 from tests.cli.test_start import company, crewlet, git, plain_machine
 from tests.workspaces.conftest import needs_bwrap
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.certifies(1804), pytest.mark.real]
 
 
 @pytest.fixture(autouse=True)

@@ -124,6 +124,7 @@ def test_a_dot_in_the_temporary_folder_fails_no_check(tmp_path):
 
 
 @pytest.mark.parametrize("passes_if", ["$runs != 1", "$((runs % 2)) = 0", "$runs = 2"])
+@pytest.mark.certifies(1803)
 def test_an_unstable_check_is_not_blamed_on_the_path(tmp_path, passes_if):
     make_repository(tmp_path / "app", "true")
     check = f"echo >> {tmp_path}/runs; runs=$(wc -l < {tmp_path}/runs); [ {passes_if} ]"

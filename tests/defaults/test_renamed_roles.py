@@ -7,7 +7,7 @@ from tests.checks.shop import claim, finished, work
 from tests.defaults.edited import Edited, EditedProcess, keys_in
 from tests.workspaces.conftest import needs_bwrap
 
-pytestmark = [pytest.mark.real, needs_bwrap]
+pytestmark = [pytest.mark.certifies(1802), pytest.mark.real, needs_bwrap]
 
 
 def rename_dev(acme):

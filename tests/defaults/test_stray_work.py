@@ -15,7 +15,7 @@ from tests.tools.servers import tiny
 from tests.workspaces import git_server
 from tests.workspaces.conftest import needs_bwrap, sh
 
-pytestmark = [pytest.mark.real, pytest.mark.long, needs_bwrap]
+pytestmark = [pytest.mark.certifies(1800), pytest.mark.real, pytest.mark.long, needs_bwrap]
 
 MEMBER = """
 node: {id: node-1}

@@ -9,7 +9,7 @@ from tests.defaults.edited import Edited
 from tests.tools.servers import TINY, tiny
 from tests.workspaces.conftest import needs_bwrap
 
-pytestmark = [pytest.mark.real, needs_bwrap]
+pytestmark = [pytest.mark.certifies(1801), pytest.mark.real, needs_bwrap]
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from tests.defaults.edited import Edited
 from tests.real.parts import program
 from tests.workspaces.conftest import needs_bwrap
 
-pytestmark = [needs_bwrap, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.certifies(1801), needs_bwrap, pytest.mark.timeout(300)]
 
 SERVERS = {
     "git": ("mcp-python", ["--repository", "."], "git_status", {"repo_path": "."}, "On branch"),
