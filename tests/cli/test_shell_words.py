@@ -46,6 +46,7 @@ LOOSE = texts(*"a#~/ '\"\\", most=12).map("{} ".format)
 @example("github:o/r#7 C#-port order#7 ''#a a\\ #b # it's > a comment")
 @example("~ ~/pages ~/'my pages' ~root/a '~'/a ~'/a' \\~ ~'' a=~/b ~5")
 @example('"\\$5 \\`a\\` \\n" a\\\nb "two\nlines"')
+@pytest.mark.certifies(1724)
 def test_a_line_has_the_words_of_sh_and_is_refused_only_if_sh_refuses_it(text):
     sh = subprocess.run(["sh", "-fc", f"printf '%s\\0' send {text}"], capture_output=True)
     assert words_of(text) == (None if sh.returncode else sh.stdout.decode().split("\0")[1:-1])
@@ -57,6 +58,7 @@ def test_a_printed_command_can_be_pasted(words):
 
 
 @pytest.mark.parametrize("word", ["$HOME", "${A}", "$(date)", "$5", "`a`", "agent_*", "fix(api)"])
+@pytest.mark.certifies(1724)
 def test_nothing_is_substituted(word):
     assert words_of(f'{word} "{word}"\r\n') == [word, word]
 
@@ -64,6 +66,7 @@ def test_nothing_is_substituted(word):
 @pytest.mark.parametrize(
     "text", [">out.csv", "a>>b", "2>b", "<in", "a|b", "a;", "a &", "&&b", "a \\\n", "a # b\nps"]
 )
+@pytest.mark.certifies(1724)
 def test_a_line_that_is_not_one_whole_command_runs_nothing(text):
     assert words_of(f"dev {text}") is None
 

@@ -39,6 +39,7 @@ def post(served, traceparent, body):
 
 @pytest.mark.quick
 @pytest.mark.parametrize("flags", [0, 1])
+@pytest.mark.certifies(1720)
 def test_a_turn_has_the_callers_trace_and_sampling_and_the_next_call_does_not(served, flags):
     for client in all_clients(served):
         with open_span(flags):
@@ -47,6 +48,7 @@ def test_a_turn_has_the_callers_trace_and_sampling_and_the_next_call_does_not(se
         assert TRACE not in client.request("dev", "trace")
 
 
+@pytest.mark.certifies(1720)
 def test_the_callers_span_is_the_parent_of_the_task(tmp_path):
     async def main():
         company = parse_company("{name: Acme, roles: [{name: dev}]}")
@@ -77,6 +79,7 @@ def test_a_valid_header_is_joined_and_another_is_ignored(served, header, is_join
     assert post(served, header, ["dev"]).status_code == 400
 
 
+@pytest.mark.certifies(1720)
 def test_a_node_of_0_6_1_runs_a_traced_call_once(tmp_path):
     code = environment(checkout(tmp_path / "code", WITHOUT_TRACES))
     with serving(tmp_path / "node", code) as old, open_span():

@@ -59,6 +59,7 @@ def _handler(tmp_path):
 
 
 @pytest.mark.parametrize("function", ["plain", "coroutine"])
+@pytest.mark.certifies(1723)
 def test_small_cycles_do_not_pile_up(tmp_path, function):
     company = Company(tmp_path, company_with(f"python: 'leaky:{function}'"))
     with company.running():
@@ -66,6 +67,7 @@ def test_small_cycles_do_not_pile_up(tmp_path, function):
 
 
 @pytest.mark.quick
+@pytest.mark.certifies(1723)
 def test_cycles_that_grow_old_within_a_turn_do_not_pile_up(tmp_path):
     company = Company(tmp_path, company_with("python: 'leaky:plain'"))
     with company.running():

@@ -42,6 +42,7 @@ def noting(loops):
     return wrap(lambda turn: loops.append(run_sync(asyncio.sleep(0, thread_loop()))))
 
 
+@pytest.mark.certifies(1721)
 def test_two_handlers_share_a_kept_connection_and_leave_no_files():
     client = httpx.AsyncClient(trust_env=False, verify=False)
 
@@ -57,6 +58,7 @@ def test_two_handlers_share_a_kept_connection_and_leave_no_files():
     assert min(files[10:]) <= files[0]
 
 
+@pytest.mark.certifies(1721)
 def test_a_threads_connection_and_its_open_transaction_end_with_the_turn(tmp_path):
     local = threading.local()
 
@@ -72,6 +74,7 @@ def test_a_threads_connection_and_its_open_transaction_end_with_the_turn(tmp_pat
 
 
 @pytest.mark.parametrize("how", ["unstarted", "waiting", "spawning", "stubborn", "exiting"])
+@pytest.mark.certifies(1721)
 def test_a_task_that_a_turn_leaves_never_runs_in_a_later_one(how, monkeypatch):
     monkeypatch.setattr("crewlet.user_code.loops.CANCEL_S", 0.02 if how == "stubborn" else 60)
     steps, tasks = [], []

@@ -67,6 +67,7 @@ def desk(folder, part, code):
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("code", [OPENAI_AGENTS, PYDANTIC_AI], ids=["openai-agents", "pydantic-ai"])
+@pytest.mark.certifies(1721)
 def test_300_turns_of_run_sync_have_no_error_and_leave_no_files(code, tmp_path, monkeypatch):
     for name in ("OPENAI_AGENTS_DISABLE_TRACING", "PYDANTIC_AI_NO_VERSION_CHECK", "OPENAI_API_KEY"):
         monkeypatch.setenv(name, "1")
@@ -110,6 +111,7 @@ def restart(tmp_path, monkeypatch):
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("block", range(3), ids=["django", "async django", "sqlalchemy"])
+@pytest.mark.certifies(1722)
 def test_the_guides_handlers_leave_no_connections_and_survive_a_restart(block, tmp_path, restart):
     page = section("guide/handlers.md", "Database connections")
     code = re.findall(r"```python\n(.*?)```", page, re.DOTALL)[block]
