@@ -66,6 +66,7 @@ def test_each_example_with_a_repository_has_the_closed_sandbox():
 
 
 @pytest.mark.quick
+@pytest.mark.certifies(1821)
 def test_no_example_program_opens_the_data_folder_of_a_real_company():
     programs = [path.read_text() for path in ROOT.glob("examples/**/*.py")]
     for path in (ROOT / "README.md", *ROOT.glob("docs/**/*.md")):

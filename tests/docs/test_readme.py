@@ -156,6 +156,7 @@ def embed(first, second, folder, readme):
     first.finish()
 
 
+@pytest.mark.certifies(1820)
 @pytest.mark.timeout(3600)
 def test_each_step_of_the_readme_works_after_those_before_it(tmp_path, terminal):
     clone, company = tmp_path / "crewlet", tmp_path / "acme"
