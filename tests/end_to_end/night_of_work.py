@@ -97,7 +97,10 @@ def work_a_night(shop):
     shop.wait(lambda: not any(one.get("in_flight") for one in shop.call("seats")))
     shop.call("seat.pause", handle="qa")
     shop.call("send", handle="qa", text=shop.task("Late."))
+    return _arguments_of_reads(shop, began, sent, dead)
 
+
+def _arguments_of_reads(shop, began, sent, dead):
     (request,) = shop.waiting("ENG-2")
     (turn,) = shop.events("ENG-2", "agent_turn_completed")
     (channel,) = shop.call("channel.ls", all=True)
@@ -124,7 +127,7 @@ def work_a_night(shop):
         "page.diff page.history page.show": {"page": "docs/Deploys"},
         "page.search": {"query": "Tuesdays"},
         "report": {"since": night["since"]},
-        "revision.try": {"text": file.read_text()},
+        "revision.try": {"text": (shop.folder / "company.yaml").read_text()},
         "run.show": dev | {"run_id": request["id"]},
         "seat.episodes seat.log seat.memory seat.prompt seat.show tools.ls": dev,
         "skill.show": {"name": "review"},
