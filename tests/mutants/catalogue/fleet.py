@@ -37,8 +37,10 @@ def m1_completion_without_fence(patch: Patches) -> None:
         node: str,
         at: Any,
         fence: Fence | None = None,
-        **results: Any,
+        result: Any = None,
+        instead: Any = None,
     ) -> None:
+        results = {"result": result, "instead": instead}
         await record(ledger, seat, event_ids, turn_id=turn_id, node=node, at=at, **results)
 
     patch.set(Ledger, "record", unfenced)
