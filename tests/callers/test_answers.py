@@ -280,3 +280,7 @@ def test_each_of_many_callers_in_a_conversation_keeps_its_words():
         return await asyncio.gather(*calls)
 
     assert office.play(story) == words
+
+
+def test_blank_completions_without_a_question_are_no_answer():
+    assert Office(lead=["", "", FINAL]).answer() == FINAL
