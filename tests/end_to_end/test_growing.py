@@ -45,6 +45,7 @@ MAY_DIFFER = {
     "a process counts it from its start": "seats/turns seat.show/turns seat.show/last_turn",
     "each consistent read appends to the log": "retention.status/bytes retention.status/first "
     "retention.status/last retention.status/held_by",
+    "an empty member may log the company's spaces and projects again": "*/position/seq",
     "a fleet's editor does not write one member's company file": "company.show/saved",
     "a backup has no workspaces, as the guide says": "workspace.ls",
 }
