@@ -1,4 +1,4 @@
-"""The rows for what a removed seat has left. Nobody can answer its requests. No I/O."""
+"""The rows for what a removed seat has left. Its requests cannot be answered. No I/O."""
 
 from __future__ import annotations
 
