@@ -86,10 +86,24 @@ def test_planes_html_is_read(field, html, text):
     assert plane(field, html) == text
 
 
-def test_a_no_below_a_screenshot_on_plane_counts():
-    html = '<image-component src="a1"></image-component><p>No, it is cut off</p>'
+@pytest.mark.parametrize(
+    "html",
+    [
+        "{image}<p>No, it is cut off</p>",
+        "<p>{mention}</p>{image}<p> No, it is cut off</p>",
+        "<p>No, it is cut off. cc {mention}</p>{image}",
+        "<ul><li>No, it is cut off</li></ul>{image}",
+        "<pre>No, it is cut off</pre>{image}",
+        "<p>No, it is cut off, so do not merge</p>{image}",
+        '<p><a href="http://a.test">No</a>, it is cut off</p>{image}',
+    ],
+)
+def test_no_formatting_hides_a_no_on_plane(html):
+    html = html.format(image='<image-component src="a1"></image-component>', mention=MENTION)
     said = read_comment(plane("comment", html))
-    assert (said.meaning, said.text) == ("no", "it is cut off\n[image] a1")
+    assert said.meaning == read_comment(stripped(html)).meaning == "no"
+    assert "it is cut off" in said.text
+    assert "[image] a1" in said.text
 
 
 def test_html_with_too_many_tags_keeps_its_words():
