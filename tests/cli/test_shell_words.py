@@ -64,7 +64,20 @@ def test_nothing_is_substituted(word):
 
 
 @pytest.mark.parametrize(
-    "text", [">out.csv", "a>>b", "2>b", "<in", "a|b", "a;", "a &", "&&b", "a \\\n", "a # b\nps"]
+    "text",
+    ["-w score>=3", "-w n<5", "-w due<'1 May'", "https://x.test/?a=1&b=2;c", "R&D", "a->b", "a|b"],
+)
+@pytest.mark.certifies(1724)
+def test_an_operator_inside_a_word_is_text_as_in_released_scripts(text):
+    assert words_of(text) == shlex.split(text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *(">out.csv", "a>>b", "2>b", "a> b", "<in", "a |b", "'a'|b", "a;", "a &", "&&b", "a&&b"),
+        *("a \\\n", "a;\\\n b", "a # b\nps"),
+    ],
 )
 @pytest.mark.certifies(1724)
 def test_a_line_that_is_not_one_whole_command_runs_nothing(text):
