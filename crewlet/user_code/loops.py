@@ -34,12 +34,27 @@ class _Loop:
         self.last_run = 0
         """Orders the loops by when a function last ran them; 0 if none has."""
         self._marker = self.loop.call_soon(self._note_run)
+        self._running = threading.RLock()
+        self.loop.run_until_complete = self._run_when_free  # type: ignore[method-assign]
+
+    def _run_when_free(self, future: Any) -> Any:
+        """A function may have stored this loop, and run it while it is lent to another one."""
+        with self._running:
+            return type(self.loop).run_until_complete(self.loop, future)
 
     def _note_run(self) -> None:
         self.last_run = next(_runs)
 
     def reset(self) -> bool:
         """Make the loop idle, and return whether that worked. The call's result counts anyway."""
+        if not self._running.acquire(blocking=False):
+            return False
+        try:
+            return self._reset()
+        finally:
+            self._running.release()
+
+    def _reset(self) -> bool:
         if self.loop.is_closed() or self.loop.is_running():
             return False
         if self._is_untouched():
@@ -74,7 +89,8 @@ class _Pool:
     def take(self, *, only_unused: bool) -> _Loop:
         """Prefer the loop that ran last, because it has the open connections."""
         with self._lock:
-            if fitting := [one for one in self.idle if not (only_unused and one.last_run)]:
+            free = [one for one in self.idle if not (one.loop.is_running() or one.loop.is_closed())]
+            if fitting := [one for one in free if not (only_unused and one.last_run)]:
                 lent = max(fitting, key=lambda one: one.last_run)
                 self.idle.remove(lent)
                 return lent

@@ -1,10 +1,11 @@
 """Plain handlers that use their thread's event loop, as the `run_sync` of frameworks does."""
 
 import asyncio
+import functools
 import multiprocessing
 import sqlite3
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, suppress
 
 import httpx
@@ -102,6 +103,8 @@ def test_a_task_that_a_turn_leaves_never_runs_in_a_later_one(how, monkeypatch):
     play(noting([]))
     assert not steps
     assert all(task.done() for task in tasks) == (how != "stubborn")
+    if how == "exiting":  # else asyncio logs it during a later test
+        assert isinstance(tasks[0].exception(), SystemExit)
 
 
 def test_a_turn_that_raises_leaves_no_timer():
@@ -145,6 +148,40 @@ def test_turns_that_overlap_have_different_loops_of_which_only_some_are_kept(mon
     with ThreadPoolExecutor(3) as pool:
         list(pool.map(play, [handler] * 3))
     assert sorted(loop.is_closed() for loop in loops) == [False, False, True]
+
+
+def storing(steps):
+    """A handler with a blocking client, which keeps the loop of its first turn."""
+    stored = functools.cache(thread_loop)
+    return wrap(lambda turn: stored().run_until_complete(steps.pop(0)))
+
+
+def test_handlers_that_have_stored_the_same_loop_can_overlap():
+    is_running, may_end = threading.Event(), threading.Event()
+
+    async def slow():
+        is_running.set()
+        await asyncio.to_thread(may_end.wait, 60)
+        return "slow"
+
+    first = storing([asyncio.sleep(0), slow()])
+    second = storing([asyncio.sleep(0), asyncio.sleep(0, "quick")])
+    play(first)
+    play(second)
+    with ThreadPoolExecutor(2) as pool:
+        turns = [pool.submit(play, first)]
+        is_running.wait(60)
+        turns.append(pool.submit(play, second))
+        wait(turns, timeout=0.1)  # time to fail; a pass does not depend on it
+        may_end.set()
+    assert [turn.result() for turn in turns] == ["slow", "quick"]
+
+
+def test_a_stored_loop_is_not_lent_while_it_runs():
+    handler = noting(loops := [])
+    play(handler)
+    loops[0].run_until_complete(asyncio.to_thread(play, handler))
+    assert loops[0] is not loops[1]
 
 
 def test_a_slow_handler_without_asyncio_does_not_take_the_loop_away():
