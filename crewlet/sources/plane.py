@@ -28,8 +28,8 @@ _QUOTE: Final = re.compile(r"</?blockquote[^<>]{0,2000}>", re.IGNORECASE)
 _CONSENT: Final = re.compile(r"(?<![a-z])(?:yes|approved?|merge|ship)(?![a-z])", re.IGNORECASE)
 """Every yes and go-ahead has one of these words."""
 
-_REFUSAL: Final = re.compile(r"\s*no(?: [a-z]+-[0-9a-f]{10})?[ \t]*(?:$|[.!,:;\n])", re.IGNORECASE)
-"""The start of a no, with or without the id of a request."""
+_REFUSAL: Final = re.compile(r"(?<![a-z])no(?![a-z-])(?![^\S\n]*[a-z]++(?!-))", re.IGNORECASE)
+"""Every no has this word, and no ordinary word after it."""
 
 _NO_APPROVAL: Final = "This comment has several lines or formatting, so it approves no request."
 
@@ -133,14 +133,11 @@ def _comment(comment: Payload) -> str:
     """Only a comment whose HTML adds nothing to its plain text can be a yes."""
     plain = _plain(comment, "comment")
     html = fields.text(comment, "comment_html")
-    unaddressed = plane_html.text(html, mentions=False)
-    if plain.strip() and _words(unaddressed) in ([], _words(plain)):
+    if plain.strip() and _words(plane_html.text(html, mentions=False)) in ([], _words(plain)):
         return plain
     shown = plane_html.text(html)
-    if no := _REFUSAL.match(plain):
-        # A no counts only at the start, where an image or a bullet may be, and without a mention.
-        said = unaddressed if _REFUSAL.match(unaddressed) else f"{no[0].strip()}\n{unaddressed}"
-        return with_attached(said, "" if shown == unaddressed else shown)
+    if _REFUSAL.search(plain):  # an image, a mention or a link's address could undo the no
+        return with_attached(plain, shown)
     return with_attached(shown, _NO_APPROVAL) if _CONSENT.search(shown) else shown
 
 

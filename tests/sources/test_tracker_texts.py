@@ -73,6 +73,7 @@ def plane(field, html):
 @pytest.mark.parametrize(
     ("html", "text"),
     [
+        ("<p>No test runs</p><p>It is not a no-op</p>", "No test runs\nIt is not a no-op"),
         ("<p>Set retries to 3</p><p>5 hosts fail</p>", "Set retries to 3\n5 hosts fail"),
         ('<p>The <a href="http://a.test?b&amp;c">l<b>og</b></a>', "The log (http://a.test?b&c)"),
         ('<image-component src="http://a.test/1"></image-component>', "[image] http://a.test/1"),
@@ -96,14 +97,20 @@ def test_planes_html_is_read(field, html, text):
         "<pre>No, it is cut off</pre>{image}",
         "<p>No, it is cut off, so do not merge</p>{image}",
         '<p><a href="http://a.test">No</a>, it is cut off</p>{image}',
+        '<p>No, <a href="http://a.test/@b/c...d/approval-0123456789">it is cut off</a></p>{image}',
+        "<p>No, it is cut off:</p><pre>&gt; npm test</pre>{image}",
+        '{image}<p>@dev "No", it is cut off</p>',
+        "{image}<p>no  approval-0123456789: it is cut off</p>",
+        "{image}<p>approval-0123456789 no, it is cut off</p>",
     ],
 )
 def test_no_formatting_hides_a_no_on_plane(html):
     html = html.format(image='<image-component src="a1"></image-component>', mention=MENTION)
-    said = read_comment(plane("comment", html))
-    assert said.meaning == read_comment(stripped(html)).meaning == "no"
+    said = read_comment(body := plane("comment", html), ["dev"])
+    plain = read_comment(stripped(html), ["dev"])
+    assert (said.meaning, said.run_id) == (plain.meaning, plain.run_id) == ("no", plain.run_id)
     assert "it is cut off" in said.text
-    assert "[image] a1" in said.text
+    assert "[image] a1" in body
 
 
 def test_html_with_too_many_tags_keeps_its_words():
