@@ -20,7 +20,7 @@ _PART: Final = re.compile(
     | ' (?P<single> [^']* ) '
     | " (?P<double> [^"\\]* (?: \\. [^"\\]* )* ) "
     | (?P<plain>
-        \d+ (?= [<>] )  # `2>` is a redirection
+        \d (?= [<>] )  # `2>` is a redirection
         # Users' scripts have `score>=3` and `?a=1&b=2`, so one operator inside a word is text.
         | (?: [^ \t\r\n\\'"|&;<>]+ (?: [|&;<>] (?= [^ \t\r\n\\|&;<>] ) )? )+
       )

@@ -65,7 +65,7 @@ def test_nothing_is_substituted(word):
 
 @pytest.mark.parametrize(
     "text",
-    ["-w score>=3", "-w n<5", "-w due<'1 May'", "https://x.test/?a=1&b=2;c", "R&D", "a->b", "a|b"],
+    ["-w score>=3", "2024<5", "-w due<'1 May'", "https://x.test/?a=1&b=2;c", "R&D", "a->b", "a|b"],
 )
 @pytest.mark.certifies(1724)
 def test_an_operator_inside_a_word_is_text_as_in_released_scripts(text):
