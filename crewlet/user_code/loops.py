@@ -20,6 +20,9 @@ from typing import Any, Final
 CANCEL_S: Final = 1.0
 """How long the tasks that a call has left get to handle their cancellation."""
 
+BUSY_S: Final = 60.0
+"""How long a call waits for a loop that another runs. That one may be waiting for this call."""
+
 MAX_IDLE: Final = 64
 """How many idle loops are kept. Each has three open files."""
 
@@ -39,8 +42,12 @@ class _Loop:
 
     def _run_when_free(self, future: Any) -> Any:
         """A function may have stored this loop, and run it while it is lent to another one."""
-        with self._running:
+        if not self._running.acquire(timeout=BUSY_S):
+            raise RuntimeError("another handler runs this loop: store one from new_event_loop()")
+        try:
             return type(self.loop).run_until_complete(self.loop, future)
+        finally:
+            self._running.release()
 
     def _note_run(self) -> None:
         self.last_run = next(_runs)

@@ -177,6 +177,14 @@ def test_handlers_that_have_stored_the_same_loop_can_overlap():
     assert [turn.result() for turn in turns] == ["slow", "quick"]
 
 
+def test_the_wait_for_a_stored_loop_ends_with_the_remedy(monkeypatch):
+    monkeypatch.setattr("crewlet.user_code.loops.BUSY_S", 0)
+    play(noting(loops := []))
+    (loop,) = loops
+    with pytest.raises(RuntimeError, match="new_event_loop"):
+        loop.run_until_complete(asyncio.to_thread(loop.run_until_complete, loop.create_future()))
+
+
 def test_a_stored_loop_is_not_lent_while_it_runs():
     handler = noting(loops := [])
     play(handler)
