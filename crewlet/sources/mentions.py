@@ -91,6 +91,13 @@ def visible_text(text: str) -> str:
     return "\n\n".join(_without_emphasis(paragraph) for paragraph in visible.split("\n\n"))
 
 
+def has_question(said: str) -> bool:
+    """Whether it has a question mark outside code and links. One that ends a URL counts."""
+    unquoted = re.sub(r"(?m)^ {0,3}>[> ]*", "", said)
+    text = visible_text(re.sub(r"\?(?!\w)", " ?", unquoted))
+    return any(mark in text for mark in "?\uff1f\u061f")
+
+
 def _without_emphasis(paragraph: str) -> str:
     """Blank the underscores around `_text_`, which would otherwise be read as part of a name."""
     kept: list[str] = []

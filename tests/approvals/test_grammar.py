@@ -3,8 +3,9 @@
 import pytest
 
 from crewlet.company import parse_company
-from crewlet.features.approvals.grammar import has_question, read_comment, read_decision
+from crewlet.features.approvals.grammar import read_comment, read_decision
 from crewlet.features.approvals.names import own_names
+from crewlet.sources.mentions import has_question
 
 pytestmark = [pytest.mark.quick, pytest.mark.certifies(1500)]
 

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 from msgspec.structs import replace
 
-from crewlet.features.approvals.grammar import has_question, is_plain_yes, read_comment
+from crewlet.features.approvals.grammar import is_plain_yes, read_comment
 from crewlet.features.checks.machine import hint, inputs, pull_inputs, rules, stored, thread
 from crewlet.features.checks.machine.pull import Comparison, Job, PullRequest, Review
 from crewlet.features.checks.machine.pull_rules import is_read
@@ -16,6 +16,7 @@ from crewlet.features.checks.machine.row import Ask, Move, Record
 from crewlet.features.checks.machine.thread import Asked, Post, Thread
 from crewlet.features.checks.machine.transitions import stamped
 from crewlet.features.checks.machine.yes import Remark, Taken
+from crewlet.sources.mentions import has_question
 from crewlet.turns.runs.request import Verdict
 from tests.checks.exploration import HOLD, ITEM, SOURCE, START, answered, finding, work
 from tests.checks.oracle import APPROVER, MEANINGS, UNKNOWN, WRITER, Event

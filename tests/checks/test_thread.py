@@ -6,13 +6,14 @@ from datetime import timedelta
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.approvals.grammar import has_question, is_plain_yes, read_comment
+from crewlet.features.approvals.grammar import is_plain_yes, read_comment
 from crewlet.features.checks.machine import hint, inputs, pull_inputs, rules, stored
 from crewlet.features.checks.machine.pull import Head, Pull, PullRequest, Review
 from crewlet.features.checks.machine.row import NEVER
 from crewlet.features.checks.machine.thread import Asked, Post, Thread, effects
 from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.machine.yes import Pass, Remark, Taken, Yes
+from crewlet.sources.mentions import has_question
 from crewlet.turns.runs.request import Verdict
 from tests.checks.exploration import ITEM, START, work
 

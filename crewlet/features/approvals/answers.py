@@ -24,6 +24,7 @@ from crewlet.features.approvals.notify import Notifier
 from crewlet.features.feature import Host
 from crewlet.inbound.acts import Act, act_of
 from crewlet.sources import Notification
+from crewlet.sources.mentions import has_question
 from crewlet.sources.native import TRACKER
 from crewlet.sources.skip_reasons import QUESTION_OF_ANOTHER
 from crewlet.turns.pending import PendingTurn
@@ -200,7 +201,7 @@ class TakeVerdicts:
             if _is_taken_here(run) and _was_open(run, event)
         ]
         act = act_of(event, self._company()) if approvals else None
-        if act is None or act.agent or act.is_bot or not grammar.has_question(_talk(event, act)):
+        if act is None or act.agent or act.is_bot or not has_question(_talk(event, act)):
             return
         ids = [_question_id(run, one) for run in approvals for one in run.of if one != act.person]
         if ids:

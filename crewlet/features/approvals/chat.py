@@ -9,7 +9,8 @@ from collections.abc import Collection
 
 from msgspec import Struct
 
-from crewlet.features.approvals.grammar import has_question, is_plain_yes
+from crewlet.features.approvals.grammar import is_plain_yes
+from crewlet.sources.mentions import has_question
 
 
 class LastTurn(Struct, frozen=True):

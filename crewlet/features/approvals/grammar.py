@@ -13,7 +13,7 @@ from typing import Final, Literal, TypeAlias
 from msgspec import Struct
 
 from crewlet.inbound.quotes import own_and_quoted
-from crewlet.sources.mentions import visible_text
+from crewlet.sources.mentions import has_question
 
 Meaning: TypeAlias = Literal["go-ahead", "yes", "no", "courtesy", "words"]
 
@@ -200,13 +200,6 @@ def is_like_an_answer(said: str) -> bool:
     """Whether its sender may believe that this message decides a question."""
     own = _unstyled(own_and_quoted(said)[0])
     return bool(_LIKE_AN_ANSWER.match(own) or RUN_ID.search(own))
-
-
-def has_question(said: str) -> bool:
-    """Whether it has a question mark outside code and links. One that ends a URL counts."""
-    unquoted = re.sub(r"(?m)^ {0,3}>[> ]*", "", said)
-    text = visible_text(re.sub(r"\?(?!\w)", " ?", unquoted))
-    return any(mark in text for mark in "?\uff1f\u061f")
 
 
 def names_in(said: str) -> set[str]:

@@ -8,7 +8,6 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from crewlet.errors import StoreUnavailable
-from crewlet.features.approvals.grammar import has_question
 from crewlet.features.feature import Host
 from crewlet.features.tracker.commands import ADD_COMMENT, CREATE, AddComment, CreateItem
 from crewlet.features.tracker.fields import MAX_TITLE
@@ -16,6 +15,7 @@ from crewlet.features.tracker.lookup import read_item
 from crewlet.features.tracker.queries import Filter, Show, start_of
 from crewlet.features.tracker.questions import LIST, SHOW
 from crewlet.features.tracker.results import Detail
+from crewlet.sources.mentions import has_question
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.domain import Command, Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author

@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.agents.log_store import digest_of
-from crewlet.features.approvals.grammar import has_question, read_comment
+from crewlet.features.approvals.grammar import read_comment
 from crewlet.features.approvals.names import own_names
 from crewlet.features.checks.machine import hint
 from crewlet.features.checks.machine.thread import Post, second_of, was_shown
@@ -27,7 +27,7 @@ from crewlet.features.tracker.queries import start_of
 from crewlet.features.tracker.results import Detail
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
-from crewlet.sources.mentions import mentions
+from crewlet.sources.mentions import has_question, mentions
 from crewlet.sources.native import TRACKER
 from crewlet.turns.runs.state_machine import Run
 
