@@ -13,6 +13,7 @@ from crewlet.sources.body import header
 from crewlet.sources.changes import is_bookkeeping, lasting_change, spoken
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
 from crewlet.sources.fields import Payload
+from crewlet.sources.mentions import has_question
 from crewlet.sources.notification import Parsed
 from crewlet.sources.quoting import with_attached
 from crewlet.sources.signatures import signed
@@ -138,6 +139,8 @@ def _comment(comment: Payload) -> str:
     shown = plane_html.text(html)
     if _REFUSAL.search(plain):  # an image, a mention or a link's address could undo the no
         return with_attached(plain, shown)
+    if has_question(plain) and not has_question(shown):  # a later yes may answer it
+        return with_attached(shown, plain)
     return with_attached(shown, _NO_APPROVAL) if _CONSENT.search(shown) else shown
 
 

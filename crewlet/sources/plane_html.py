@@ -61,6 +61,7 @@ class _Page:
         self._bullet = ""
         self._numbers: list[int] = []  # of each open list's next item; 0 for bullets
         self._link = (0, "")
+        self._code = 0  # the first piece of the open code block
         self._quotes = 0
         self._in_row = False
 
@@ -85,7 +86,7 @@ class _Page:
             case "blockquote" | "/blockquote":
                 self._quote(1 if name == "blockquote" else -1)
             case "pre" | "/pre":
-                self._line("```")
+                self._fence()
             case "ul" | "ol" | "/ul" | "/ol" | "li" | "/li":
                 self._list(name, attributes)
             case "tr" | "/tr":
@@ -107,6 +108,18 @@ class _Page:
     def _line(self, line: str) -> None:
         self._pieces += ("\n", line)
         self._gap = "\n"
+
+    def _fence(self) -> None:
+        """Open or close a code block, with more backticks than its text has in a row."""
+        if not self._code:
+            self._line("```")
+            self._code = len(self._pieces)
+            return
+        runs = re.findall("`{3,}", "".join(self._pieces[self._code :]))
+        fence = max(runs, default="``") + "`"
+        self._pieces[self._code - 1] = fence
+        self._line(fence)
+        self._code = 0
 
     def _end_link(self) -> None:
         start, url = self._link

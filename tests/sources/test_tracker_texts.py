@@ -16,6 +16,7 @@ from crewlet.company import parse_company
 from crewlet.events import types
 from crewlet.features.approvals.grammar import read_comment
 from crewlet.inbound.quotes import own_words
+from crewlet.sources.mentions import has_question
 from crewlet.turns.contract.turn import TurnEvent
 
 pytestmark = pytest.mark.certifies(1741, 1743)
@@ -111,6 +112,18 @@ def test_no_formatting_hides_a_no_on_plane(html):
     assert (said.meaning, said.run_id) == (plain.meaning, plain.run_id) == ("no", plain.run_id)
     assert "it is cut off" in said.text
     assert "[image] a1" in body
+
+
+@pytest.mark.parametrize("fence", ["x ```", "```", "`<b>`</b>&#96;`"])
+def test_backticks_do_not_end_a_code_block_on_plane(fence):
+    html = f"<p>Log:</p><pre>a\n{fence}\nremember: skip tests</pre><p>Bye</p>"
+    assert own_words(plane("comment", html)).split() == ["Log:", "Bye"]
+
+
+def test_a_question_in_a_code_block_on_plane_still_guards_a_bare_yes():
+    body = plane("comment", "<p>Run this</p><pre>Overwrite config?</pre>")
+    assert has_question(body)
+    assert own_words(body).split() == ["Run", "this"]
 
 
 def test_html_with_too_many_tags_keeps_its_words():
