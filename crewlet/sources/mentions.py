@@ -14,6 +14,8 @@ from typing import Final, TypeAlias
 MAX_MENTIONS: Final = 50
 """Maximum number of mentions per text. GitHub notifies at most 50 users per comment."""
 
+QUESTION_MARKS: Final = "?\uff1f\u061f"
+
 MAX_SCANNED: Final = 256 * 1024
 """Maximum number of characters scanned: four times GitHub's limit for a comment."""
 
@@ -95,7 +97,7 @@ def has_question(said: str) -> bool:
     """Whether it has a question mark outside code and links. One that ends a URL counts."""
     unquoted = re.sub(r"(?m)^ {0,3}>[> ]*", "", said)
     text = visible_text(re.sub(r"\?(?!\w)", " ?", unquoted))
-    return any(mark in text for mark in "?\uff1f\u061f")
+    return any(mark in text for mark in QUESTION_MARKS)
 
 
 def _without_emphasis(paragraph: str) -> str:

@@ -13,7 +13,7 @@ from crewlet.sources.body import header
 from crewlet.sources.changes import is_bookkeeping, lasting_change, spoken
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
 from crewlet.sources.fields import Payload
-from crewlet.sources.mentions import has_question
+from crewlet.sources.mentions import QUESTION_MARKS, has_question
 from crewlet.sources.notification import Parsed
 from crewlet.sources.quoting import with_attached
 from crewlet.sources.signatures import signed
@@ -31,6 +31,9 @@ _CONSENT: Final = re.compile(r"(?<![a-z])(?:yes|approved?|merge|ship)(?![a-z])",
 
 _REFUSAL: Final = re.compile(r"(?<![a-z])no(?![a-z-])(?![^\S\n]*[a-z]++(?!-))", re.IGNORECASE)
 """Every no has this word, and no ordinary word after it."""
+
+_MAX_COMPARED: Final = 20_000
+"""Looking for a question in more characters would stall the node."""
 
 _NO_APPROVAL: Final = "This comment has several lines or formatting, so it approves no request."
 
@@ -137,11 +140,18 @@ def _comment(comment: Payload) -> str:
     if plain.strip() and _words(plane_html.text(html, mentions=False)) in ([], _words(plain)):
         return plain
     shown = plane_html.text(html)
-    if _REFUSAL.search(plain):  # an image, a mention or a link's address could undo the no
+    # Formatting must undo neither a no, nor a question that a later yes may answer.
+    if _REFUSAL.search(plain) or _may_hide_question(plain, shown):
         return with_attached(plain, shown)
-    if has_question(plain) and not has_question(shown):  # a later yes may answer it
-        return with_attached(shown, plain)
     return with_attached(shown, _NO_APPROVAL) if _CONSENT.search(shown) else shown
+
+
+def _may_hide_question(plain: str, shown: str) -> bool:
+    if not any(mark in plain for mark in QUESTION_MARKS):
+        return False
+    if max(len(plain), len(shown)) > _MAX_COMPARED:
+        return True
+    return has_question(plain) and not has_question(shown)
 
 
 def _words(text: str) -> list[list[str]]:

@@ -120,10 +120,17 @@ def test_backticks_do_not_end_a_code_block_on_plane(fence):
     assert own_words(plane("comment", html)).split() == ["Log:", "Bye"]
 
 
-def test_a_question_in_a_code_block_on_plane_still_guards_a_bare_yes():
-    body = plane("comment", "<p>Run this</p><pre>Overwrite config?</pre>")
-    assert has_question(body)
-    assert own_words(body).split() == ["Run", "this"]
+@pytest.mark.parametrize(
+    "html",
+    [
+        "<p>Run this</p><pre>Overwrite config?</pre>",
+        "<p><s>~5 min</s> 10 min. Shall I?</p>",
+        f"<pre>{'log ' * 6000}Overwrite config?</pre>",
+    ],
+    ids=["code", "struck", "long"],
+)
+def test_no_formatting_hides_a_question_on_plane(html):
+    assert has_question(plane("comment", html))
 
 
 def test_html_with_too_many_tags_keeps_its_words():
