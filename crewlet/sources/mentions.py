@@ -11,6 +11,8 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, TypeAlias
 
+from crewlet.sources.quoting import ATTACHED_PART
+
 MAX_MENTIONS: Final = 50
 """Maximum number of mentions per text. GitHub notifies at most 50 users per comment."""
 
@@ -95,6 +97,11 @@ def visible_text(text: str) -> str:
 
 def has_question(said: str) -> bool:
     """Whether it has a question mark outside code and links. One that ends a URL counts."""
+    typed = ATTACHED_PART.sub("", said)  # attached text could close a `<!--` around the question
+    return any(map(_shows_question, {typed, said}))
+
+
+def _shows_question(said: str) -> bool:
     unquoted = re.sub(r"(?m)^ {0,3}>[> ]*", "", said)
     text = visible_text(re.sub(r"\?(?!\w)", " ?", unquoted))
     return any(mark in text for mark in QUESTION_MARKS)

@@ -126,8 +126,9 @@ def test_backticks_do_not_end_a_code_block_on_plane(fence):
         "<p>Run this</p><pre>Overwrite config?</pre>",
         "<p><s>~5 min</s> 10 min. Shall I?</p>",
         f"<pre>{'log ' * 6000}Overwrite config?</pre>",
+        "<p>a --&gt; b</p><pre>&lt;!-- ok?</pre>",
     ],
-    ids=["code", "struck", "long"],
+    ids=["code", "struck", "long", "open comment"],
 )
 def test_no_formatting_hides_a_question_on_plane(html):
     assert has_question(plane("comment", html))
