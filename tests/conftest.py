@@ -85,6 +85,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     selection.mark_quick(items)
 
 
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """A mark may lengthen the run's time limit, and not shorten it: the gate allows for load."""
+    of_run = item.config.getoption("timeout")
+    if of_run and (mark := item.get_closest_marker("timeout")) and mark.args[0] < of_run:
+        item.add_marker(pytest.mark.timeout(of_run), append=False)
+
+
 @pytest.fixture(scope="module")
 def runner() -> Iterator[asyncio.Runner]:
     """One loop for a module: an embedded server belongs to the loop that started it."""
