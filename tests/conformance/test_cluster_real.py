@@ -12,9 +12,11 @@ from collections.abc import Iterator
 
 import pytest
 
+from crewlet.broker.jetstream import pull
+from crewlet.broker.jetstream.reconnect import ELECTED
 from crewlet.broker.port import CompanyBroker
 from crewlet.testing.conformance import Case, broker_cases, leased_cases, store_cases
-from crewlet.testing.conformance.harness import Seat, bodies, seat
+from crewlet.testing.conformance.harness import SOON_S, Seat, bodies, seat, send
 from tests.broker.cluster import Cluster, leader_in
 from tests.broker.real import eventually, frozen
 from tests.conformance.real_harness import RealHarness, known_to_all
@@ -109,6 +111,68 @@ def test_a_reader_that_stops_gets_a_delivery_that_waits_for_its_majority(
             recall = asyncio.create_task(box.attachment.recall())
             await asyncio.wait({recall}, timeout=harness.quiet_s)
         await recall
+        assert bodies(await fetch) == ["a"]
+
+    try:
+        runner.run(main())
+    finally:
+        runner.run(harness.close())
+
+
+@pytest.mark.certifies(9)
+def test_a_reader_gets_a_delivery_that_follows_the_news_of_an_election(
+    runner: asyncio.Runner, members: Members, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The advisory can come after the new leader has taken the pull. The reader's socket is paused
+    until it has both, in that order."""
+    harness = RealHarness(members, "election")
+    monkeypatch.setattr(pull, "LATE_S", SOON_S)  # so that the pull stays young on a busy machine
+
+    async def main() -> None:
+        box = await seat(harness)
+        await box.send("a")
+        durable = f"{box.attachment.stream}.{box.attachment.consumer}"
+        leader = leader_in(await box.client._api.call(f"CONSUMER.INFO.{durable}"))
+        witness = members.witnesses[leader]
+
+        async def is_delivered() -> bool:
+            return (await witness._api.call(f"CONSUMER.INFO.{durable}"))["num_ack_pending"] == 1
+
+        socket = box.client._connection._current()._transport._io_writer.transport
+        socket.pause_reading()
+        witness._connection.send(f"{ELECTED}.{durable}")
+        assert await witness._connection.barrier(SOON_S)
+        fetch = asyncio.create_task(box.fetch(1))
+        await eventually(is_delivered)
+        await send(witness, box.mailbox.topic, "b")  # as long as the delivery waits for a majority
+        socket.resume_reading()
+        assert bodies(await fetch) == ["a"]
+
+    try:
+        runner.run(main())
+    finally:
+        runner.run(harness.close())
+
+
+@pytest.mark.certifies(9)
+def test_an_election_renews_a_young_pull_that_died_with_the_old_leader(
+    runner: asyncio.Runner, members: Members, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    harness = RealHarness(members, "silent")
+    monkeypatch.setattr(pull, "GRACE_S", 6 * SOON_S)  # so that only the election can end it
+
+    async def main() -> None:
+        box = await seat(harness)
+        await box.send("a")
+        connection = box.client._connection
+        lost = asyncio.Event()
+        with monkeypatch.context() as patch:
+            patch.setattr(box.attachment, "_request", lambda _: lost.set() or b"")
+            patch.setattr(box.attachment, "_subject", f"{connection.new_inbox()}.silent")
+            connection.route(box.attachment._subject, lambda _: None)
+            fetch = asyncio.create_task(box.fetch(1, 2 * SOON_S))
+            await lost.wait()
+        connection.send(f"{ELECTED}.{box.attachment.stream}.{box.attachment.consumer}")
         assert bodies(await fetch) == ["a"]
 
     try:

@@ -244,7 +244,22 @@ class Pull:
             self._route = None
         self._ended("up")
 
+    def leader_changed(self) -> None:
+        """After an election, end the pull, because it may have died with the old leader.
+
+        A young pull may have reached the new leader instead, which is about to send a message.
+        Only the owner of a lease can have that requeued, so any other reader waits for it."""
+        young_s = self._young_until - time.monotonic()
+        if self._epoch > 0 or young_s <= 0:
+            self.came_up(repair=self._epoch > 0)
+        else:
+            asyncio.get_running_loop().call_later(young_s, self._end_if_silent, self._number)
+
     # -- inside ----------------------------------------------------------------------------
+
+    def _end_if_silent(self, number: int) -> None:
+        if number == self._number and not self._over_there.is_set():
+            self.came_up(repair=self._broken)
 
     async def _fill(self, deadline: float) -> None:
         """Pull until a message arrives, the deadline passes or the fetch is recalled."""

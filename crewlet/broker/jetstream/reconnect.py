@@ -42,7 +42,7 @@ class LeaderChanges:
         durable = message.subject.rpartition(".")[2]
         for pull in self._pulls.of_durable(durable):
             log.info("broker_mailbox_leader_elected", mailbox=str(pull.mailbox))
-            pull.came_up(repair=pull.epoch > 0)
+            pull.leader_changed()
 
 
 class ReconnectRecovery:
