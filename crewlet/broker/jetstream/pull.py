@@ -259,7 +259,7 @@ class Pull:
 
     def _end_if_silent(self, number: int) -> None:
         if number == self._number and not self._over_there.is_set():
-            self.came_up(repair=self._broken)
+            self._ended("")  # as after a timeout, so that a barrier keeps what is on its way
 
     async def _fill(self, deadline: float) -> None:
         """Pull until a message arrives, the deadline passes or the fetch is recalled."""
