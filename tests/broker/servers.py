@@ -70,6 +70,8 @@ class Proxy:
         self._open.set()
         self.connections = 0
         self.passed = 0
+        self.passed_before = 0
+        """What had passed when the latest connection began."""
 
     async def start(self) -> str:
         self._server = await asyncio.start_server(self._serve, "127.0.0.1", 0)
@@ -104,6 +106,7 @@ class Proxy:
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections += 1
+        self.passed_before = self.passed
         try:
             port = int(self.target.rpartition(":")[2])
             there, back = await asyncio.open_connection("127.0.0.1", port)

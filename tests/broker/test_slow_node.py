@@ -70,6 +70,8 @@ def test_a_slow_node_works_off_large_messages(
                     draining.cancel()
                 assert peak < 2 * MAX_FETCH_BYTES
                 assert kept < 3 * RECORD_BYTES, "settled messages wait for a garbage collection"
-                assert proxy.passed < 1.6 * size, "messages were read again and again"
+                # How much passes before the server drops the client depends on the machine's load.
+                assert proxy.connections <= 2, "the client was dropped again"
+                assert proxy.passed - proxy.passed_before < 1.1 * size, "messages were read again"
 
     asyncio.run(play())
