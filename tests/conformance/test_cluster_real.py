@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from actors.delivery import Mailbox
 from crewlet.broker.jetstream import pull
 from crewlet.broker.jetstream.reconnect import ELECTED
 from crewlet.broker.port import CompanyBroker
@@ -174,6 +175,37 @@ def test_an_election_renews_a_young_pull_that_died_with_the_old_leader(
             await lost.wait()
         connection.send(f"{ELECTED}.{box.attachment.stream}.{box.attachment.consumer}")
         assert bodies(await fetch) == ["a"]
+
+    try:
+        runner.run(main())
+    finally:
+        runner.run(harness.close())
+
+
+@pytest.mark.certifies(9)
+def test_a_new_copy_outlasts_a_reset_that_no_leader_hears(
+    runner: asyncio.Runner, members: Members, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    harness = RealHarness(members, "reset")
+
+    async def main() -> None:
+        box = await seat(harness)
+        await box.send("before")
+        connection = box.client._connection
+        write, lost = connection.send, []
+
+        def lossy(subject, *rest, **named):
+            if "CONSUMER.RESET" in subject and not lost:
+                lost.append(subject)
+                return b""
+            return write(subject, *rest, **named)
+
+        monkeypatch.setattr(connection, "send", lossy)
+        audit = Mailbox(box.mailbox.topic, "audit")
+        assert await box.client.ensure(audit) and lost
+        copy = await seat(harness, mailbox=audit)
+        await copy.send("after")
+        assert bodies(await copy.fetch()) == ["after"]
 
     try:
         runner.run(main())

@@ -60,7 +60,10 @@ class Copies:
             if start is None:
                 start = await self._topology.last_sequence(names.AGENT) + 1
             await self._create_source(source, inbox, mailbox.topic, start)
-        await self._store_start(source)
+        try:
+            await self._store_start(source)
+        except Unavailable:  # a cluster can leave a request about a new consumer unanswered
+            await self._store_start(source)
         await self._topology.ensure(self._topology.copy(names.copy_stream(digest), source, inbox))
         return await self._durables.create(mailbox)
 
