@@ -72,6 +72,7 @@ def test_a_slow_node_works_off_large_messages(
                 assert kept < 3 * RECORD_BYTES, "settled messages wait for a garbage collection"
                 # How much passes before the server drops the client depends on the machine's load.
                 assert proxy.connections <= 2, "the client was dropped again"
+                assert proxy.passed_before < size, "messages were read again before the drop"
                 assert proxy.passed - proxy.passed_before < 1.1 * size, "messages were read again"
 
     asyncio.run(play())
