@@ -13,6 +13,7 @@ from collections.abc import Iterator
 import pytest
 
 from actors.delivery import Mailbox
+from actors.ports import Unavailable
 from crewlet.broker.jetstream import pull
 from crewlet.broker.jetstream.reconnect import ELECTED
 from crewlet.broker.port import CompanyBroker
@@ -182,28 +183,40 @@ def test_an_election_renews_a_young_pull_that_died_with_the_old_leader(
         runner.run(harness.close())
 
 
+def lose_first_reset(client: CompanyBroker, monkeypatch: pytest.MonkeyPatch) -> asyncio.Event:
+    write, lost = client._connection.send, asyncio.Event()
+
+    def lossy(subject, *rest, **named):
+        if "CONSUMER.RESET" in subject and not lost.is_set():
+            lost.set()
+            return b""
+        return write(subject, *rest, **named)
+
+    monkeypatch.setattr(client._connection, "send", lossy)
+    return lost
+
+
 @pytest.mark.certifies(9)
-def test_a_new_copy_outlasts_a_reset_that_no_leader_hears(
-    runner: asyncio.Runner, members: Members, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_a_new_copy_outlasts_an_unanswered_reset_unless_it_is_deleted_meanwhile(
+    is_deleted: bool, runner: asyncio.Runner, members: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     harness = RealHarness(members, "reset")
 
     async def main() -> None:
-        box = await seat(harness)
+        box, peer = await seat(harness), await harness.client()
         await box.send("before")
-        connection = box.client._connection
-        write, lost = connection.send, []
-
-        def lossy(subject, *rest, **named):
-            if "CONSUMER.RESET" in subject and not lost:
-                lost.append(subject)
-                return b""
-            return write(subject, *rest, **named)
-
-        monkeypatch.setattr(connection, "send", lossy)
+        lost = lose_first_reset(box.client, monkeypatch)
         audit = Mailbox(box.mailbox.topic, "audit")
-        assert await box.client.ensure(audit) and lost
-        copy = await seat(harness, mailbox=audit)
+        ensuring = asyncio.create_task(box.client.ensure(audit))
+        await asyncio.wait_for(lost.wait(), SOON_S)
+        if is_deleted:
+            await peer.delete(audit)
+            with pytest.raises(Unavailable):
+                await ensuring
+            return
+        assert await ensuring
+        copy = await seat(harness, mailbox=audit, client=peer)
         await copy.send("after")
         assert bodies(await copy.fetch()) == ["after"]
 

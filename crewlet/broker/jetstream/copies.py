@@ -63,6 +63,8 @@ class Copies:
         try:
             await self._store_start(source)
         except Unavailable:  # a cluster can leave a request about a new consumer unanswered
+            if await self._durables.info_of(names.AGENT, source) is None:
+                raise  # another client has deleted the mailbox, and the copy would stay empty
             await self._store_start(source)
         await self._topology.ensure(self._topology.copy(names.copy_stream(digest), source, inbox))
         return await self._durables.create(mailbox)
