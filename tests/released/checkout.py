@@ -15,7 +15,8 @@ WITH_MERGES = "078e6b54"
 WITH_LANDINGS = "e80f399e"
 WITH_CALLS = "b84c956c"
 WITH_CLIENTS = "dc2a5e92"
-LAST_RELEASE = "5837f805"
+WITH_HOSTS = "5837f805"
+LAST_RELEASE = "5bd94408"
 ROOT = Path(__file__).parents[2]
 
 # The finder of an editable install supplies the subpackages that the checkout lacks, which

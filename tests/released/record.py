@@ -15,6 +15,7 @@ from tests.released.checkout import (
     RELEASE_WITH_PEOPLE,
     WITH_CALLS,
     WITH_CLIENTS,
+    WITH_HOSTS,
     WITH_LANDINGS,
     WITH_MERGES,
     checkout,
@@ -30,7 +31,8 @@ LATER = (
     ("e80f399e", WITH_LANDINGS, "landings"),
     ("0.5", WITH_CALLS, "calls"),
     ("0.6", WITH_CLIENTS, "clients"),
-    ("0.6.1", LAST_RELEASE, "hosts"),
+    ("0.6.1", WITH_HOSTS, "hosts"),
+    ("0.7", LAST_RELEASE, "inquiries"),
 )
 """The version, commit and program of each release after the first. 0.3.1 and 0.4.0 go by their
 commits."""

@@ -40,7 +40,7 @@ def names_of(version: str) -> dict[str, dict[str, str]]:
 
 RELEASES = [
     names_of(version)
-    for version in ("0.1", "0.2", "0.3", "078e6b54", "e80f399e", "0.5", "0.6", "0.6.1")
+    for version in ("0.1", "0.2", "0.3", "078e6b54", "e80f399e", "0.5", "0.6", "0.6.1", "0.7")
 ]
 RELEASED: dict[str, dict[str, str]] = {}
 for release in RELEASES:
@@ -112,6 +112,7 @@ def test_the_list_is_complete():
         (1538, 9530),
         (1574, 9739),
         (1581, 9781),
+        (1600, 9875),
     ]
 
 

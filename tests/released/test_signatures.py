@@ -17,6 +17,7 @@ from tests.released.checkout import (
     RELEASE_WITH_PEOPLE,
     WITH_CALLS,
     WITH_CLIENTS,
+    WITH_HOSTS,
     WITH_LANDINGS,
     WITH_MERGES,
     checkout,
@@ -66,7 +67,8 @@ def test_a_signature_that_refuses_a_released_call_is_found(current, fits):
 @pytest.mark.parametrize(
     ("version", "commit"),
     [
-        ("0.6.1", LAST_RELEASE),
+        ("0.7", LAST_RELEASE),
+        ("0.6.1", WITH_HOSTS),
         ("0.6", WITH_CLIENTS),
         ("0.5", WITH_CALLS),
         ("e80f399e", WITH_LANDINGS),

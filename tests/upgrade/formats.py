@@ -11,6 +11,7 @@ from tests.released.checkout import (
     RELEASE_WITH_PEOPLE,
     WITH_CALLS,
     WITH_CLIENTS,
+    WITH_HOSTS,
     WITH_LANDINGS,
     WITH_MERGES,
 )
@@ -33,6 +34,7 @@ FORMATS = [
     StorageFormat(number=3, commit=WITH_LANDINGS, protocol=3),
     StorageFormat(number=3, commit=WITH_CALLS, protocol=3),
     StorageFormat(number=3, commit=WITH_CLIENTS, protocol=3),
+    StorageFormat(number=3, commit=WITH_HOSTS, protocol=3),
     StorageFormat(number=3, commit=LAST_RELEASE, protocol=3),
 ]
 

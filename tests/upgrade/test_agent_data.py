@@ -15,6 +15,7 @@ from tests.released.checkout import (
     ROOT,
     WITH_CALLS,
     WITH_CLIENTS,
+    WITH_HOSTS,
     WITH_LANDINGS,
     WITH_MERGES,
     checkout,
@@ -130,7 +131,15 @@ def test_a_killed_data_folder_and_its_backup_open_whole(tmp_path):
 
 @pytest.mark.parametrize(
     "commit",
-    [RELEASE_WITH_PEOPLE, WITH_MERGES, WITH_LANDINGS, WITH_CALLS, WITH_CLIENTS, LAST_RELEASE],
+    [
+        RELEASE_WITH_PEOPLE,
+        WITH_MERGES,
+        WITH_LANDINGS,
+        WITH_CALLS,
+        WITH_CLIENTS,
+        WITH_HOSTS,
+        LAST_RELEASE,
+    ],
 )
 def test_the_stores_and_the_running_program_of_a_release_go_on(tmp_path, commit):
     released = environment(checkout(tmp_path / "code", commit))
@@ -152,7 +161,7 @@ def test_the_stores_and_the_running_program_of_a_release_go_on(tmp_path, commit)
 @pytest.mark.long
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
-    "commit", [WITH_MERGES, WITH_LANDINGS, WITH_CALLS, WITH_CLIENTS, LAST_RELEASE]
+    "commit", [WITH_MERGES, WITH_LANDINGS, WITH_CALLS, WITH_CLIENTS, WITH_HOSTS, LAST_RELEASE]
 )
 def test_the_verdicts_requests_and_checkouts_of_a_release_go_on(tmp_path, commit):
     released = environment(checkout(tmp_path / "code", commit))

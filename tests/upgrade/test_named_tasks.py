@@ -10,6 +10,7 @@ from tests.released.checkout import (
     ROOT,
     WITH_CALLS,
     WITH_CLIENTS,
+    WITH_HOSTS,
     WITH_LANDINGS,
     checkout,
     environment,
@@ -34,7 +35,9 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.parametrize("commit", [WITH_LANDINGS, WITH_CALLS, WITH_CLIENTS, LAST_RELEASE])
+@pytest.mark.parametrize(
+    "commit", [WITH_LANDINGS, WITH_CALLS, WITH_CLIENTS, WITH_HOSTS, LAST_RELEASE]
+)
 def test_named_tasks_pass_through_a_release(tmp_path, commit):
     code = {"old": checkout(tmp_path / "code", commit), "new": ROOT}
 
