@@ -104,6 +104,7 @@ PARTS = {
     "github-openapi": Part(npm, "@octokit/openapi@24.0.0"),
     "commitlint": Part(npm, "@commitlint/cli@21.3.0 @commitlint/config-conventional@21.3.0"),
     "express": Part(npm, "express@5.3.0"),
+    "jira-markup": Part(npm, "@atlaskit/editor-wikimarkup-transformer@12.2.2"),
     "ntfy": Part(conda, "ntfy=2.21.0"),
     "gitea-mcp": Part(pip, "gitea-mcp==0.5.1"),
     "mcp-node": Part(
