@@ -12,12 +12,14 @@ from typing import Final
 
 import structlog
 
-from crewlet.agents.history import hint
+from crewlet.agents.dialogue import remark
+from crewlet.agents.history import Mark, hint, mark_of, user_message
+from crewlet.agents.kept import MAX_BYTES, gap_in
 from crewlet.agents.log_state import EXPOSED, LogState, shortened
 from crewlet.agents.rows import Note, Row, Said
 from crewlet.agents.threads import CHATS, Post, ReadThread, Thread, ThreadUnreadable
 from crewlet.events import types
-from crewlet.sources.native import is_native
+from crewlet.sources.native import TRACKER, is_native
 from crewlet.turns.contract.turn import Turn
 
 READ_S: Final = 10.0
@@ -29,11 +31,16 @@ READ_UP_TO: Final = "read_up_to"
 
 KEPT_MARKS: Final = 50
 
+KNOWN_BY_CHARS: Final = 3000
+"""A refused text is recognised by this much of its start."""
+
 ABOUT: Final = "The description of what this conversation is about, as it is now:"
 _IF_NEEDED: Final = "If you need them, read them with a tool, or ask."
 NO_COMMENTS: Final = f"Earlier comments, if there are any, are not shown. {_IF_NEEDED}"
 NO_DESCRIPTION: Final = f"""\
 The text of what the next message is about and its earlier comments are not shown. {_IF_NEEDED}"""
+NOT_READ: Final = f"Earlier messages of this conversation could not be read. {_IF_NEEDED}"
+NO_PAST: Final = "This conversation is new, or its earlier messages have expired."
 LATE: Final = """\
 The message above is not the newest. Its first turn failed, and you have since answered later \
 messages of this conversation. Where they differ from it, they count. Do only what is still open."""
@@ -47,32 +54,92 @@ async def rows_before(
     turn: Turn, state: LogState, text: str, threads: Sequence[ReadThread]
 ) -> list[Row]:
     """Return what to log before `text`, which presents the turn's events."""
+    is_first = not state.earlier and {one.id for one in turn.events}.issuperset(state.event_ids)
+    if not is_first and _may_lack_comments(turn, state):
+        return await _item_again(turn, state, text, threads)
     if not any(event.type == types.EXTERNAL_NOTIFICATION for event in turn.events):
-        return []
+        is_chat = turn.conversation.conversation_identity and turn.work_item is None
+        return [Said(message=hint(NO_PAST))] if is_first and is_chat else []
     description = next((one.description for one in turn.events[::-1] if one.description), "")
-    thread = Thread()
+    thread: Thread | None = Thread()
     missing = ""
-    is_first = not state.earlier and not state.event_ids
     # A follower gets later comments by themselves, but not a chat's posts of bots, or lost ones.
     if is_first or turn.events[-1].source in CHATS:
-        try:
-            thread = await _read(turn, threads)
-            missing = _not_sent(turn, description)
-        except (ThreadUnreadable, TimeoutError) as error:
-            why = str(error) or f"no answer within {READ_S:g} s"
-            log.warning("thread_not_read", seat=turn.seat.handle, reason=why)
-            missing = f"Earlier messages of this conversation could not be read. {_IF_NEEDED}"
-    parts = []
-    if (description := description or thread.description) and not _has(state, text, description):
-        parts.append(f"{ABOUT}\n\n{description}")
+        thread = await _read(turn, threads)
+        missing = NOT_READ if thread is None else _not_sent(turn, description)
+    thread = thread or Thread()
+    parts = _about(state, text, description or thread.description)
     marks = state.notes.get(READ_UP_TO, "").split()
     if posts := _unread(thread.posts, marks):
         parts.append(thread_text(posts))
-    rows: list[Row] = [Note(key=EXPOSED, text="yes")] if parts else []
-    rows += [Said(message={"role": "user", "content": part}) for part in parts]
+    elif is_first and turn.events[-1].source in CHATS:
+        missing = missing or NO_PAST
+    rows = _as_data(parts, Mark(background=True))
     if thread.last:
         rows.append(Note(key=READ_UP_TO, text=" ".join([*marks, thread.last][-KEPT_MARKS:])))
-    return [*rows, Said(message=hint(missing))] if missing else rows
+    if missing:
+        rows.append(Said(message=user_message(missing, Mark(kind="hint", stays=is_first))))
+    return rows
+
+
+def _may_lack_comments(turn: Turn, state: LogState) -> bool:
+    """Whether the turn is on an item whose log has a gap, or that comes back to the seat."""
+    if turn.work_item is None or turn.work_item.backend != TRACKER:
+        return False
+    if any(event.metadata.get("reason") == "assigned" for event in turn.events):
+        return True
+    marks = map(mark_of, state.messages)
+    is_read = any(mark.background and mark.renewed and not mark.alone for mark in marks)
+    return not is_read and gap_in(state.messages) is not None
+
+
+async def _item_again(
+    turn: Turn, state: LogState, text: str, threads: Sequence[ReadThread]
+) -> list[Row]:
+    """The description and the comments of others that the log lacks."""
+    if (thread := await _read(turn, threads)) is None:
+        return [Said(message=hint(NOT_READ))]
+    known = _plain(" ".join([text, *_inputs(state)]))
+    refused = _refused_text(state)
+    posts = [
+        post
+        for post in thread.posts
+        if post.by != turn.seat.handle
+        and _plain(post.text) not in known
+        and _plain(post.text)[:KNOWN_BY_CHARS] not in refused
+    ]
+    gap = gap_in(state.messages)
+    # In a small context, more would cost a summary in each turn.
+    room = gap.room if gap and gap.room else MAX_BYTES
+    parts = _about(state, text, thread.description)
+    if posts:
+        parts.append(thread_text(posts, min(MAX_THREAD_CHARS, room // 4)))
+    return _as_data(parts, Mark(background=True, renewed=gap is not None))
+
+
+def _about(state: LogState, text: str, description: str) -> list[str]:
+    if not description or _has(state, text, description):
+        return []
+    was_refused = _plain(description)[:KNOWN_BY_CHARS] in _refused_text(state)
+    return [] if was_refused else [f"{ABOUT}\n\n{description}"]
+
+
+def _as_data(texts: Sequence[str], mark: Mark) -> list[Row]:
+    said = [Said(message=user_message(text, mark)) for text in texts]
+    return [Note(key=EXPOSED, text="yes"), *said] if said else []
+
+
+def _inputs(state: LogState) -> list[str]:
+    return [str(one["content"]) for one in state.messages if one["role"] == "user"]
+
+
+def _refused_text(state: LogState) -> str:
+    return _plain(" ".join(mark_of(one).refused for one in state.messages))
+
+
+def _plain(text: str) -> str:
+    """Digests indent their texts, and other messages quote them."""
+    return " ".join(word for word in text.split() if word != ">")
 
 
 def _unread(posts: Sequence[Post], marks: Sequence[str]) -> Sequence[Post]:
@@ -91,14 +158,17 @@ def rows_after(turn: Turn, state: LogState) -> list[Row]:
         if earlier.answer is None:
             has_failed = has_failed or ids.issubset(earlier.event_ids)
         elif has_failed:
-            return [Said(message=hint(LATE))]
+            return [Said(message=remark(LATE))]
     return []
 
 
-def thread_text(posts: Sequence[Post]) -> str:
+def thread_text(posts: Sequence[Post], room: int = MAX_THREAD_CHARS) -> str:
     """The first post, which usually says what a thread is about, and the latest ones that fit."""
-    first, *rest = map(_post_text, posts)
-    room = MAX_THREAD_CHARS - len(first)
+    texts = [_post_text(post, room) for post in posts]
+    if sum(map(len, texts)) > room:
+        texts = [_post_text(post, min(MAX_POST_CHARS, room // 4)) for post in posts]
+    first, *rest = texts
+    room -= len(first)
     latest: list[str] = []
     while rest and len(rest[-1]) <= room:
         room -= len(rest[-1])
@@ -109,18 +179,24 @@ def thread_text(posts: Sequence[Post]) -> str:
     )
 
 
-def _post_text(post: Post) -> str:
+def _post_text(post: Post, max_chars: int) -> str:
     """Indented, so that no text can pose as another person's post."""
     when = "" if post.at is None else f", {post.at:%Y-%m-%d %H:%M} UTC"
-    lines = shortened(post.text, MAX_POST_CHARS).splitlines()
+    lines = shortened(post.text, max_chars).splitlines()
     return "\n  ".join([f"- {post.by or 'unknown'}{when}:", *lines])
 
 
-async def _read(turn: Turn, threads: Sequence[ReadThread]) -> Thread:
-    async with asyncio.timeout(READ_S):
-        for read in threads:
-            if (thread := await read(turn)) is not None:
-                return thread
+async def _read(turn: Turn, threads: Sequence[ReadThread]) -> Thread | None:
+    """None if the thread cannot be read."""
+    try:
+        async with asyncio.timeout(READ_S):
+            for read in threads:
+                if (thread := await read(turn)) is not None:
+                    return thread
+    except (ThreadUnreadable, TimeoutError) as error:
+        why = str(error) or f"no answer within {READ_S:g} s"
+        log.warning("thread_not_read", seat=turn.seat.handle, reason=why)
+        return None
     return Thread()
 
 
@@ -135,12 +211,11 @@ def _not_sent(turn: Turn, description: str) -> str:
 
 
 def _has(state: LogState, text: str, description: str) -> bool:
-    """Whether the last description that the model reads is this one. Digests indent their texts."""
-    wanted = " ".join(description.split())
-    logged = (str(one["content"]) for one in reversed(state.messages) if one["role"] == "user")
-    for message in (text, *logged):
+    """Whether the last description that the model reads is this one."""
+    wanted = _plain(description)
+    for message in (text, *reversed(_inputs(state))):
         if message.startswith(ABOUT):
             return message == f"{ABOUT}\n\n{description}"
-        if wanted in " ".join(message.split()):
+        if wanted in _plain(message):
             return True
     return False

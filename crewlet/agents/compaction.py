@@ -7,13 +7,16 @@ the last rounds. The cut lies between two rounds, so a call stays with its resul
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from crewlet.agents.briefing import Briefing
 from crewlet.agents.context_size import FIX_TRUNCATED, fixed_prompt_error, is_truncated, with_count
+from crewlet.agents.dialogue import as_inputs, bytes_of, said_in
 from crewlet.agents.history import Mark, hint, mark_of, request_messages, user_message
+from crewlet.agents.kept import SHORT_BYTES, kept_of
 from crewlet.agents.limits import Progress
 from crewlet.agents.log import ConversationLog
 from crewlet.agents.log_state import calls_of, images_of, without_images
@@ -39,7 +42,7 @@ WORTH_A_SUMMARY: Final = 0.1
 """A smaller share of the context is not summarised, so that not every round pays for a summary."""
 
 PINNED: Final = 0.25
-"""The turn's mail is kept beside the summary if it takes at most this share of the context."""
+"""The share of the context in which what was said stays beside the summary, word for word."""
 
 FULL: Final = 0.9
 """A prompt above this share of the context leaves no room for an answer."""
@@ -137,8 +140,9 @@ class Compactor:
             return None  # the refusal will hold the seat, so keep the history
         context = self._context_bytes
         failure = await self._compact(KEPT_ROUNDS, progress, context)
-        if failure is None and self._size() > FULL * context:  # a server might cut it silently
-            return await self._compact(1, progress, context)
+        for kept in (1,) if self._log.rounds else (1, 0):
+            if failure is None and self._size() > FULL * context:  # a server might cut it silently
+                failure = await self._compact(kept, progress, context)
         return failure
 
     async def after_refusal(self, error: ModelError, progress: Progress) -> ModelError | None:
@@ -205,7 +209,10 @@ class Compactor:
         rest = messages[cut:]
         short = with_short_results(old)
         is_enough = self._request_bytes([*short, *rest]) <= ENOUGH * context
-        pinned = pinned_of(messages, cut, self._log.turn_index, PINNED * context)
+        room = PINNED * context
+        if not kept and (free := FULL * context - self._request_bytes(rest)) > 0:
+            room = min(room, free / 2)  # long new mail comes before what was said earlier
+        pinned = pinned_of(messages, cut, room)
         saved = sum(map(size_of, short)) - sum(map(size_of, pinned))
         if is_enough or saved < WORTH_A_SUMMARY * context:
             if short != old:
@@ -216,7 +223,11 @@ class Compactor:
         if isinstance(summary, ModelError):
             return summary
         text = "\n\n".join(filter(None, [summary, self._log.writes_text()]))
-        mark = Mark(kind="summary", progress=progress)
+        # A summary expires with the oldest text that it may repeat.
+        start = self._log.state.start
+        dates = [start and start.at, *(mark_of(one).said_at for one in old)]
+        said_at = min(filter(None, dates), default=None)
+        mark = Mark(kind="summary", progress=progress, said_at=said_at)
         await self._replace(cut, [user_message(text, mark), *pinned], before, summarised=True)
         return None
 
@@ -282,9 +293,31 @@ def _request(messages: Sequence[Json], max_bytes: int) -> list[Json]:
 def cut_before(messages: Sequence[Json], kept: int) -> int:
     """Return the index at which the last `kept` rounds start; 0 if there are fewer."""
     if not kept:
-        return max((n + 1 for n, one in enumerate(messages) if one["role"] != "user"), default=0)
+        ends = (n + 1 for n, one in enumerate(messages) if one["role"] != "user")
+        return _start_of_mail(messages, max(ends, default=0))
     starts = [n for n, one in enumerate(messages) if one["role"] == "assistant"]
     return starts[-kept] if len(starts) >= kept else 0
+
+
+def _start_of_mail(messages: Sequence[Json], first: int) -> int:
+    """Skip the inputs from `first` on that earlier turns have left, or that the node has read."""
+    marks = map(mark_of, takewhile(lambda one: one["role"] == "user", messages[first:]))
+    ends = (n + 1 for n, mark in enumerate(marks, first) if mark.said_at or mark.background)
+    return max(ends, default=first)
+
+
+async def halve_earlier(conversation: ConversationLog) -> bool:
+    """Halve what precedes the turn's mail, without a summary. False if that would gain little."""
+    messages = conversation.messages
+    cut = _start_of_mail(messages, conversation.turn_index)
+    size = sum(map(bytes_of, messages[:cut]))
+    shorter = pinned_of(messages, cut, size / 2)
+    saved = sum(map(size_of, request_messages("", messages[:cut])))
+    saved -= sum(map(size_of, request_messages("", shorter)))
+    if saved < max(SHORT_BYTES, WORTH_A_SUMMARY * sum(map(bytes_of, messages))):
+        return False
+    await conversation.replace(cut, shorter)
+    return True
 
 
 def cut_for_images(messages: Sequence[Json]) -> int:
@@ -311,21 +344,19 @@ def with_short_results(messages: Sequence[Json]) -> list[Json]:
     ]
 
 
-def pinned_of(messages: Sequence[Json], cut: int, turn_index: int, max_bytes: float) -> list[Json]:
-    """Return what stays of the messages before `cut`: the latest text on each topic of the
-    situation, and the turn's notes and mail that fit in `max_bytes`, notes first."""
-    found = [
-        (n, mark_of(one).kind)
-        for n, one in enumerate(messages[:cut])
-        if n >= turn_index and one["role"] == "user"
-    ]
-    kept = [n for n in latest_by_topic(messages).values() if n < cut]
-    for wanted in ("note", ""):
-        for n, kind in reversed(found):
-            if kind == wanted and size_of(messages[n]) <= max_bytes:
-                max_bytes -= size_of(messages[n])
-                kept.append(n)
-    return [messages[n] for n in sorted(kept)]
+def pinned_of(messages: Sequence[Json], cut: int, max_bytes: float) -> list[Json]:
+    """Return what stays of the messages before `cut`: what was said, within `max_bytes`, and the
+    latest text on each topic of the situation.
+
+    Answers become inputs, because the loop would take them for those of the running turn."""
+    said = [one for one in as_inputs(said_in(messages[:cut])) if not _is_digest(mark_of(one))]
+    topics = [messages[n] for n in sorted(latest_by_topic(messages).values()) if n < cut]
+    return [*kept_of(said, int(max_bytes)), *topics]
+
+
+def _is_digest(mark: Mark) -> bool:
+    """An earlier summary or list of writes goes into the next summary."""
+    return mark.kind == "summary" or (mark.own and mark.renewed)
 
 
 def transcript(messages: Sequence[Json], max_bytes: int) -> str:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from crewlet.agents.briefing import briefing_for, keep_system, keep_tools
 from crewlet.agents.limits import Limits
-from crewlet.agents.loop import PHASE, LoopSettings, ModelLoop
+from crewlet.agents.loop import PHASE, LoopSettings, ModelLoop, definitions_for
 from crewlet.agents.models import ModelChain
 from crewlet.agents.models.prices import price_list
 from crewlet.agents.session import agent_session
@@ -45,7 +45,7 @@ class LoopHandler:
             tells_posting=True,
         )
         await keep_system(session, briefing.system)
-        await keep_tools(session, briefing.definitions)
+        await keep_tools(session, definitions_for(briefing, session.log.messages))
         async with self._chain.connected(), turn.phase(PHASE):
             return await ModelLoop(turn, session, self._chain, settings, briefing).run()
 

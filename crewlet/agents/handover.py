@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec import structs
 
+from crewlet.agents.folding import next_start
 from crewlet.agents.log_state import LogState
 from crewlet.agents.rows import Start
 from crewlet.agents.transcripts.listing import conversations_by_digest
@@ -36,6 +37,6 @@ async def first_row(logs: Transcripts, turn: Turn, conversation: str, now: datet
         if branch in branches_of(handle, name):
             for position, row in await (await logs.reader(handle, name)).read():
                 state.apply(position, row)
-    start = state.fold(now)
+    start = next_start(state, now, logs.retention)
     notes = {key: text for key, text in start.notes.items() if key == PROGRAM_SESSION}
     return structs.replace(start, notes=notes)

@@ -37,10 +37,16 @@ class LongResults:
             return text
         # Named by content, so that a name from an earlier attempt never means another text.
         name = hashlib.sha256(text.encode(errors="replace")).hexdigest()[:8]
+        self.keep(name, text)
+        return self._page(name, 0)
+
+    def has(self, name: str) -> bool:
+        return name in self._texts
+
+    def keep(self, name: str, text: str) -> None:
         while self._texts and sum(map(len, self._texts.values())) + len(text) > KEPT_CHARS:
             del self._texts[next(iter(self._texts))]
         self._texts[name] = text
-        return self._page(name, 0)
 
     def read_more(self, arguments: Mapping[str, Any]) -> ToolResult:
         name = str(arguments.get("result"))

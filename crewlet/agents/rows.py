@@ -39,8 +39,10 @@ class Write(Struct, frozen=True, kw_only=True, omit_defaults=True):
     result_position: int = 0
 
 
-class TurnSummary(Struct, frozen=True, kw_only=True):
-    """What remains of an earlier turn. `answer` is None if it did not finish."""
+class TurnSummary(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What remains of an earlier turn. `answer` is None if it did not finish.
+
+    `refused` says why its last request was refused, if it was."""
 
     at: datetime
     turn_id: str = ""
@@ -48,6 +50,7 @@ class TurnSummary(Struct, frozen=True, kw_only=True):
     received: str
     writes: tuple[Write, ...]
     answer: str | None
+    refused: str = ""
 
 
 class _Row(Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="row"):
@@ -57,7 +60,8 @@ class _Row(Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="row
 class Start(_Row, frozen=True, kw_only=True, tag="start"):
     """Starts a turn. It holds all that is kept of earlier rows, so reading starts here.
 
-    `earlier` summarises the earlier turns. `previous` has the messages of the last `whole` of them.
+    `earlier` summarises the earlier turns. `previous` has the messages that a model keeps, which
+    take the place of the last `whole` summaries.
     `trusted`: none of those turns was exposed (`crewlet.agents.exposure`).
     """
 

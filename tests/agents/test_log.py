@@ -74,12 +74,14 @@ async def test_earlier_turns_are_folded_and_the_last_is_kept_whole(seat):
         await session.log.end(f"answer {number}.")
         await asyncio.sleep(2 * 3600)
     log = (await seat.open("last")).log
-    summary, *whole, current = log.messages
+    *whole, current = log.messages[-5:]
     assert [message["role"] for message in whole] == ["user", "assistant", "tool", "assistant"]
-    assert whole[-1] == said("answer 21.") and log.turn_index == 5 and "last" in current["content"]
-    for text in ("text of e2.", 'comment {"text": "note 2."}: succeeded', "answer 20."):
-        assert text in summary["content"]
-    assert "e1." not in summary["content"] and "answer 21." not in summary["content"]
+    assert whole[-1] == said("answer 21.") and "last" in current["content"]
+    assert log.messages[log.turn_index :] == [current]
+    older = "\n".join(message["content"] for message in log.messages[:-5])
+    for text in ("text of e0.", 'comment {"text": "note 2."}', "answer 20."):
+        assert older.count(text) == 1
+    assert "effect" not in older and "answer 21." not in older
     assert "answer 21." in log.summary() and log.note("program") == "s21"
     assert len((await seat.open("last", conversation="c2")).log.messages) == 1
 

@@ -18,7 +18,7 @@ from crewlet.agents.rows import Row
 from crewlet.agents.situation import BEFORE_CALLS, news
 from crewlet.events import types
 from crewlet.turn import Ack
-from tests.agents.sessions import event, on_seat
+from tests.agents.sessions import call, calling, event, on_seat
 from tests.doubles import Answer, Failure, Vendor
 from tests.handlers.handler_turns import a_turn
 from tests.loop.rig import TOOLS, Rig, answer
@@ -114,9 +114,10 @@ def test_turns_stay_whole_up_to_a_limit_and_each_is_told_once(size, apart_s, mos
         for number in range(25):
             log = (await seat.open(f"e{number}.")).log
             text = str(log.messages)
-            assert all(text.count(f"of e{n}.") == 1 for n in range(number)[-20:])
-            whole.append(sum(one["role"] == "assistant" for one in log.messages))
-            await log.append({"role": "assistant", "content": "x" * size})
+            assert all(text.count(f"of e{n}.") == 1 for n in range(number))
+            whole.append(sum(one["role"] == "tool" for one in log.messages))
+            await log.append(calling(call("read", "c1")))
+            await log.append({"role": "tool", "tool_call_id": "c1", "content": "x" * size})
             await log.end("ok")
             await asyncio.sleep(apart_s)
         assert max(whole) == most

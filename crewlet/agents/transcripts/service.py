@@ -75,6 +75,7 @@ class Transcripts:
     ) -> None:
         self._on_rows = on_rows
         self.store = store
+        self.retention = retention
         self._clock = clock
         self._upgraded = upgraded
         self._keeping = Keeping(store, clock, retention) if isinstance(store, Archive) else None

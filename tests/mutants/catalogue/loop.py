@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from crewlet.agents import calls, compaction, history, loop
+from crewlet.agents import calls, compaction, folding, history, loop
 from crewlet.agents.log import ConversationLog
-from crewlet.agents.log_state import LogState
 from crewlet.agents.session import _Request
 from crewlet.features.domains import tools
 from tests.mutants.mutant import Patches, Tier
@@ -70,7 +69,7 @@ def a_logged_result_counts_as_delivered(patch: Patches) -> None:
 )
 def each_turn_summarises_the_one_before(patch: Patches) -> None:
     """From the third turn on, no request of a conversation hits the prompt cache."""
-    patch.set(LogState, "_stays_whole", lambda state, start, now: False)
+    patch.set(folding, "_stays_whole", lambda state, start, now: False)
 
 
 @TIER.fault(case("an_empty_answer_gets_another_round[empty0]", "results"), lines=(335,))

@@ -1,0 +1,134 @@
+"""Decides what a model keeps of all that was said in a conversation. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
+from typing import Final
+
+from crewlet.agents.dialogue import bytes_of, cut_to, is_of_insiders, is_reaction
+from crewlet.agents.history import Mark, mark_of, user_message
+from crewlet.agents.rows import Message
+
+MAX_BYTES: Final = 64_000
+SHORT_BYTES: Final = 1200
+"""A long message first gets this much, so that one document displaces no short correction."""
+
+CONVERSATION: Final = "conversation"
+"""The name under which `read_more` serves all that is still stored."""
+
+GAP: Final = f"""\
+From here on, some earlier messages and answers are cut or left out. They may have changed the \
+task. If you need them, call read_more(result="{CONVERSATION}", start=0) if you have it, or ask."""
+
+
+def kept_of(said: Sequence[Message], room: int, since: datetime | None = None) -> list[Message]:
+    """Return what stays of `said` in `room` bytes, with a notice where the first part is missing.
+
+    Nothing from before `since` stays. The rest stays whole until it outgrows the room. From then
+    on `_chosen` decides, so that a stream of alerts does not fill each request to the bound."""
+    marks = list(map(mark_of, said))
+    recent = {
+        index: said[index]
+        for index, mark in enumerate(marks)
+        if not mark.gap and not (since and mark.said_at and mark.said_at < since)
+    }
+    outgrown = next((mark.room for mark in marks if mark.room), 0)
+    if sum(map(bytes_of, recent.values())) > room:
+        outgrown = room
+    chosen = _chosen(recent, room) if outgrown else recent
+    return _with_notice(said, chosen, gap_notice(outgrown))
+
+
+def gap_notice(room: int = 0) -> Message:
+    return user_message(GAP, Mark(kind="hint", gap=True, room=room, alone=True))
+
+
+def gap_in(messages: Iterable[Message]) -> Mark | None:
+    """The mark of the notice, if these messages lack something that was said."""
+    marks = (mark_of(one) for one in messages if one["role"] == "user")
+    return next((mark for mark in marks if mark.gap), None)
+
+
+class _Room:
+    """Takes messages by their index, while they fit."""
+
+    def __init__(self, said: Mapping[int, Message], free: int) -> None:
+        self.taken: dict[int, Message] = {}
+        self.free = free
+        self._said = said
+
+    def take(self, index: int, max_bytes: float | None = None, *, spare: float = 0) -> bool:
+        """Take a message, or more of it, if `spare` bytes stay free. `max_bytes` cuts it."""
+        message = self._said[index] if max_bytes is None else cut_to(self._said[index], max_bytes)
+        more = bytes_of(message) - self.bytes_taken(index)
+        if more <= 0:
+            return True
+        if more > self.free - spare:
+            return False
+        self.taken[index] = message
+        self.free -= more
+        return True
+
+    def bytes_taken(self, index: int) -> int:
+        return bytes_of(self.taken[index]) if index in self.taken else 0
+
+
+def _chosen(said: Mapping[int, Message], size: int) -> dict[int, Message]:
+    """Fill the room by rank, and within a rank from the newest message on."""
+    room = _Room(said, size)
+    marks = {index: mark_of(said[index]) for index in reversed(list(said))}
+    heard = [index for index in marks if not is_reaction(said[index])]
+    running = [index for index in heard if marks[index].said_at is None]
+    first = [index for index in heard if not marks[index].kind][-1:]
+    inside = [index for index in heard if is_of_insiders(marks[index]) or marks[index].background]
+    answers = [index for index in marks if is_reaction(said[index]) and marks[index].insiders]
+    remarks = [index for index in answers if marks[index].stays]
+
+    for index in sorted(running, key=lambda index: marks[index].kind != "note"):
+        if not marks[index].background and not room.take(index):
+            room.take(index, room.free * 2 / 3)
+    spare = room.free * 2 / 3
+    for index in marks:
+        if not (room.take(index, spare=spare) or room.take(index, SHORT_BYTES, spare=spare)):
+            break
+    for index in first:
+        room.take(index, room.free / 2)
+    for index in sorted([*inside, *remarks], reverse=True):
+        room.take(index, SHORT_BYTES)
+    for index in (*first, *inside):
+        room.take(index)
+    for index in answers:
+        if _cause_of(index, heard) in room.taken:
+            room.take(index)
+    for index in (*running, *first, *inside):
+        if index in room.taken:
+            room.take(index, room.bytes_taken(index) + room.free)
+    return room.taken
+
+
+def _cause_of(index: int, heard: Sequence[int]) -> int | None:
+    return next((earlier for earlier in heard if earlier < index), None)
+
+
+def _with_notice(
+    said: Sequence[Message], chosen: Mapping[int, Message], notice: Message
+) -> list[Message]:
+    """An answer is left out with its message: servers refuse one that follows no input."""
+    kept: list[Message] = []
+    gaps: list[int] = []
+    has_cause = False
+    for index, message in enumerate(said):
+        mark = mark_of(message)
+        form = chosen.get(index)
+        if not is_reaction(message):
+            has_cause = has_cause if mark.gap else form is not None
+        elif not has_cause or kept[-1]["role"] == message["role"] == "assistant":
+            form = None
+        if form is not message or mark.cut:
+            gaps.append(len(kept))
+        if form is not None:
+            kept.append(form)
+    if gaps:
+        kept.insert(gaps[0], notice)
+    return kept
