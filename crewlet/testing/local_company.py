@@ -108,6 +108,7 @@ class LocalCompany:
         sender: str = "",
         timeout_s: float = 600.0,
         id: str | None = None,
+        check: bool = False,
         failures: bool = False,
     ) -> str:
         """Send a task and return its answer, as `Node.request` does.
@@ -118,7 +119,13 @@ class LocalCompany:
         id = f"co.request {next(self._requests)}" if id is None else id
         answer = asyncio.create_task(
             self.node.request(
-                handle, text, conversation=conversation, sender=sender, timeout_s=timeout_s, id=id
+                handle,
+                text,
+                conversation=conversation,
+                sender=sender,
+                timeout_s=timeout_s,
+                id=id,
+                check=check,
             )
         )
         try:
