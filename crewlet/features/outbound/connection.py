@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import re
 from base64 import b64encode
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import structlog
 
@@ -42,6 +42,8 @@ BETWEEN_POSTS_S: Final = 1.0
 
 LONG_TEXT: Final = 10_000
 """A text with more characters is converted in a thread, so that it does not stall the node."""
+
+T = TypeVar("T")
 
 _THREADS: Final[Mapping[str, Callable[[VendorApi, Place], VendorThread]]] = {
     "github": GitHubThread,
@@ -126,13 +128,26 @@ class Connection:
             )
         return comment
 
+    async def at_or_direct(self, place: Place, post: Callable[[Place], Awaitable[T]]) -> T:
+        """A person can send a command where the seat's account is no member, or in no channel."""
+        if place.item:
+            try:
+                return await post(place)
+            except PostFailed as failure:
+                if failure.kind != "permanent" or not place.asker:
+                    raise
+        return await post(await self._direct_with(place.asker))
+
     async def direct_place(self, person: Seat) -> Place:
+        return await self._direct_with(person.account(ACCOUNTS[self._vendor][0]))
+
+    async def _direct_with(self, account: str) -> Place:
         kind = ACCOUNTS[self._vendor][0]
         if self._vendor == "slack":
-            channel = await slack.direct_channel(self.api, person.account(kind))
+            channel = await slack.direct_channel(self.api, account)
         else:
             own = self._seat.account(kind)
-            channel = await mattermost.direct_channel(self.api, own, person.account(kind))
+            channel = await mattermost.direct_channel(self.api, own, account)
         return Place(vendor=self._vendor, item=channel)
 
     def _thread(self, place: Place) -> VendorThread:

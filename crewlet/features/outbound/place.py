@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 from urllib.parse import urlsplit
 
 from msgspec import Struct
@@ -13,13 +14,17 @@ from crewlet.events import types
 from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.turn import TurnEvent
 
+_COMMANDS: Final = ("slash_command", "shortcut", "view_submission")
+"""The events with which a person asks in a chat, without a message."""
+
 
 class Place(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A conversation at a vendor. `item` is its identity without the vendor, or a chat's channel.
 
     `thread` is the thread or comment that is answered. `kind` is `pull` or `discussion` at GitHub.
     `internal` marks a comment that only staff may read. `site` is the host in the events' links: it
-    is compared with the configured server, and is never connected to.
+    is compared with the configured server, and is never connected to. `asker` is the account that
+    has sent a command. It gets a direct message if the seat cannot post in the channel.
     """
 
     vendor: str
@@ -28,6 +33,7 @@ class Place(Struct, frozen=True, kw_only=True, omit_defaults=True):
     kind: str = ""
     internal: bool = False
     site: str = ""
+    asker: str = ""
 
 
 def notifications(events: Sequence[TurnEvent]) -> list[TurnEvent]:
@@ -44,13 +50,16 @@ def posts_in(events: Sequence[TurnEvent]) -> list[str]:
 def place_of(conversation: str, events: Sequence[TurnEvent] = ()) -> Place | None:
     """Return the place that answers these events; None if its vendor takes no posts."""
     vendor, _, item = conversation.partition(":")
-    if (vendor not in ACCOUNTS and vendor != TRACKER) or not item:
-        return None
     events = notifications(events)
+    asker = _asker(events)
+    if (vendor not in ACCOUNTS and vendor != TRACKER) or not item:
+        if not asker:
+            return None
+        return Place(vendor=events[-1].source, item=_last(events, "channel"), asker=asker)
     if vendor in CHATS:  # only the partition names the thread of a direct channel
         partition = _last(events, "partition_key").partition(":")[2]
         channel, _, thread = (partition or item).partition(":")
-        return Place(vendor=vendor, item=channel, thread=thread)
+        return Place(vendor=vendor, item=channel, thread=thread, asker=asker)
     asking = [event for event in events if event.addressed] or events
     if vendor == "jira":
         internal = any(event.metadata.get("public") is False for event in events)
@@ -66,6 +75,13 @@ def place_of(conversation: str, events: Sequence[TurnEvent] = ()) -> Place | Non
         internal=any(map(_is_internal_note, events)),
         site=_host(_last(events, "url")),
     )
+
+
+def _asker(events: Sequence[TurnEvent]) -> str:
+    """Return the sender, if all events are commands of one account."""
+    senders = {event.sender for event in events}
+    are_commands = all(one.source in CHATS and one.event_type in _COMMANDS for one in events)
+    return senders.pop() if are_commands and len(senders) == 1 else ""
 
 
 def _thread(event: TurnEvent) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
@@ -75,16 +76,17 @@ class PostTool:
                 )
                 return ToolResult(POSTED if posted else ALREADY_WROTE)
             async with self._poster.connect(turn.seat.handle, owed.place) as connection:
-                return ToolResult(await self._post(connection, arguments["text"]))
+                post = partial(self._post, connection, arguments["text"])
+                return ToolResult(await connection.at_or_direct(owed.place, post))
         except PostFailed as failure:
             self.failure = failure
             unknown = failure.unknown or self._in_doubt
             return ToolResult(redacted(str(failure)), failed=True, unknown=unknown)
 
-    async def _post(self, connection: Connection, text: str) -> str:
+    async def _post(self, connection: Connection, text: str, place: Place) -> str:
         owed = self._owed
         posts = await connection.posts(text)
-        found = await self._search(connection)
+        found = await self._search(connection, place)
         own = [
             one
             for one in found
@@ -95,16 +97,16 @@ class PostTool:
         same = next((one for one in own if one.text.split() in forms), None)
         if same is not None and not any(one.marker == owed.marker for one in found):
             return f"{ALREADY_WROTE} {same.url}"
-        url = await connection.post(owed.place, posts, owed.marker, found)
+        url = await connection.post(place, posts, owed.marker, found)
         return f"{SHORTENED if posts.left_out else POSTED} {url}"
 
-    async def _search(self, connection: Connection) -> Sequence[Comment]:
+    async def _search(self, connection: Connection, place: Place) -> Sequence[Comment]:
         """Return the conversation's comments, if the answer or a part of it may be among them."""
         owed = self._owed
         if not (self._in_doubt or owed.may_have_written):
             return ()
         try:
-            return await connection.comments(owed.place, owed.since)
+            return await connection.comments(place, owed.since)
         except PostFailed as failure:
             if self._in_doubt or failure.kind == "outage":
                 raise
