@@ -125,7 +125,7 @@ def build_turn(
             partition_key=partition_key(first),
             conversation_identity=conversation_identity(first),
         ),
-        events=tuple(_turn_event(message, one) for message, one in pairs),
+        events=tuple(turn_event(one, message) for message, one in pairs),
         work_item=charge.work_item,
         work_item_basis=charge.basis,
         digest=trigger.digest,
@@ -158,7 +158,7 @@ def _task_timeout_s(message: ReceivedMessage) -> float:
     return event.value("timeout_s", float, 0.0) if event.type == types.TASK_ASSIGNED else 0.0
 
 
-def _turn_event(message: ReceivedMessage, one: Constituent) -> TurnEvent:
+def turn_event(one: Constituent, message: ReceivedMessage | None = None) -> TurnEvent:
     return TurnEvent(
         id=one.id,
         type=one.type,
@@ -173,8 +173,8 @@ def _turn_event(message: ReceivedMessage, one: Constituent) -> TurnEvent:
         recon=one.recon,
         addressed=one.addressed,
         metadata=one.metadata,
-        headroom=message.headroom,
-        trigger_position=_position(message, one),
+        headroom=None if message is None else message.headroom,
+        trigger_position=None if message is None else _position(message, one),
         description=one.description,
     )
 

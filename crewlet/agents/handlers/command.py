@@ -36,6 +36,7 @@ from crewlet.turns.contract.outcomes import (
     OutcomeFile,
     TooLong,
     Unreadable,
+    Unusable,
     nak,
     raised,
     reason_of,
@@ -44,7 +45,7 @@ from crewlet.turns.contract.outcomes import (
     written,
 )
 from crewlet.turns.contract.outcomes import VARIABLE as OUTCOME
-from crewlet.turns.contract.turn import Abandon, Defer, Misconfigured, Outcome, Turn, Unavailable
+from crewlet.turns.contract.turn import Defer, Misconfigured, Outcome, Turn, Unavailable
 
 log = structlog.get_logger()
 
@@ -339,7 +340,7 @@ def _stated(file: OutcomeFile, printed: str) -> Outcome:
     try:
         data = file.read()
     except TooLong as error:
-        return Abandon(f"the outcome that the command wrote cannot be read: {error}")
+        return Unusable(f"the outcome that the command wrote cannot be read: {error}")
     except Unreadable as error:
         return nak(f"the outcome that the command wrote cannot be read: {error}")
     return said(printed) if data is None else written(data, printed)

@@ -127,6 +127,9 @@ MERGES: Final = Bucket("merges", age_s=90 * 24 * 3600.0, log=OWNERSHIP)
 TASKS: Final = Bucket("tasks", age_s=LEDGER.age_s, log=OWNERSHIP)
 """The tasks that were sent with an id (docs/internals/adr/0037). They need no further stream."""
 
+UNFINISHED: Final = Bucket("unfinished", age_s=30 * 24 * 3600.0, log=OWNERSHIP)
+"""The tasks that ended badly, and the notices to their threads. They need no further stream."""
+
 CUSTODY: Final = Bucket("custody", age_s=7 * 24 * 3600.0)
 """The data node that stores each batch of a leaf's events. It is created on first use."""
 

@@ -36,7 +36,10 @@ from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 from crewlet.features.outbound.poster import Poster
 from crewlet.features.tracker.reviews import options_for
+from crewlet.features.unfinished import UnfinishedStore, UnfinishedTask
+from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.operation_id import derived_op_id
+from crewlet.turns.contract.outcomes import reason_of
 
 POST_WITHIN_S: Final = 600.0
 """A chat that is down for longer must not hold up the branch."""
@@ -125,3 +128,22 @@ async def _record(host: Host, row: Landing, found: Finding) -> None:
     id = derived_id(row.id, row.source.step, found.verdict, found.text)
     trace = Trace.joined(origin.traceparent)
     await host.queue.record(Event.new(body.TYPE, id=id, at=row.changed_at, trace=trace, body=body))
+    if not origin.conversation_identity.startswith(f"{TRACKER}:") or not row.items:
+        await _update_inbox(UnfinishedStore(host.store), row, found, trace)
+
+
+async def _update_inbox(store: UnfinishedStore, row: Landing, found: Finding, trace: Trace) -> None:
+    """Without an item, no person can be asked about a failure. It may come long after the turn."""
+    origin = row.source.origin
+    if found.verdict in ("passed", "merged"):
+        await store.mend(row.seat, row.branch, "check_failed")
+    elif found.verdict == "failed" and row.mender == "person" and not row.items:
+        task = UnfinishedTask(
+            turn_id=origin.turn_id,
+            at=row.changed_at,
+            how="check_failed",
+            start=await store.start_of(row.seat, trace, origin.conversation_identity),
+            reason=reason_of(found.text),
+            branch=row.branch,
+        )
+        await store.add(row.seat, task)

@@ -54,7 +54,8 @@ async function read() {
     rows: all.filter((row) => !others.includes(row.kind)),
     added: await Promise.all(Object.entries(INBOX_KINDS).map((kind) => addedSection(kind, all))),
     held: of("held"),
-    alarms: of("alarm"),
+    alarms: of("alarm").filter((row) => !row.tasks?.length),
+    unfinished: of("alarm").filter((row) => row.tasks?.length),
     stuck: report.stuck.filter((row) => row.key),
     missing: report.coverage.missing,
   };
@@ -71,7 +72,7 @@ function readOnce() {
 }
 
 /** All that counts, as [id, one line]. My own items and a backlog are no news, so they do not. */
-function linesOf({ rows, held, alarms, asked, review, stalled, added }) {
+function linesOf({ rows, held, alarms, unfinished, asked, review, stalled, added }) {
   const request = ({ handle, id, kind }) =>
     [`${handle} ${id}`, `${nameOf(handle)} ${HEADLINES.get(kind) ?? "waits for you"}`];
   return [
@@ -80,6 +81,7 @@ function linesOf({ rows, held, alarms, asked, review, stalled, added }) {
       .filter(({ code }) => NEED_A_PERSON.includes(code))
       .map(({ handle }) => [`held ${handle}`, `${nameOf(handle)} cannot work`]),
     ...alarms.map(({ code }) => [`alarm ${code}`, capital(word("alarm", code))]),
+    ...unfinished.map(({ id, handle }) => [id, `${nameOf(handle)} left work unfinished`]),
     ...asked
       .filter(({ need }) => isMine(need))
       .map(({ key, title }) => [`asked ${key}`, `A question on ${key}: ${title}`]),

@@ -16,6 +16,7 @@ import { AgentWords, Request } from "./parts/requests.js";
 import { MergeChased, ReviewButtons } from "./parts/review.js";
 import { focusRow, useRowKeys } from "./parts/row-keys.js";
 import { useSeats } from "./parts/status.js";
+import { UnfinishedRow } from "./parts/unfinished.js";
 import { StateMark, itemPath } from "./parts/work.js";
 
 const SHOWN = 10;
@@ -143,6 +144,7 @@ function groupsOf(data, first) {
     group("Alarms", data.alarms, AlarmRow),
     group("Waiting for you", requests.filter(mine), RequestRow),
     group("Failed", data.rows.filter((row) => row.kind === "failed"), RequestRow),
+    group("Unfinished in the last 24 hours", data.unfinished, UnfinishedRow),
     group("Agents that cannot work", data.held, HeldRow),
     ...data.added.map((one) => ({ ...one, icon: null })),
     group("In review", data.review, ReviewRow),

@@ -1,0 +1,135 @@
+"""Stores the tasks that ended badly and that no item follows, for the inbox and the report.
+
+| Key | Value |
+|---|---|
+| `seat.HANDLE` | the seat's `Tally` |
+| `start.HANDLE.TRACE` | what has started a task that goes on in a later turn |
+
+They are not read from the history, which lacks the events of a node that is down.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from datetime import datetime
+from typing import Final, Literal, TypeAlias
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from crewlet.agents.log_store import digest_of
+from crewlet.broker.coordination.archive import discard
+from crewlet.broker.coordination.store import LEDGER, UNFINISHED, Entry, Store, update_row
+from crewlet.events import Trace
+
+MAX_NAMED: Final = 10
+MAX_COUNTED: Final = 1000
+TRIES: Final = 50
+
+_STARTS: Final = replace(UNFINISHED, age_s=LEDGER.age_s)
+
+How: TypeAlias = Literal["gave_up", "check_failed", "unpushed", "at_limit"]
+
+
+class Start(Struct, frozen=True):
+    """`way` is `schedule NAME`, `task`, `colleague` or an event's source. `text` is for people."""
+
+    way: str
+    text: str
+
+
+class UnfinishedTask(Struct, frozen=True, kw_only=True):
+    """`how` is `gave_up`, `check_failed`, `unpushed` or `at_limit`.
+
+    It has a `branch` if later work on that can mend it."""
+
+    turn_id: str
+    at: datetime
+    how: str
+    start: Start
+    reason: str = ""
+    branch: str = ""
+
+    @property
+    def cause(self) -> str:
+        return f"{self.start.way} {self.how}"
+
+
+class Tally(Struct, frozen=True):
+    """The oldest come first. Of the tasks that are not `named`, only the Unix times are kept."""
+
+    named: tuple[UnfinishedTask, ...] = ()
+    counted: tuple[int, ...] = ()
+
+
+def with_task(tally: Tally, new: UnfinishedTask) -> Tally:
+    """A turn or a branch counts once. A schedule that keeps failing hides no other failure."""
+    others = (one for one in tally.named if one.turn_id != new.turn_id)
+    named = [*(one for one in others if not new.branch or one.branch != new.branch), new]
+    if len(named) <= MAX_NAMED:
+        return Tally(tuple(named), tally.counted)
+    causes = Counter(one.cause for one in named)
+    is_outdated = (new.at - named[0].at).days > 0
+    dropped = named[0] if is_outdated else max(named, key=lambda one: causes[one.cause])
+    named.remove(dropped)
+    counted = sorted((*tally.counted, int(dropped.at.timestamp())))
+    return Tally(tuple(named), tuple(counted[-MAX_COUNTED:]))
+
+
+def mended(tally: Tally, branch: str, how: How) -> Tally:
+    named = tuple(one for one in tally.named if (one.branch, one.how) != (branch, how))
+    return Tally(named, tally.counted)
+
+
+class UnfinishedStore:
+    """Each method raises StoreUnavailable, and may then be repeated."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    async def by_seat(self) -> dict[str, Tally]:
+        entries = await self._store.list(UNFINISHED, "seat.")
+        return {entry.key.removeprefix("seat."): _tally(entry) for entry in entries}
+
+    async def add(self, handle: str, task: UnfinishedTask) -> None:
+        await self._change(handle, lambda tally: with_task(tally, task))
+
+    async def mend(self, handle: str, branch: str, how: How) -> None:
+        await self._change(handle, lambda tally: mended(tally, branch, how))
+
+    async def keep_start(self, handle: str, trace: Trace, start: Start) -> None:
+        await self._store.put(_STARTS, _start_key(handle, trace), msgspec.json.encode(start))
+
+    async def start_of(self, handle: str, trace: Trace, conversation: str) -> Start:
+        """For a later turn or check of a task, which has the trace of its first turn."""
+        if entry := await self._store.get(_STARTS, _start_key(handle, trace)):
+            return msgspec.json.decode(entry.value, type=Start)
+        if conversation:
+            return Start(conversation.partition(":")[0], f"a message in {conversation}")
+        return Start("task", "an earlier task")
+
+    async def _change(self, handle: str, change: Callable[[Tally], Tally]) -> None:
+        replaced = 0
+
+        def apply(entry: Entry | None) -> tuple[Tally, bool]:
+            nonlocal replaced
+            replaced = 0 if entry is None else entry.revision
+            old = _tally(entry)
+            new = change(old)
+            return new, new != old
+
+        key = f"seat.{handle}"
+        what = f"the unfinished tasks of {handle}"
+        updated = await update_row(self._store, UNFINISHED, key, apply, tries=TRIES, what=what)
+        if updated.written and replaced:  # the log would keep each earlier value
+            await discard(self._store, UNFINISHED, key, replaced)
+
+
+def _tally(entry: Entry | None) -> Tally:
+    return Tally() if entry is None else msgspec.json.decode(entry.value, type=Tally)
+
+
+def _start_key(handle: str, trace: Trace) -> str:
+    return f"start.{handle}.{digest_of(trace.trace_id.encode())}"

@@ -1,0 +1,52 @@
+"""What the `ended` hooks learn of a turn that will not run again."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import Struct
+
+from crewlet.broker.queue.decode import conversation_identity, partition_key
+from crewlet.events import Event
+from crewlet.turns.build import charge_of, turn_event
+from crewlet.turns.constituent import whatever_of
+from crewlet.turns.contract.attempt_state import AttemptState
+from crewlet.turns.contract.outcomes import Unusable
+from crewlet.turns.contract.turn import Abandon, Ack, Conversation, Nak, SeatView, Suspend, Turn
+
+
+class Ending(Struct, frozen=True, kw_only=True):
+    """`events` are the turn's messages. With a Nak, they become dead letters.
+
+    `has_model`: the model loop or an agent program ran it. `goes_on`: a colleague's reply or the
+    end of a run will continue its task."""
+
+    turn: Turn
+    events: tuple[Event, ...]
+    outcome: Ack | Abandon | Nak | Suspend
+    state: AttemptState
+    has_model: bool
+    goes_on: bool = False
+
+    @property
+    def has_given_up(self) -> bool:
+        """False for the `Abandon` that a user's code has chosen."""
+        if not isinstance(self.outcome, Abandon):
+            return False
+        return self.has_model or bool(self.state.guard) or isinstance(self.outcome, Unusable)
+
+
+def bare_turn(handle: str, turn_id: str, events: Sequence[Event]) -> Turn:
+    """Stand in for a turn that could not be built, or whose process has died. It cannot be run."""
+    constituents = [whatever_of(event) for event in events]
+    return Turn(
+        turn_id=turn_id,
+        seat=SeatView(handle=handle, name=handle, unit="", goal=""),
+        company="",
+        conversation=Conversation(
+            partition_key=partition_key(events[0]),
+            conversation_identity=conversation_identity(events[0]),
+        ),
+        events=tuple(map(turn_event, constituents)),
+        work_item=charge_of(constituents).work_item,
+    )
