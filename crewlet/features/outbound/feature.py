@@ -11,6 +11,7 @@ from crewlet.features.feature import Host, Parts
 from crewlet.features.outbound.earlier_posts import earlier_posts
 from crewlet.features.outbound.line_comments import with_line_comments
 from crewlet.features.outbound.poster import Items, Poster
+from crewlet.features.outbound.unanswered import Unanswered
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import node_context
 from crewlet.turns.contract.outcomes import PostDelayed
@@ -24,8 +25,11 @@ async def setup(host: Host) -> Parts:
 
     poster = Poster(host.company, host.clock, find_items=find_items)
     wrap = (partial(with_line_comments, poster), partial(post_answer, poster))
+    unanswered = Unanswered(host, poster)
     return Parts(
-        hooks=TurnHooks(wrap=wrap),
+        hooks=TurnHooks(wrap=wrap, ended=(unanswered.after_turn,)),
+        listeners=(unanswered.hear,),
+        running=(unanswered.running,),
         provides=(poster,),
         reveal=poster.reveal,
         threads=(partial(earlier_posts, host, poster),),

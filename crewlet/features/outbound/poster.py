@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from datetime import datetime, timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol, runtime_checkable
 
 from msgspec import Struct
@@ -121,6 +122,15 @@ class Poster:
                         raise
                 place = replace(place, kind="discussion")  # its identity is like an issue's
                 return await self._once(connection, place, text, (handle, key), people)
+        except PostFailed as failure:
+            return _failed(failure)
+
+    async def post_at(self, handle: str, place: Place, text: str, *, key: str) -> Receipt:
+        """Like `post`, at the place of an answer: in its thread, and for the same readers."""
+        try:
+            async with self.connect(handle, place) as connection:
+                once = partial(self._once, connection, text=text, key=(handle, key), people=())
+                return await connection.at_or_direct(place, once)
         except PostFailed as failure:
             return _failed(failure)
 

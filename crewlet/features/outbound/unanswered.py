@@ -1,0 +1,125 @@
+"""Tells a thread that has asked a model that no answer will come.
+
+The notice is stored before it is posted, so a node that starts goes on with those that are owed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import Final
+
+import msgspec
+import structlog
+from msgspec import Struct
+from msgspec.structs import replace
+
+from crewlet import topics
+from crewlet.broker.coordination.store import UNFINISHED
+from crewlet.errors import StoreUnavailable
+from crewlet.events import Event, decode, types
+from crewlet.events.bodies import DeadLetterStored
+from crewlet.events.ids import derived_id
+from crewlet.features.feature import Host
+from crewlet.features.outbound.answer_place import answer_place
+from crewlet.features.outbound.place import Place
+from crewlet.features.outbound.poster import Poster
+from crewlet.features.retrying import Retrying
+from crewlet.sources.native import TRACKER
+from crewlet.turns.contract.turn import Nak, Turn
+from crewlet.turns.ending import Ending, bare_turn
+from crewlet.turns.running import waker_of
+from crewlet.turns.runs.events import resumed_turn
+
+NO_ANSWER: Final = "I could not finish this, and a part may be done. `crewlet report` says why."
+"""It has no reason, because strangers may read the thread."""
+
+_OWED: Final = replace(UNFINISHED, age_s=24 * 3600.0)
+
+log = structlog.get_logger(__name__)
+
+
+class Notice(Struct, frozen=True):
+    """The value of `owed.ID`. A key `told.ID` marks each message that has had a notice."""
+
+    handle: str
+    place: Place
+
+
+class Unanswered:
+    """The methods may be repeated."""
+
+    def __init__(self, host: Host, poster: Poster) -> None:
+        self._host = host
+        self._store = host.store
+        self._poster = poster
+        self._retrying = Retrying("failure-notice", host.closers)
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        if self._host.company().posting.seats:
+            self._retrying.start(self._resume)
+        yield
+
+    async def after_turn(self, ending: Ending) -> None:
+        """An `ended` hook. A framework's agent is known by its phases."""
+        has_failed = ending.has_given_up or isinstance(ending.outcome, Nak)
+        if has_failed and (ending.has_model or ending.state.phases):
+            await self._retrying.run(partial(self._owe, ending.turn, ending.events))
+
+    def hear(self, topic: str, event: Event) -> None:
+        """A listener, for a dead letter whose last turn has died with its process."""
+        if event.type == types.DEAD_LETTER_STORED:
+            stored = event.read(DeadLetterStored)
+            handle = stored.agent_role
+            if self._host.company().posts_answers(handle) and self._host.has_model(handle):
+                self._retrying.start(partial(self._after_dead_letter, stored))
+
+    async def _after_dead_letter(self, stored: DeadLetterStored) -> None:
+        handle = stored.agent_role
+        letter = await self._host.broker.dead_letter(stored.letter_id)
+        if letter is not None and stored.event_id and letter.mailbox == topics.inbox_of(handle):
+            event = decode(letter.body)
+            await self._owe(bare_turn(handle, resumed_turn(event), [event]), (event,))
+
+    async def _owe(self, turn: Turn, events: tuple[Event, ...]) -> None:
+        handle = turn.seat.handle
+        place = await answer_place(self._host, turn)
+        if place is None or place.vendor == TRACKER:  # an item is chased
+            return
+        sender = self._host.company().seat(waker_of(turn, self._host.company()))
+        from_agent = sender is not None and sender.is_agent
+        ids = [derived_id(handle, one.id) for one in events if asks(one, from_agent=from_agent)]
+        if not ids or await self._store.get(UNFINISHED, f"told.{ids[-1]}"):
+            return
+        key = f"owed.{ids[-1]}"
+        await self._store.put(_OWED, key, msgspec.json.encode(Notice(handle, place)))
+        try:
+            for id in ids:
+                await self._store.put(UNFINISHED, f"told.{id}", b"{}")
+        finally:
+            self._retrying.start(partial(self._post, key))
+
+    async def _resume(self) -> None:
+        for entry in await self._store.list(_OWED, "owed."):
+            self._retrying.start(partial(self._post, entry.key))
+
+    async def _post(self, key: str) -> None:
+        if (entry := await self._store.get(_OWED, key)) is None:
+            return
+        notice = msgspec.json.decode(entry.value, type=Notice)
+        sent = await self._poster.post_at(notice.handle, notice.place, NO_ANSWER, key=key)
+        if sent.retry:
+            raise StoreUnavailable(f"the notice waits to be posted: {sent.reason}")
+        if not sent.posted:
+            log.warning("failure_not_posted", seat=notice.handle, reason=sent.reason)
+        await self._store.delete(_OWED, key)
+
+
+def asks(event: Event, *, from_agent: bool) -> bool:
+    """Whether its thread expects an answer. Two failing agents must not wake each other."""
+    if event.type != types.EXTERNAL_NOTIFICATION:  # it continues an earlier turn
+        return True
+    why = event.value("why", str, "")
+    return why == "addressed" or (why == "route" and not from_agent)
