@@ -19,12 +19,9 @@ async def my_turn(turn: Turn) -> str:
 
 
 async def main() -> None:
-    answered: asyncio.Queue[str] = asyncio.Queue()
     with tempfile.TemporaryDirectory() as data:
         async with Node(parse_company(COMPANY), turn=my_turn, data=data, web=False) as node:
-            node.on_answer(lambda seat, answer: answered.put_nowait(f"{seat}: {answer}"))
-            await node.send("dev", "hello from my own program")
-            print(await answered.get())
+            print("dev:", await node.request("dev", "hello from my own program"))
 
 
 asyncio.run(main())
