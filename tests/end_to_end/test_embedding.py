@@ -59,7 +59,8 @@ def test_the_guide_begins_with_the_example() -> None:
 @pytest.mark.real
 def test_the_program_of_the_readme_has_the_actors_that_the_docs_show(tmp_path: Path) -> None:
     text, call = re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
-    shell = [sys.executable, "-m", "crewlet", "shell", "--data=hello", "-c", "tree", "-c", "drain"]
+    shell = [sys.executable, "-m", "crewlet", "shell", "--data=hello/.crewlet"]
+    shell += ["-c", "tree", "-c", "drain"]
     command = [sys.executable, "-u", "-c", text]
     with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as program:
         try:
