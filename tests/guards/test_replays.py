@@ -141,3 +141,20 @@ def test_neither_an_answered_thread_nor_a_callers_id_keeps_the_old_failure():
         assert len(talk.turns) == 4
 
     talking(test)
+
+
+@virtual
+async def test_another_waiting_message_is_not_taken_for_the_copy():
+    for count in itertools.count():
+        bench, letter = await with_letter()
+        other = encode(event("e2"))
+        await bench.client.publish(INBOX.topic, other, message_id="other")
+        try:
+            await replay(
+                Mortal(bench.client, iter(range(count))), bench.ledger, "e1", dry_run=False
+            )
+            break
+        except Killed:
+            await replay(bench.client, bench.ledger, letter.id, dry_run=False)
+        assert [one.body for one in await bench.client.peek(INBOX, 9)] == [other, TASK], count
+    assert count > 2

@@ -61,6 +61,7 @@ def written(path: Path) -> bool:
 
 
 class TestOutcomes:
+    @pytest.mark.quick
     @pytest.mark.parametrize(
         ("script", "expected"),
         [

@@ -24,6 +24,8 @@ from crewlet.features.schedule.fires import (
     window,
 )
 
+pytestmark = pytest.mark.quick
+
 LONG_AGO = datetime(2020, 1, 1, tzinfo=UTC)
 
 

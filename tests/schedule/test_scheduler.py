@@ -43,6 +43,7 @@ def at(hour: int, minute: int = 0, second: int = 0, *, day: int = 2) -> datetime
 
 
 @pytest.mark.certifies(122, 156)
+@pytest.mark.quick
 def test_a_fire_is_a_task_and_a_record_of_one_trace() -> None:
     async def play(world: World) -> None:
         await world.worker("a").begin()
@@ -61,6 +62,7 @@ def test_a_fire_is_a_task_and_a_record_of_one_trace() -> None:
 
 
 @pytest.mark.certifies(122)
+@pytest.mark.quick
 def test_a_unit_schedule_targets_each_agent_or_the_lead() -> None:
     async def play(world: World) -> None:
         await world.worker("a").begin()
@@ -128,6 +130,7 @@ class Failing:
 @pytest.mark.certifies(122)
 @pytest.mark.parametrize("after", [False, True])
 @pytest.mark.parametrize("step", range(1, 13))
+@pytest.mark.quick
 def test_a_node_killed_at_any_step_loses_and_duplicates_nothing(step: int, after: bool) -> None:
     """The steps are the writes of one check with two targets."""
 
@@ -164,6 +167,7 @@ def test_two_concurrent_schedulers_fire_once(seed: int) -> None:
     in_a_world(UNIT, at(8, 59, 31), play, seed=seed)
 
 
+@pytest.mark.quick
 def test_a_scheduler_without_its_lease_skips_its_check_and_loses_nothing() -> None:
     async def play(world: World) -> None:
         worker = world.worker("a")
@@ -180,6 +184,7 @@ def test_a_scheduler_without_its_lease_skips_its_check_and_loses_nothing() -> No
     in_a_world(NINE, at(8, 59), play)
 
 
+@pytest.mark.quick
 def test_a_store_outage_delays_a_fire_and_loses_none() -> None:
     async def play(world: World) -> None:
         await world.worker("a").begin()
@@ -195,6 +200,7 @@ def test_a_store_outage_delays_a_fire_and_loses_none() -> None:
     in_a_world(NINE, at(8, 59), play)
 
 
+@pytest.mark.quick
 def test_a_seat_without_a_mailbox_is_reported_and_blocks_no_other() -> None:
     async def play(world: World) -> None:
         worker = world.worker("a")
@@ -212,6 +218,7 @@ def test_a_seat_without_a_mailbox_is_reported_and_blocks_no_other() -> None:
 
 
 @pytest.mark.certifies(122)
+@pytest.mark.quick
 def test_a_successor_knows_which_seat_had_no_mailbox() -> None:
     """The first node dies after finishing the claims and before saving the state."""
 
@@ -250,6 +257,7 @@ async def remembered(worker: Worker) -> dict[str, tuple[str, tuple[str, ...]]]:
 
 
 @pytest.mark.field("C22")
+@pytest.mark.quick
 def test_a_claim_outlasts_the_longest_catch_up_window() -> None:
     """Claims last two days and a fire may be two hours late. Older instants never fire."""
     assert FIRES.age_s == 2 * 24 * 3600
