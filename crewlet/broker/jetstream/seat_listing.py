@@ -43,7 +43,9 @@ async def list_seats(
     return states
 
 
-async def peek_seat(api: Api, stream: SeatStream, mailbox: Mailbox, most: int) -> Sequence[Waiting]:
+async def peek_seat(
+    api: Api, stream: SeatStream, mailbox: Mailbox, most: int, after: int = 0
+) -> Sequence[Waiting]:
     """The oldest messages that are not settled."""
     if most <= 0 or not await stream.exists(mailbox):
         return []
@@ -54,7 +56,7 @@ async def peek_seat(api: Api, stream: SeatStream, mailbox: Mailbox, most: int) -
         attempts, _ = await stream.rows.load(mailbox)
         tried = frozenset(one.position for one in attempts)
         settled = frozenset()
-    return await peek_from(api, names.AGENT, mailbox.topic, 1, most, tried, settled)
+    return await peek_from(api, names.AGENT, mailbox.topic, after + 1, most, tried, settled)
 
 
 async def _state(stream: SeatStream, mailbox: Mailbox, stored: int) -> MailboxState:

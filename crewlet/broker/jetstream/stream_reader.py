@@ -183,14 +183,16 @@ PEEK_MAX_BYTES: Final = 16 * 1024 * 1024
 """A peek is held in memory, and takes one request to the leader for each message."""
 
 
-async def peek(api: Api, mailbox: Mailbox, info: Mapping[str, Any], most: int) -> Sequence[Waiting]:
+async def peek(
+    api: Api, mailbox: Mailbox, info: Mapping[str, Any], most: int, after: int = 0
+) -> Sequence[Waiting]:
     """The messages that the durable of `info` has not settled, oldest first.
 
     Up to the durable's last delivery, a message that only another group needs is shown too, as
     handed out."""
     if not info["num_pending"] and not info["num_ack_pending"]:
         return []
-    first = int(info["ack_floor"]["stream_seq"]) + 1
+    first = max(after, int(info["ack_floor"]["stream_seq"])) + 1
     handed_out = range(int(info["delivered"]["stream_seq"]) + 1)
     stream = names.stream_for(mailbox)
     return await peek_from(api, stream, mailbox.topic, first, most, handed_out, ())

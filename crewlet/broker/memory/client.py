@@ -301,16 +301,21 @@ class MemoryClient:
 
     async def peek(self, mailbox: Mailbox, most: int) -> Sequence[Waiting]:
         """The oldest `most` messages that the mailbox has not settled."""
+        return await self.peek_after(mailbox, 0, most)
+
+    async def peek_after(self, mailbox: Mailbox, position: int, most: int) -> Sequence[Waiting]:
+        """Like `peek`, for the messages after a position."""
         await self._reach()
         box = self._broker.find(mailbox)
         most = max(0, min(most, PEEK_LIMIT))
         if box is None:
             return []
         if (leased := self._leased.get(mailbox)) is None or not leased.opened:
-            return box.peek(most)
+            return box.peek(most, position)
         tried = leased.order.tried
         settled = leased.order.settled
-        found = (one for one in box.peek(most + len(settled)) if one.position not in settled)
+        stored = box.peek(most + len(settled), position)
+        found = (one for one in stored if one.position not in settled)
         return [replace(one, handed_out=one.position in tried) for one in found][:most]
 
     async def dead_letters(self, limit: int) -> Sequence[DeadLetter]:

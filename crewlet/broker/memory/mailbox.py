@@ -277,12 +277,13 @@ class MemoryMailbox:
             return []
         return [self._delivery(held) for _, held in sorted(self._held.items())]
 
-    def peek(self, most: int) -> list[Waiting]:
+    def peek(self, most: int, after: int = 0) -> list[Waiting]:
         """The oldest unsettled messages. Delivers nothing."""
         self.looked_at()
         mail = [*((one.mail, True) for one in self._held.values())]
         tried = self._tried()
         mail += [(one, one.position in tried) for one in self._fresh]
+        mail = [one for one in mail if one[0].position > after]
         mail.sort(key=lambda one: one[0].position)
         return [
             Waiting(one.position, one.at, one.message_id, one.body, out)
