@@ -2,21 +2,58 @@
 
 from __future__ import annotations
 
-from typing import Final
+import json
+import textwrap
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any, Final
 
 import click
 
-from crewlet.cli.remote_command import DONE, RemoteCommand, group
+from crewlet.cli import sink
+from crewlet.cli.node_client import ask
+from crewlet.cli.output import Output, note
+from crewlet.cli.remote_command import DONE, Args, RemoteCommand, group
 from crewlet.cli.table import columns_of
+from crewlet.cli.terminal import visible_lines
+from crewlet.display_names import word
+
+
+class _Listing(RemoteCommand):
+    """Prints the answers below the table, because they have many lines."""
+
+    def run(self, data: Path, out: Output, args: Args) -> None:
+        rows = list(ask(data, self.verb, args))
+        out.rows(rows, self.columns)
+        if out.format != "table":
+            return
+        schedules = [json.loads(row) for row in rows]
+        for one in schedules:
+            sink.write_text(visible_lines("".join(_results(one))))
+        if not all(one.get("results_complete", True) for one in schedules):
+            note("some results could not be read, so they may be missing or out of date")
+
+
+def _results(row: Mapping[str, Any]) -> Iterator[str]:
+    for one in row.get("results", ()):  # an older node has none
+        outcome = word("outcome", one["outcome"])
+        yield f"\n{row['name']} at {one['label']}, {one['seat']}: {outcome}\n"
+        for line in (one["reason"], one["work"], f"crewlet turn show {one['turn_id']}"):
+            if line:
+                yield textwrap.indent(f"{line}\n", "  ")
+        for line in one["answer"].splitlines():
+            yield f"  > {line}\n"
+
 
 SCHEDULES: Final = (
-    RemoteCommand(
+    _Listing(
         words="schedule ls",
-        about="List the schedules with their next and last times.",
+        about="List the schedules with their next times and last answers.",
         more="Times are in the schedule's time zone. OUTCOME is the result at LAST: fired "
         "(`crewlet events` has a record per seat), no_mailbox if a target had no inbox (NOTE has "
         "the seat and the remedy), or skipped_catchup if no scheduler ran in time. SINCE is the "
-        "schedule's last change; it does not fire for earlier times.",
+        "schedule's last change; it does not fire for earlier times. Below the table is "
+        "the outcome and the answer of each seat's last turn.",
         columns=columns_of("scope name cron zone target next last outcome since note", free="note"),
         examples="schedule ls\nschedule ls -o json",
     ),

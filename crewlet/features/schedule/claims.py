@@ -77,7 +77,11 @@ class Claims:
 
 def key_of(fire: Fire, target: str) -> str:
     """The store key: schedule id, label with its UTC offset, and seat."""
-    return f"{fire.entry.id}.{_NOT_IN_KEYS.sub('_', fire.label)}.{target}"
+    return key_for(fire.entry.id, fire.label, target)
+
+
+def key_for(id: str, label: str, target: str) -> str:
+    return f"{id}.{_NOT_IN_KEYS.sub('_', label)}.{target}"
 
 
 def _decoded(entry: Entry) -> Claim:

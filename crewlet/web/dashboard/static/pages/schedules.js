@@ -1,11 +1,15 @@
-// The schedules of the company file: the next fire of each, and the outcome of its last one.
+// The schedules of the company file: the next fire of each, and the answer to its last one.
 
 import { useGet } from "../api.js";
 import { Badge, Card, Empty, Filters, Loaded, Page, Prose, SeatLink } from "../components.js";
 import { ActButton, Table, TextFilter, Time } from "../components.js";
 import { html } from "../lib.js";
 import { coverage } from "../live.js";
+import { href } from "../router.js";
 import { word } from "../words.js";
+import { Said } from "./parts/bits.js";
+import { WorkLine } from "./parts/transcript.js";
+import { Outcome } from "./parts/turns-table.js";
 
 const SEATS_NAMED = 3;
 
@@ -17,9 +21,9 @@ function Targets({ targets }) {
   </span>`;
 }
 
-function Outcome({ outcome, note }) {
-  if (!outcome) return html`<span class="muted">has not run yet</span>`;
-  const tone = outcome === "fired" ? "good" : "warn";
+function Fired({ outcome, note }) {
+  if (!outcome) return html`<span class="muted">not due yet</span>`;
+  const tone = outcome === "fired" ? "" : "warn";
   return html`<${Badge} tone=${tone}>${word("fire", outcome)}<//> <${Prose} text=${note} />`;
 }
 
@@ -37,14 +41,46 @@ const COLUMNS = [
   },
   { title: "When", cell: (row) => html`<code>${row.cron}</code> ${row.zone}` },
   { title: "Wakes", cell: (row) => html`<${Targets} targets=${row.targets} />` },
-  { title: "Last run", cell: (row) => html`<${Time} at=${row.last} />`, minor: true },
-  { title: "Outcome", cell: (row) => html`<${Outcome} ...${row} />` },
+  { title: "Last due", cell: (row) => html`<${Time} at=${row.last} />`, minor: true },
+  { title: "Task", cell: (row) => html`<${Fired} ...${row} />` },
   {
     title: html`<span class="unseen">Acts</span>`,
     cell: (row) => html`<${RunNow} row=${row} />`,
     class: "end",
   },
 ];
+
+function Result({ name, result }) {
+  const { seat, outcome, reason, answer } = result;
+  const failed = result.work_failed || ["nak", "abandon"].includes(outcome);
+  return html`<div class="message">
+    <p>
+      <b>${name}</b> <${Outcome} outcome=${outcome} failed=${failed} />${" "}
+      <span class="muted">
+        <${SeatLink} handle=${seat} /> · <${Time} at=${result.ended_at} ago /> ·${" "}
+        <a href=${href("turns", result.turn_id)}>Show the turn</a>
+      </span>
+    </p>
+    ${reason && html`<p class="reason-text ${failed ? "bad" : ""}">${reason}</p>`}
+    <${WorkLine} of=${result} />
+    ${answer && html`<${Said} text=${answer} />`}
+  </div>`;
+}
+
+function Results({ rows }) {
+  const partial = rows.some((row) => !row.results_complete);
+  const results = rows.flatMap(({ scope, name, results = [] }) =>
+    results.map(
+      (one) => html`<${Result} key="${scope} ${name} ${one.seat}" name=${name} result=${one} />`,
+    ),
+  );
+  if (!results.length && !partial) return null;
+  return html`<${Card} title="Last results">
+    ${partial &&
+    html`<p class="muted">Some results could not be read. They may be missing or out of date.</p>`}
+    ${results}
+  <//>`;
+}
 
 function listed(rows, text) {
   const next = (row) => Date.parse(row.next) || Number.MAX_SAFE_INTEGER;
@@ -64,7 +100,8 @@ export default function Schedules({ query }) {
   const about = "Tasks that seats receive at fixed times.";
   return html`<${Page} title="Schedules" about=${about} coverage=${coverage.use()}>
     <${Loaded} of=${useGet("/schedules", null, { every: 10 })}>
-      ${({ rows }) => html`<${Card}>${rows.length ? list(rows) : none}<//>`}
+      ${({ rows }) => html`<${Card}>${rows.length ? list(rows) : none}<//>
+        <${Results} rows=${listed(rows, text)} />`}
     <//>
   <//>`;
 }

@@ -45,6 +45,8 @@ function Notes({ report }) {
     crashes.length > 0 &&
       html`${counted(crashes.length, "restart")} after a crash, the last${" "}
         <${Time} at=${crashes.at(-1)} ago />.`,
+    report.skipped_fires > 0 &&
+      `${counted(report.skipped_fires, "stale task")} of schedules skipped.`,
     report.backup_overdue && html`<${Prose} text=${backup} />`,
     coverage.omitted > 0 && `The board has ${counted(coverage.omitted, "more item")}.`,
   ];
