@@ -20,6 +20,7 @@ from crewlet.agents.gateway.model import ModelRoute
 from crewlet.agents.gateway.server import Gateway
 from crewlet.agents.gateway.tunnel import Tunnels
 from crewlet.agents.gateway.turn_gateway import refusals_of, serve_git
+from crewlet.agents.history import Mark, user_message
 from crewlet.agents.mcp_server.address import NAME as MCP_SOCKET
 from crewlet.agents.mcp_server.listener import McpSocket
 from crewlet.agents.mcp_server.turn_tools import TurnTools
@@ -205,7 +206,11 @@ class Attendance:
     async def take_notes(self) -> str:
         text = prompt.notes_text(self._turn.notes(self._meter.phase.name, len(self._meter.rounds)))
         if text:
-            await self._show(Output(kind="note", text=text))
+            try:
+                await self.output.catch_up()  # so that the transcript keeps its order
+                await self._log.append(user_message(text, Mark(kind="note")))
+            except (Fenced, StoreUnavailable):
+                await self._run.hand_over(NO_LOG)
         return text
 
     async def tools(self) -> Sequence[Tool]:

@@ -12,6 +12,7 @@ from msgspec import structs
 
 from crewlet.agents.briefing import Briefing, briefing_for, keep_system, keep_tools
 from crewlet.agents.handover import PROGRAM_HAS_READ
+from crewlet.agents.history import Mark, user_message
 from crewlet.agents.mcp_server.turn_socket import answered_approvals
 from crewlet.agents.mcp_server.turn_tools import DecidedCall, TurnTools
 from crewlet.agents.programs import prompt
@@ -23,7 +24,6 @@ from crewlet.agents.programs.sessions import NOTE, ProgramSession, resumable
 from crewlet.agents.programs.start import Stage, Start
 from crewlet.agents.programs.turn_run import Left, TurnRun
 from crewlet.agents.prompt import NOTHING_WRITTEN, mail_text
-from crewlet.agents.rows import Output
 from crewlet.agents.session import AgentSession, agent_session
 from crewlet.agents.situation import TIME
 from crewlet.agents.turn_workspace import open_workspace
@@ -103,8 +103,7 @@ class ProgramTurn:
         while isinstance(outcome, Ack) and known is not None and self._launcher.allowance.left_usd:
             stage = Stage(name="tell", session=known, resume=True, answer=outcome.answer or "")
             if text := prompt.notes_text(self._turn.notes(phase.name, len(phase.rounds))):
-                if self._run.shows_steps:
-                    await session.log.write(Output(kind="note", text=text))
+                await session.log.append(user_message(text, Mark(kind="note")))
             elif not reminded and await self._is_unseen(session):
                 text = NOTHING_WRITTEN
                 stage = structs.replace(stage, name="remind")

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from itertools import takewhile
 from typing import Final
 
 from crewlet.agents import situation
+from crewlet.agents.dialogue import as_text, said_in
 from crewlet.agents.history import mark_of, user_text
 from crewlet.agents.log import ConversationLog
-from crewlet.agents.log_state import summaries_text
 from crewlet.agents.log_store import digest_of
 from crewlet.agents.mcp_server.turn_tools import DecidedCall
 from crewlet.agents.prompt import TRUST, fenced, note_text, system_text
@@ -22,6 +23,9 @@ your turn and is its answer, and nothing goes on after it."""
 NOT_POSTED: Final = """\
 The answer is recorded, and sent to a colleague who asked you. People outside see only what you \
 write with a tool."""
+
+BEFORE: Final = "Earlier turns in this conversation, oldest first:"
+NOW: Final = "This turn:"
 
 SILENCE: Final = "NO_REPLY"
 """The answer that stands for none. A program asks its model again after an empty one."""
@@ -72,16 +76,27 @@ def answer_in(text: str) -> str:
     return "" if last.strip(" `*_.\"'") == SILENCE else text.strip()
 
 
+def _earlier_text(log: ConversationLog, *, is_resumed: bool) -> str:
+    """A resumed session may lack the turns that have not finished since its last answer."""
+    said = said_in(log.messages[: log.turn_index])
+    if is_resumed:
+        unfinished = takewhile(lambda turn: turn.answer is None, reversed(log.state.earlier))
+        starts = {turn.at for turn in unfinished}
+        said = [one for one in said if mark_of(one).said_at in starts]
+    return as_text(said)
+
+
 def work_text(
     log: ConversationLog, read: tuple[int, int] | None, writes: str, decided: Sequence[DecidedCall]
 ) -> str:
     """Return what the session lacks. `read` is `ProgramSession.read`, `writes` earlier calls."""
     parts = []
     first = log.state.turn_index
-    if read is None and (earlier := summaries_text(log.state.earlier)):
-        parts.append(fenced(earlier))
     if read is not None and read[0] == log.start:
-        first = min(read[1], len(log.messages) - 1)  # a rerun gets the last message again
+        last = max(n for n, one in enumerate(log.messages) if not mark_of(one).own)
+        first = min(read[1], last)  # a rerun gets the last message again
+    elif earlier := _earlier_text(log, is_resumed=read is not None):
+        parts += [BEFORE, earlier, NOW]
     parts += [user_text(one) for one in log.messages[first:] if one["role"] == "user"]
     was_sent_back = any(mark_of(one).kind == "hint" for one in log.messages[-1:])
     # A session that has just reported knows its calls. A new one does not.
