@@ -222,12 +222,13 @@ class TurnLessons:
 def _cached_since(turn: Turn) -> datetime | None:
     """The start of the first turn that the request has whole. A tool that appeared after it would
     end the provider's cache, and make the model's earlier reasoning invalid."""
+    from crewlet.agents.folding import whole_since
     from crewlet.agents.session import AgentSession
 
     session = state_of(turn).session
     if not isinstance(session, AgentSession) or (start := session.log.state.start) is None:
         return None
-    return start.earlier[-start.whole].at if start.previous else start.at
+    return whole_since(start)
 
 
 def _is_a_persons(row: Lesson) -> bool:
