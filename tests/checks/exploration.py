@@ -109,6 +109,8 @@ def inputs_for(row):
     yield "a later comment", inputs.Remarked((Remark(by="ada", position=1, at=NEVER),))
     yield "the item is moved back", inputs.MovedBack(Move(ITEM.key, "ada", NEVER))
     yield "a hold", inputs.Held(HOLD)
+    if row.state == "held":
+        yield "no turn takes up a reply", inputs.Stranded(())
     yield "yes", decided(row, "yes")
     yield "an outdated yes", decided(row, "yes", head="other")
     yield "an outdated yes", decided(row, "yes", base="other")
@@ -166,7 +168,7 @@ class Step(NamedTuple):
 
 
 _ENDS_YES = {"a new commit", "another's commit", "another base", "no, or expiry", "a reason"}
-_ENDS_YES |= {"a later comment", "the item is moved back"}
+_ENDS_YES |= {"a later comment", "the item is moved back", "no turn takes up a reply"}
 _ENDS_YES |= {"the item is closed or taken away", "a new assignee", "the repository refuses"}
 
 

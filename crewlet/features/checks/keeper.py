@@ -33,8 +33,9 @@ Apply: TypeAlias = Callable[[Input | None], Awaitable[Landing]]
 class Keeper:
     """The only writer of a seat's rows while `fence` holds. Turns and the lander share it.
 
-    `rows` has the open rows, and `doing` what the lander does for each. Methods raise Stale and
-    Fenced. After any other error the row may still owe effects, which the next call makes."""
+    `rows` has the open rows, and `doing` what the lander does for each. `unmerged` has the rows
+    for leftovers.py, open or not. Methods raise Stale and Fenced. After any other error the row may
+    still owe effects, which the next call makes."""
 
     def __init__(self, host: Host, seat: str, fence: Fence | None, bases: Bases) -> None:
         self.host = host
@@ -43,6 +44,7 @@ class Keeper:
         self.bases = bases
         self.store = LandingStore(host.store)
         self.rows: dict[str, Landing] = {}
+        self.unmerged: dict[str, Landing] = {}
         self.doing: dict[str, str] = {}
         self.changed = asyncio.Event()
         self._locks = WeakValueDictionary[str, asyncio.Lock]()
@@ -78,6 +80,16 @@ class Keeper:
                     self.rows[id] = row
                 else:
                     await self._forget(id)
+
+    async def load_unmerged(self, id: str) -> None:
+        async with self._lock(id):
+            self._note_unmerged(id, await self.store.get(id))
+
+    def _note_unmerged(self, id: str, row: Landing | None) -> None:
+        if row is not None and row.is_unmerged and row.seat == self.seat:
+            self.unmerged[id] = row
+        else:
+            self.unmerged.pop(id, None)
 
     async def check_fence(self) -> None:
         if self.fence is None:
@@ -128,6 +140,7 @@ class Keeper:
             raise StoreUnavailable(
                 f"another node has changed the landing of {new.branch}"
             ) from None
+        self._note_unmerged(new.id, new)
         if new.is_open and new.seat == self.seat:
             self.rows[new.id] = new
         else:

@@ -17,7 +17,6 @@ import structlog
 from actors.fleet.lease import Fenced, SeatLease
 from actors.ports import BrokerError
 from actors.tasks import cancel_and_wait
-from crewlet import topics
 from crewlet.agents.job import Job
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
@@ -27,6 +26,7 @@ from crewlet.features.checks.by_hand import MergesByHand
 from crewlet.features.checks.git.trial import Tips
 from crewlet.features.checks.hints import tell_on_items
 from crewlet.features.checks.keeper import Keeper, is_in_turn
+from crewlet.features.checks.leftovers import Leftovers, has_mail, is_idle
 from crewlet.features.checks.machine import inputs, pull_inputs, retries
 from crewlet.features.checks.machine.row import ENDED, PAUSED, Landing, Mender
 from crewlet.features.checks.machine.verdict import Finding, one_line
@@ -89,9 +89,12 @@ class Lander:
     async def _watch_bases(self) -> None:
         """Apart from `_look`, so that a slow fetch holds up no answer of a person."""
         merges = MergesByHand(self._keeper)
+        leftovers = Leftovers(self._keeper)
         while True:
-            await asyncio.sleep(LOAD_S)
             with self._logging(), suppress(Fenced):  # the lander is about to be stopped
+                await leftovers.look()
+            await asyncio.sleep(LOAD_S)
+            with self._logging(), suppress(Fenced):
                 await merges.look()
 
     async def _look(self, *, is_full: bool) -> None:
@@ -192,9 +195,10 @@ class Lander:
         if self._now() - since < QUIET_S:
             return False
         del self._free_since[row.id]
-        boxes = await self._host.broker.list(topics.inbox(self._seat))
-        if any(box.waiting + box.in_flight for box in boxes):
+        if await has_mail(self._host, self._seat):
             return False
+        if not (row.items or row.is_claimed or await is_idle(self._host, row)):
+            return False  # half of a task would be offered
         return await Holds(self._host, self._seat, exact=False).first(row) is None
 
     # -- checking and merging -----------------------------------------------------------

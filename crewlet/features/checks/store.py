@@ -5,6 +5,8 @@
 | `branch.ID` | the row |
 | `open.HANDLE.ID` | nothing; it lists the row for the seat's lander |
 | `item.ITEM.ID` | the row as the item last had it, because a branch may go on for other items |
+| `unmerged.HANDLE.ID` | an `Unmerged`; it lists passed work that no item looks after |
+| `searched.HANDLE` | when the seat's rows were first searched for such work of earlier releases |
 | `merged.DAY.ID.HEAD` | the row at a merge, without its files |
 
 A key that lists a row is written before it, so a crash leaves at most a needless key.
@@ -17,6 +19,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 import msgspec
+from msgspec import Struct
 from msgspec.structs import replace
 
 from crewlet.agents.log_store import digest_of
@@ -29,6 +32,15 @@ from crewlet.features.checks.machine.row import ENDED, Landing
 KEPT: Final = timedelta(seconds=MERGES.age_s or 0)
 
 _WITHOUT_ITEM: Final = replace(LANDINGS, age_s=MERGES.age_s)
+
+
+class Unmerged(Struct, frozen=True):
+    """Lists the row `id`. `at` is its `left_at` if it `is_left`, and else the time of its pass."""
+
+    id: str
+    seat: str
+    at: datetime
+    is_left: bool
 
 
 class LandingStore:
@@ -72,11 +84,29 @@ class LandingStore:
         within = (row for row in rows if since <= row.changed_at <= until)
         return sorted(within, key=lambda row: row.changed_at)
 
+    async def unmerged(self, seat: str = "") -> list[Unmerged]:
+        """The notes of one seat, or of all. A row may have gone on since its note."""
+        entries = await self._store.list(LANDINGS, f"unmerged.{seat}." if seat else "unmerged.")
+        return [msgspec.json.decode(entry.value, type=Unmerged) for entry in entries]
+
+    async def search(self, seat: str) -> list[Landing]:
+        """All rows of a seat. It reads those of every seat, so it is slow."""
+        rows = map(_decoded, await self._store.list(LANDINGS, "branch."))
+        return [row for row in rows if row.seat == seat]
+
+    async def first_search(self, seat: str) -> datetime | None:
+        entry = await self._store.get(LANDINGS, f"searched.{seat}")
+        return None if entry is None else msgspec.json.decode(entry.value, type=datetime)
+
+    async def note_search(self, seat: str, at: datetime) -> None:
+        await self._store.put(LANDINGS, f"searched.{seat}", msgspec.json.encode(at))
+
     async def write(self, old: Landing | None, new: Landing, revision: int) -> int:
         """Return the new revision. Raises Conflict if the row has changed since `revision`."""
         if new.is_open and not (old and old.is_open and old.seat == new.seat):
             await self._store.put(LANDINGS, f"open.{new.seat}.{new.id}", b"{}")
         await self._copy_for_items(old, new)
+        await self._list_unmerged(old, new)
         key = f"branch.{new.id}"
         value = stored.encode(new)
         may_expire = _may_expire(new)
@@ -87,7 +117,16 @@ class LandingStore:
         # The log keeps earlier values, and one of them would be the row once this has expired.
         if not new.is_open or (may_expire and not _may_expire(old)):
             await discard(self._store, LANDINGS, key, revision)
+        if old.is_unmerged and not new.is_unmerged:
+            await self._discard(f"unmerged.{old.seat}.{old.id}")
         return written
+
+    async def _list_unmerged(self, old: Landing | None, new: Landing) -> None:
+        listed = (old.unmerged, old.left_at) if old and old.is_unmerged else None
+        if new.is_unmerged and listed != (new.unmerged, new.left_at):
+            note = Unmerged(new.id, new.seat, new.left_at or new.changed_at, bool(new.left_at))
+            key = f"unmerged.{new.seat}.{new.id}"
+            await self._store.put(_WITHOUT_ITEM, key, msgspec.json.encode(note))
 
     async def _copy_for_items(self, old: Landing | None, new: Landing) -> None:
         before = set() if old is None else _ids(old)
@@ -99,7 +138,10 @@ class LandingStore:
             await self._store.put(LANDINGS, key, stored.encode(copy))
 
     async def unlist(self, seat: str, id: str) -> None:
-        if entry := await self._store.get(LANDINGS, f"open.{seat}.{id}"):
+        await self._discard(f"open.{seat}.{id}")
+
+    async def _discard(self, key: str) -> None:
+        if entry := await self._store.get(LANDINGS, key):
             await discard(self._store, LANDINGS, entry.key, entry.revision)
 
     async def unlist_all(self, seat: str) -> None:

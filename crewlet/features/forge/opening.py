@@ -134,9 +134,10 @@ def _with_pull(place: str, number: int, link: Link) -> Link:
 async def _file_item(visit: Visit) -> None:
     row = visit.row
     subject = next((one.subject for one in row.work.commits), "")
+    place = f"for {row.helps}" if row.helps else f"in {row.source.conversation}"
     new = CreateItem(
         title=(subject or row.branch)[:MAX_TITLE],
-        body=printable(f"{row.seat} did this in {row.source.conversation}.\n\n{row.answer}"),
+        body=printable(f"{row.seat} did this {place}.\n\n{row.answer}"),
         project=visit.host.company().project_of(row.seat),
         assignee=row.seat,
         state="review",
@@ -145,6 +146,8 @@ async def _file_item(visit: Visit) -> None:
     op_id = visit.board.op_id(row.source.began, row.id, row.source.step)
     if (item := await visit.board.file(new, _node(visit), op_id)) is None:
         raise Stale("its item was purged")
+    if row.helps and not row.source.is_trusted:  # the first item's limit on tools goes with it
+        await visit.forges.links.change(item.id, lambda link: replace(link, has_guest=True))
     await visit.apply(pull_inputs.Filed(Item(item.key, item.id, claim="done")))
 
 

@@ -170,7 +170,7 @@ def test_the_agents_question_holds_its_work_until_it_is_answered():
 
 def test_a_question_to_a_colleague_holds_the_work_until_the_agent_has_the_answer(monkeypatch):
     asked = {"asker": "dev", "target": "ops", "asked_in": SOURCE.conversation, "turn_id": "t"}
-    asked |= {"state": "open", "opened_at": at(0), "reply": None}
+    asked |= {"id": "a2a-1", "state": "open", "opened_at": at(0), "reply": None}
 
     async def main():
         for change, is_held in [

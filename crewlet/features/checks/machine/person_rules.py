@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.inputs import Decided, Heard, Remarked, Stale
+from crewlet.features.checks.machine.leftover_rules import with_pass
 from crewlet.features.checks.machine.row import ENDED, Comment, Hold, Landing, SetState, Wake
 from crewlet.features.checks.machine.snapshot import head_of
 from crewlet.features.checks.machine.transitions import (
@@ -34,7 +35,7 @@ def decided(row: Landing, given: Decided) -> Landing:
     row = replace(row, answered=given.run_id or row.answered)
     if verdict.answer == "expired":
         _expect_offer(row, given)
-        return _declined(row, verdict)
+        return _declined(with_pass(row), verdict)
     row = replace(row, needs_person=row.needs_person or sentences.ASKED_BEFORE)
     if verdict.answer == "yes":
         return _accepted(row, given)
@@ -89,6 +90,7 @@ def _refused(row: Landing, verdict: Verdict) -> Landing:
         row = posted(row, warning)
     if verdict.text:
         return _sent_back(row, verdict)
+    row = replace(row, unmerged="")
     if row.work.verdict == "passed" and row.state != "pushed":
         return _declined(row, verdict)
     if row.state == "approved":  # and replayed

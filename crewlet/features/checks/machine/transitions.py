@@ -46,7 +46,7 @@ def entered(row: Landing, state: State) -> Landing:
         row = owing(row, EndRequest(row.request))
     if row.open_review is not None:
         row = owing(replace(row, opinion=None), EndReview(row.open_review))
-    return replace(row, state=state, hold=None, in_turn=False, reason="")
+    return replace(row, state=state, hold=None, in_turn=False, reason="", left_at=None)
 
 
 def with_check(row: Landing, found: Finding) -> Landing:
@@ -148,7 +148,7 @@ def approved(row: Landing, reason: str = "", *, in_turn: bool) -> Landing:
     """A request with a yes stays until the merge, so that an earlier version could make it."""
     if row.request != row.answered or row.open_review:
         row = entered(row, "approved")
-    return replace(row, state="approved", hold=None, in_turn=in_turn, reason=reason)
+    return replace(row, state="approved", hold=None, in_turn=in_turn, reason=reason, left_at=None)
 
 
 def submitted(row: Landing) -> Landing:
@@ -167,7 +167,7 @@ def merged(row: Landing, found: Finding, *, in_turn: bool) -> Landing:
         by = f"Approved by {row.approved_by}." if row.approved_by else ""
         row = posted(row, with_work(by, found.text))
     starts = (*row.starts, found.head)
-    row = replace(row, needs_person="", starts=starts)
+    row = replace(row, needs_person="", starts=starts, unmerged="")
     return _shortened(settled(row, "done"))
 
 

@@ -57,7 +57,8 @@ async def ask(host: Host, row: Landing, fence: Fence | None) -> None:
 
 
 async def _title(host: Host, row: Landing) -> str:
-    items = [await read_item(host.state_logs, key, stale=True) for key in row.keys]
+    keys = filter(None, row.keys or [row.helps])
+    items = [await read_item(host.state_logs, key, stale=True) for key in keys]
     return "; ".join(f"{item.key}: {item.title}" for item in items if item is not None)
 
 

@@ -57,6 +57,8 @@ class Claims(StateGate):
         if item.state == state == "done":
             return False
         work = [one for one in await work_of(self._host, item) if one.is_unmerged]
+        if state == "done" and item.assignee == handle and self._host.is_agent_or_program(handle):
+            _refuse_over_colleagues(item.key, handle, work)
         is_own = handle in checked and is_work_of(item, handle)
         if is_own and not self._is_elsewhere(turn, item, work):
             return True
@@ -164,6 +166,16 @@ def _authors(item: Detail, work: Sequence[Work], company: Company) -> list[str]:
     assigner = company.seat(assigner_of(item))
     is_by_agent = not item.assignee or (assigner is not None and assigner.is_agent)
     return [item.assignee or "", *(one.seat for one in work if is_by_agent)]
+
+
+def _refuse_over_colleagues(key: str, handle: str, work: Sequence[Work]) -> None:
+    """Only the assignee's branch is merged, so `done` would leave another seat's behind."""
+    for one in work:
+        if one.seat != handle and one.merges and one.verdict == "passed":
+            why = f"{key} has passed work of {one.seat} on {one.branch}, which is not merged"
+            # A new assignee would go on with this seat's branch, if there is one.
+            way = f"if you have pushed nothing, assign it to {one.seat}; else set it to review"
+            raise Rejected("unchecked", f"{why}; {way}")
 
 
 def _unchecked(name: str, state: str, author: str, way: str) -> Rejected:

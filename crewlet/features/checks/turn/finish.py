@@ -11,6 +11,8 @@ from crewlet.features.checks.machine.verdict import NO_ITEM
 from crewlet.features.checks.turn.claims import can_mend, has_checkout, note_claim
 from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import item_of
+from crewlet.sources.native import TRACKER
+from crewlet.turns.context import conversation_in
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn
 
@@ -27,6 +29,12 @@ FINISH: Final = Tool(
 )
 
 
+def is_asked_on_item(turn: Turn) -> bool:
+    """Whether the turn works on a colleague's question about an item. Only a yes merges that."""
+    is_on_item = turn.work_item is not None and turn.work_item.backend == TRACKER
+    return is_on_item and bool(turn.delegation_chain) and not conversation_in(turn)
+
+
 class Finishing:
     """A tool source for the seats with `merge: auto`."""
 
@@ -37,7 +45,8 @@ class Finishing:
         spec = spec_of(turn)
         if spec is None or spec.merge != "auto":
             return ()
-        if turn.events and item_of(turn):  # `tools ls` asks with a turn that has no events
+        # `tools ls` asks with a turn that has no events.
+        if turn.events and (item_of(turn) or is_asked_on_item(turn)):
             return ()
         company = self._host.company()
         handle = turn.seat.handle

@@ -1,0 +1,20 @@
+"""Names the work that has no conversation, so that all turns of one task share that name."""
+
+from __future__ import annotations
+
+from crewlet.agents.origins import log_of_event, origin_of
+from crewlet.agents.posting import is_agent_or_program
+from crewlet.agents.services import agents_of
+from crewlet.turns.context import conversation_in
+from crewlet.turns.contract.turn import Turn
+
+
+async def continued_task(turn: Turn) -> str:
+    """Return the log of the task that a model goes on with, or ''. Raises StoreUnavailable.
+
+    It goes on after a colleague's reply or the end of a run. Other handlers begin anew."""
+    agents = agents_of(turn)
+    if agents is None or conversation_in(turn) or not is_agent_or_program(agents.company(), turn):
+        return ""
+    task = (await origin_of(agents.store, turn)).conversation
+    return "" if task == log_of_event(turn.events[0].id) else task

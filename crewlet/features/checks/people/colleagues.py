@@ -1,0 +1,62 @@
+"""Finds the questions that a seat has put to colleagues about a branch, and which are unsettled.
+
+The functions raise StoreUnavailable.
+"""
+
+from __future__ import annotations
+
+from crewlet.agents.origins import log_of_event, saved_origin
+from crewlet.features.a2a.channel import Channel
+from crewlet.features.a2a.store import ChannelStore
+from crewlet.features.checks.machine.row import Landing, Source
+from crewlet.features.feature import Host
+from crewlet.turns.inquiry import reply_id
+
+
+async def unsettled(host: Host, row: Landing) -> list[Channel]:
+    """Return the questions that are open, or whose reply the agent lacked at its last answer."""
+    asked = await _asked(host, row.seat, row.source)
+    return [one for one in asked if await _is_unsettled(host, row, one)]
+
+
+async def checkouts_of_task(host: Host, seat: str, task: str) -> set[str]:
+    """Return the conversations that name them. Up to 0.7.0, each reply got a checkout."""
+    asked = await _asked(host, seat, Source(conversation=task))
+    return {task, *(log_of_event(reply_id(one.id)) for one in asked)}
+
+
+async def continues(host: Host, seat: str, cause: str, source: Source) -> bool:
+    """Whether a channel or a suspended turn, which has no conversation, is of the source's task."""
+    if not source.conversation.startswith(log_of_event("")):
+        return False
+    origin = await saved_origin(host.store, seat, cause)
+    return origin is not None and origin.conversation == source.conversation
+
+
+def came_during(channel: Channel, source: Source) -> bool:
+    """Whether the reply is later than the start of the turn that has answered for the branch."""
+    return (channel.reply.at if channel.reply else channel.opened_at) > source.began
+
+
+async def _asked(host: Host, seat: str, source: Source) -> list[Channel]:
+    channels = (stored.channel for stored in await ChannelStore(host.store).all())
+    return [one for one in channels if one.asker == seat and await _is_about(host, one, source)]
+
+
+async def _is_about(host: Host, channel: Channel, source: Source) -> bool:
+    if channel.asked_in == source.conversation or channel.turn_id == source.origin.turn_id:
+        return True
+    return not channel.asked_in and await continues(host, channel.asker, channel.id, source)
+
+
+async def _is_unsettled(host: Host, row: Landing, channel: Channel) -> bool:
+    source = row.source
+    if channel.id in source.given_up:
+        return False
+    if channel.state == "open" or came_during(channel, source):
+        return True
+    if channel.reply is None or not host.is_agent_or_program(row.seat):
+        return False
+    # Each reply gets a turn of its own, so an earlier one may wait behind the turn that answered.
+    reply = reply_id(channel.id)
+    return reply not in source.origin.triggers and not await host.ledger.has(row.seat, reply)
