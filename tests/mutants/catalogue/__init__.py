@@ -8,6 +8,7 @@ from tests.mutants.catalogue import (
     approvals,
     artifacts,
     batch,
+    branches,
     calls,
     checks,
     comments,
@@ -137,6 +138,7 @@ TIERS = (
     power,
     checks,
     landings,
+    branches,
     forge,
     pull_queue,
 )

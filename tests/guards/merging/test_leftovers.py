@@ -1,0 +1,185 @@
+"""Passed work that no item looks after: its rules, its holds and its row in the report."""
+
+from asyncio import sleep
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+from msgspec.structs import replace
+
+from actors.system import run_virtual
+from crewlet.agents.origins import Origin as Saved
+from crewlet.features.a2a.store import ChannelStore
+from crewlet.features.checks.machine import inputs, leftover_rules, sentences
+from crewlet.features.checks.machine.row import Source
+from crewlet.features.checks.machine.rules import step
+from crewlet.features.checks.people import colleagues
+from crewlet.features.report import branches
+from crewlet.turns.inquiry import reply_id
+from crewlet.turns.runs.state_machine import Origin
+from tests.checks.exploration import HOLD, ITEM, SOURCE, START, decided, finding, work
+from tests.checks.test_keeper import in_shop, keeper_of
+from tests.guards.merging.rows import (
+    APPROVED,
+    FAILED,
+    PASS,
+    PASSED,
+    PUSHED,
+    SUBMITTED,
+    UNCLAIMED,
+    at,
+    expect,
+    expect_stale,
+)
+
+TASK = Source(origin=Origin(turn_id="t"), conversation="event:1", began=at(10))
+ASKED = replace(SOURCE, origin=replace(SOURCE.origin, chain=("lead",)), is_trusted=True)
+ALONE = replace(PUSHED, items=(), claim="", source=TASK)
+
+
+def after(row, *given):
+    for one in given:
+        row = replace(step(row, one), effects=())
+    return row
+
+
+def passes(merge="auto", hold=None):
+    return inputs.Passed(PASS, merge, in_turn=True, hold=hold)
+
+
+OFFERED = after(ALONE, passes())
+HELD = after(ALONE, passes(hold=HOLD))
+EXPIRED = after(OFFERED, decided(OFFERED, "expired"))
+OVERTAKEN = after(HELD, inputs.Pushed(work("b")))
+ASIDE = after(replace(UNCLAIMED, is_aside=True, state="withdrawn"), passes())
+LEFT = inputs.LeftOver(at(50))
+
+
+@pytest.mark.certifies(1945)
+def test_a_pass_is_remembered_until_it_is_merged_refused_or_taken_back():
+    sent_back = after(OFFERED, decided(OFFERED, "no", "Add VAT"))
+    of_a_release = after(replace(OFFERED, unmerged=""), decided(OFFERED, "expired"))
+    for row in (OFFERED, HELD, EXPIRED, OVERTAKEN, ASIDE, sent_back, of_a_release):
+        expect(row, is_unmerged=True, unmerged="a")
+    for row, given in [
+        (ALONE, passes("off")),
+        (PUSHED, passes("ask")),
+        (OFFERED, decided(OFFERED, "no")),
+        (OFFERED, inputs.Merged(finding("merged", "a"))),
+        (OVERTAKEN, inputs.Unchanged(finding("unchanged", "b"), "auto")),
+        (after(EXPIRED, LEFT), inputs.Cleared()),
+    ]:
+        expect(step(row, given), unmerged="", left_at=None)
+
+
+@pytest.mark.certifies(1945)
+def test_work_rests_if_only_a_turn_would_move_it():
+    resting = (EXPIRED, OVERTAKEN, ASIDE, FAILED, replace(APPROVED, in_turn=True))
+    moving = (OFFERED, HELD, APPROVED, SUBMITTED, step(OFFERED, decided(OFFERED, "expired")))
+    assert tuple(filter(leftover_rules.is_at_rest, (*resting, *moving))) == resting
+    for given in (decided(EXPIRED, "yes"), inputs.Pushed(work("b"))):
+        expect(after(EXPIRED, LEFT, given), left_at=None)
+
+
+@pytest.mark.certifies(1943)
+def test_help_on_an_item_is_offered_and_no_claim_merges_it():
+    answer = inputs.Answered(source=ASKED, base="main", claim="new", offers_help=True)
+    row = after(ALONE, answer, passes())
+    expect(row, state="waiting", helps="ENG-1", source__is_trusted=True, needs_claim=False)
+    expect(step(ALONE, replace(answer, has_guest=True)), source__is_trusted=False)
+    in_a_chat = replace(ASKED, origin=replace(ASKED.origin, conversation_identity="chat:a"))
+    for other in ({"offers_help": False}, {"source": SOURCE}, {"source": in_a_chat}):
+        expect(after(ALONE, replace(answer, **other), passes()), state="passed", helps="")
+    expect(step(ALONE, replace(answer, items=(ITEM,))), helps="")
+    expect(step(START, answer), helps="")
+
+
+@pytest.mark.certifies(1946)
+def test_stranded_work_needs_a_yes_from_then_on():
+    row = after(HELD, inputs.Stranded(("a2a-1",)))
+    expect(row, state="waiting", check__obstacle=sentences.STRANDED, source__given_up=("a2a-1",))
+    claim = inputs.Answered(source=TASK, base="main", claim="new")
+    expect(after(row, claim, passes()), state="waiting")
+    old = replace(after(replace(ALONE, source=ASKED), passes()), unmerged="")
+    expect(step(old, inputs.Overlooked()), unmerged="a")
+    expect(step(old, inputs.Stranded(())), state="waiting", helps="ENG-1")
+    for other in (after(ALONE, passes("off")), PASSED, ALONE, replace(OFFERED, unmerged="")):
+        expect(step(other, inputs.Overlooked()), unmerged="")
+    for other in (OFFERED, replace(HELD, work=ALONE.work), replace(HELD, work=FAILED.work)):
+        expect_stale(other, inputs.Stranded(()))
+
+
+@pytest.mark.certifies(1941)
+@pytest.mark.parametrize(
+    ("facts", "holds"),
+    [
+        ({}, True),
+        ({"in_ledger": True}, False),
+        ({"in_ledger": True, "replied": 11}, True),
+        ({"triggers": (reply_id("c"),)}, False),
+        ({"given_up": ("c",), "replied": 11}, False),
+        ({"has_model": False}, False),
+        ({"saved": Saved("event:2")}, False),
+        ({"saved": None}, False),
+        ({"conversation": "chat:a", "saved": Saved("chat:a")}, False),
+    ],
+)
+def test_a_reply_to_an_earlier_turn_holds_until_a_turn_has_had_it(monkeypatch, facts, holds):
+    reply = SimpleNamespace(at=at(facts.get("replied", 5)))
+    channel = {"id": "c", "asker": "dev", "asked_in": "", "turn_id": "first", "state": "closed"}
+    stored = SimpleNamespace(channel=SimpleNamespace(**channel, reply=reply))
+    monkeypatch.setattr(ChannelStore, "all", AsyncMock(return_value=[stored]))
+    saved = AsyncMock(return_value=facts.get("saved", Saved("event:1")))
+    monkeypatch.setattr(colleagues, "saved_origin", saved)
+    host = SimpleNamespace(
+        store=None,
+        is_agent_or_program=lambda seat: facts.get("has_model", True),
+        ledger=SimpleNamespace(has=AsyncMock(return_value="in_ledger" in facts)),
+    )
+    source = replace(
+        TASK,
+        origin=replace(TASK.origin, triggers=facts.get("triggers", ())),
+        conversation=facts.get("conversation", "event:1"),
+        given_up=facts.get("given_up", ()),
+    )
+
+    async def main():
+        assert bool(await colleagues.unsettled(host, replace(ALONE, source=source))) == holds
+
+    run_virtual(main)
+
+
+def test_a_row_says_why_the_branch_is_left_and_what_to_do():
+    skipped = replace(EXPIRED, work=replace(EXPIRED.work, check=replace(PASS, skipped=True)))
+    for row, words, command in [
+        (OVERTAKEN, "passed its check at a, and is not merged: its task has", "turn show t"),
+        (EXPIRED, "its request has expired", f"approve {OFFERED.request}"),
+        (skipped, "was not checked", f"approve {OFFERED.request}"),
+        (ASIDE, "ENG-1 was finished without it", "work show ENG-1"),
+    ]:
+        assert branches.need_of(row, has_seat=True) is None
+        need = branches.need_of(after(row, LEFT), has_seat=True)
+        assert words in need.text and need.command == f"crewlet {command}"
+        assert "was removed" in branches.need_of(row, has_seat=False).text
+    assert not any(branches.need_of(row, has_seat=False) for row in (OFFERED, ALONE))
+
+
+@pytest.mark.certifies(1945)
+def test_the_report_has_the_newest_branches_of_its_period(monkeypatch):
+    monkeypatch.setattr(branches, "MAX_BRANCHES", 2)
+
+    async def test(team):
+        keeper = keeper_of(team)
+        times = []
+        for name in "xyz":
+            await sleep(1)
+            times.append(keeper.host.clock.now())
+            row = replace(OVERTAKEN, work=replace(OVERTAKEN.work, branch=name))
+            await keeper.apply(row, inputs.LeftOver(times[-1]))
+        older, newest = await branches.unmerged_branches(keeper.host, times[0])
+        assert older.text.startswith("y ") and older.text.endswith("older, not listed: 1")
+        assert await branches.unmerged_branches(keeper.host, times[2]) == [newest]
+        await keeper.apply(row, inputs.Cleared())
+        assert len(await keeper.store.unmerged()) == len(keeper.unmerged) == 2
+
+    in_shop(test)
