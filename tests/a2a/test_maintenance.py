@@ -19,6 +19,8 @@ from crewlet.features.a2a import events as wakes
 from crewlet.features.a2a.channel import Channel, ChannelReply, Owed, Told
 from crewlet.features.a2a.feature import A2AService
 from crewlet.turns.hooks import CompletedTurn
+from crewlet.turns.runs.state_machine import Origin, Run, RunState
+from crewlet.turns.runs.store import RunStore
 from tests.a2a.test_channel import OPEN
 from tests.inbound.inbound_bench import START, Bench, on_a_bench, received
 
@@ -47,6 +49,7 @@ class Fixture:
     def __init__(self, bench: Bench, **stream: int) -> None:
         self.bench, self.clock = bench, ManualClock()
         self.company: Company = parse_company(COMPANY)
+        self.paused = False
         host = SimpleNamespace(
             company=lambda: self.company,
             settings=NodeSettings(stream=StreamSettings(**stream)),
@@ -55,12 +58,16 @@ class Fixture:
             queue=bench.queue,
             ledger=bench.ledger,
             clock=self.clock,
+            is_paused=self.is_paused,
         )
         self.colleagues = A2AService(host)
         self.channels = self.colleagues.channels
         self.session = Session()
         self.session.valid_until = self.session.start_until = 1.0
         self.lease = SeatLease(Fence("worker:channels", 1, 1), self.session, 0)
+
+    async def is_paused(self, handle: str) -> bool:
+        return self.paused
 
     async def opened(self, id: str = OPEN.id) -> Channel:
         channel = Channel(
@@ -224,5 +231,49 @@ def test_one_closer_wins_and_the_sweep_publishes_the_missing_event() -> None:
         await fixture.sweep()
         await fixture.sweep()
         assert len(await fixture.bench.recorded(types.A2A_CHANNEL_CLOSED)) == 1
+
+    with_fixture(play)
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(219, 1984)
+@pytest.mark.parametrize(
+    ("ahead", "is_sent", "paused", "hours"),
+    [(1, True, False, 24), (101, True, False, 24), (1, True, True, 1), (1, False, False, 1)],
+    ids=["queued", "behind what can be read", "paused", "lost"],
+)
+def test_a_question_in_the_mailbox_has_a_day(ahead, is_sent, paused, hours) -> None:
+    async def play(fixture: Fixture) -> None:
+        channel = await fixture.opened()
+        others = [Event.new("other", at=START, trace=Trace.root()) for _ in range(ahead)]
+        for event in others + [wakes.request(channel)] * is_sent:
+            await fixture.bench.queue.publish(topics.inbox("qa"), event)
+        fixture.paused = paused
+        fixture.clock.at += timedelta(hours=hours, seconds=-1)
+        await fixture.sweep()
+        assert await fixture.state() == "open"
+        fixture.clock.at += timedelta(seconds=1)
+        await fixture.sweep()
+        (notice,) = await fixture.mail()
+        assert {1: "for an hour", 24: "for a day"}[hours] in notice.value("text", str, "")
+
+    with_fixture(play)
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(1985)
+@pytest.mark.parametrize("state", [RunState.ASKING, RunState.RUNNING])
+def test_the_asker_is_told_of_a_seat_that_was_removed_while_it_waited(state) -> None:
+    async def play(fixture: Fixture) -> None:
+        origin = Origin(turn_id="t", triggers=(wakes.request_id((await fixture.opened()).id),))
+        run = Run(handle="qa", run_id="r", origin=origin, opened_at=START, state=state)
+        await RunStore(fixture.bench.client.store).create(run)
+        fixture.clock.at += timedelta(hours=2)
+        await fixture.sweep()
+        assert await fixture.state() == "open"
+        fixture.company = parse_company(COMPANY.replace(", {name: Qa, handle: qa}", ""))
+        await fixture.sweep()
+        (notice,) = await fixture.mail()
+        assert "qa is no seat of this company any more" in notice.value("text", str, "")
 
     with_fixture(play)

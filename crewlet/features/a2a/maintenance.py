@@ -22,10 +22,19 @@ from crewlet.broker.coordination.store import CHANNELS, Entry, Watch
 from crewlet.broker.port import Subscription
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.events import types
+from crewlet.features.a2a.backlog import Backlog, backlog_of
 from crewlet.features.a2a.channel import ChannelReply, Owed
 from crewlet.features.a2a.closing import format_error
 from crewlet.features.a2a.events import request_id
-from crewlet.features.a2a.maintenance_rules import LATE_S, LATE_TRIES, SWEEP_S, Facts, GiveUp, due
+from crewlet.features.a2a.maintenance_rules import (
+    IDLE,
+    LATE_S,
+    LATE_TRIES,
+    SWEEP_S,
+    Facts,
+    GiveUp,
+    due,
+)
 from crewlet.features.a2a.replies import ReplyOutbox
 from crewlet.features.a2a.store import ChannelStore, StoredChannel
 from crewlet.features.feature import Host
@@ -86,6 +95,7 @@ class ChannelMaintenance:
     """Sweeps the channels. `run` is a singleton."""
 
     def __init__(self, host: Host, channels: ChannelStore, answering: ReplyOutbox) -> None:
+        self._host = host
         self._company = host.company
         self._broker = host.broker
         self._clock = host.clock
@@ -133,11 +143,13 @@ class ChannelMaintenance:
         else:
             stored = [one for id in only if (one := await self._channels.get(id)) is not None]
         waiting = any(one.channel.closed_at is None for one in stored)
+        # First, because a turn writes its run or inquiry before its message leaves the mailbox.
+        backlogs = await self._backlogs(stored)
         dead = await self._dead() if waiting else {}
         worked = await self._worked() if waiting else {}
         for one in stored:
             try:
-                facts = await self._facts(one, dead, worked)
+                facts = await self._facts(one, dead, worked, backlogs)
                 if not lease.may_start(self._clock.monotonic()):
                     return  # another node may be the singleton by now
                 await self._maintain(one, facts)
@@ -159,7 +171,11 @@ class ChannelMaintenance:
                     await self._answering.go_on(given_up)
 
     async def _facts(
-        self, stored: StoredChannel, dead: Mapping[str, str], worked: Mapping[str, datetime]
+        self,
+        stored: StoredChannel,
+        dead: Mapping[str, str],
+        worked: Mapping[str, datetime],
+        backlogs: Mapping[str, Backlog],
     ) -> Facts:
         channel = stored.channel
         now = self._clock.now()
@@ -180,7 +196,15 @@ class ChannelMaintenance:
             dead=next((dead[id] for id in needed if id in dead), None),
             gone=seat is None or not seat.is_agent,
             worked_until=max(active, default=None),
+            is_queued=backlogs.get(channel.target, Backlog(is_partial=True)).may_have(needed),
         )
+
+    async def _backlogs(self, stored: Sequence[StoredChannel]) -> dict[str, Backlog]:
+        """Only of the seats that have a question which is old enough to expire."""
+        now = self._clock.now()
+        waiting = (one.channel for one in stored if one.channel.closed_at is None)
+        targets = {one.target for one in waiting if now - one.quiet_since >= IDLE}
+        return {handle: await backlog_of(self._host, handle) for handle in sorted(targets)}
 
     async def _worked(self) -> dict[str, datetime]:
         """For each question that a turn suspended on, the last time at which its run was active."""

@@ -12,6 +12,9 @@ from crewlet.features.a2a.channel import Channel
 IDLE: Final = timedelta(hours=1)
 """A channel expires after this long without activity: twice the longest a turn can run."""
 
+QUEUED: Final = timedelta(hours=24)
+"""The limit in place of IDLE while the answer waits for its turn, as behind a night of items."""
+
 KEPT: Final = timedelta(days=7)
 """The default time for which a closed channel is kept, to refuse a late reply with the reason."""
 
@@ -26,7 +29,7 @@ SWEEP_S: Final = 900.0
 """The time between sweeps, and so the longest delay in closing a channel."""
 
 GONE: Final = timedelta(seconds=SWEEP_S)
-"""How long a channel must be idle before a missing target seat ends it. A node that is behind the
+"""How old a question must be before a missing target seat ends it. A node that is behind the
 active revision catches up much sooner."""
 
 
@@ -36,6 +39,7 @@ class Facts(Struct, frozen=True):
     `completed`: the answering turn is in the ledger. `dead`: why the question, or a reply that its
     answer waits for, became a dead letter. `gone`: the target seat has left the company.
     `worked_until`: when the target last had a long run or an open question of its own for it.
+    `is_queued`: the target is not paused, and its mailbox has a message that the answer needs.
     """
 
     now: datetime
@@ -43,6 +47,7 @@ class Facts(Struct, frozen=True):
     dead: str | None = None
     gone: bool = False
     worked_until: datetime | None = None
+    is_queued: bool = False
 
     def quiet(self, channel: Channel) -> timedelta:
         """The time since the last activity on the channel or in its long run."""
@@ -74,11 +79,12 @@ def due(channel: Channel, facts: Facts, kept: timedelta = KEPT) -> Due:
 def _give_up_reason(channel: Channel, facts: Facts) -> str:
     """Why no answer will come, as a sentence for the asker; empty if one may still come."""
     target = channel.target
-    quiet = facts.quiet(channel)
     if facts.dead is not None:
         return f"{target} could not work the question, and it became a dead letter: {facts.dead}."
-    if facts.gone and quiet >= GONE:
+    # A removed seat's runs and questions stay open, but no turn of it will hear their end.
+    if facts.gone and facts.now - channel.quiet_since >= GONE:
         return f"{target} is no seat of this company any more."
-    if quiet >= IDLE:
-        return f"{target} has not answered for an hour, and its answer is not waited for any more."
+    limit, words = (QUEUED, "a day") if facts.is_queued else (IDLE, "an hour")
+    if facts.quiet(channel) >= limit:
+        return f"{target} has not answered for {words}, and its answer is not waited for any more."
     return ""
