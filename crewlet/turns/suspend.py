@@ -17,7 +17,7 @@ from actors.fleet.lease import Fenced
 from actors.retry import retry_until_answered
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import StoreUnavailable
-from crewlet.turns.context import conversation_in, fence_of
+from crewlet.turns.context import conversation_in, fence_of, is_for_chat
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.events import triggers_of
@@ -48,6 +48,7 @@ def run_origin(turn: Turn, node_id: str, agent_id: str, triggers: tuple[str, ...
         depth=turn.delegation_depth,
         chain=turn.delegation_chain,
         work_item=turn.work_item,
+        for_chat=is_for_chat(turn),
     )
 
 

@@ -77,7 +77,7 @@ class Office(ScriptedModel):
     def node(self):
         return next(iter(self.nodes))
 
-    async def verb(self, verb, **args):
+    async def verb(self, verb, /, **args):
         return await Operated(self.node).ask(verb, **args)
 
     async def start(self):

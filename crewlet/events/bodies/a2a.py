@@ -14,7 +14,7 @@ from crewlet.events.event_type import Body, event_type
 class A2ARequest(Body, frozen=True, kw_only=True):
     """A question in the inbox of the asked seat. The final text of its turn is the answer.
 
-    `work_item` is the work item of the asking turn.
+    `work_item` is the work item of the asking turn. With `for_chat`, a chat waits for the answer.
     """
 
     channel_id: str
@@ -22,6 +22,7 @@ class A2ARequest(Body, frozen=True, kw_only=True):
     recipient: str
     text: str
     work_item: WorkItem | UnsetType = UNSET
+    for_chat: bool | UnsetType = UNSET
 
 
 @event_type(
@@ -33,7 +34,7 @@ class A2AMessage(Body, frozen=True, kw_only=True):
     """The answer in the inbox of the asking seat or, if `failed`, the reason why none will come.
 
     A failure has no sender. `question` and `asked_in` (the asking turn's conversation) give
-    context, because the seat may have run other turns since.
+    context, because the seat may have run other turns since. `for_chat` is the question's.
     """
 
     channel_id: str
@@ -45,6 +46,7 @@ class A2AMessage(Body, frozen=True, kw_only=True):
     asked_in: str = ""
     failed: bool = False
     work_item: WorkItem | UnsetType = UNSET
+    for_chat: bool | UnsetType = UNSET
 
 
 @event_type("a2a_channel_opened", "a2a")

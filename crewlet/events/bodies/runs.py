@@ -83,6 +83,7 @@ class RunEnded(_OfRun, frozen=True, kw_only=True):
     turn instead, and names up to 50 `commits` and 200 changed `files`. If a person has ended
     a request with a reason or an answer, `words` has that text and `words_by` the person.
     If work goes back, `advice` repeats the end of `text` in which the node says what to do.
+    With `for_chat`, a chat waits for the resumed turn.
     """
 
     text: str
@@ -95,6 +96,7 @@ class RunEnded(_OfRun, frozen=True, kw_only=True):
     words: str | UnsetType = UNSET
     words_by: str | UnsetType = UNSET
     advice: str | UnsetType = UNSET
+    for_chat: bool | UnsetType = UNSET
 
 
 @event_type("sandbox_access_refused", "system", "{who} was refused the {kind} {target}: {fix}")

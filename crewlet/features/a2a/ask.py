@@ -13,6 +13,7 @@ import structlog
 from actors.failpoints import reached
 from actors.ports import NoMailbox
 from crewlet import topics
+from crewlet.broker.queue.decode import CHATS
 from crewlet.company import Company, Seat
 from crewlet.errors import AskRefused
 from crewlet.events import Event
@@ -88,6 +89,7 @@ class AskService:
             work_key=asker.work_key,
             asked_in=asker.conversation,
             work_item=asker.work_item,
+            for_chat=asker.for_chat or asker.conversation.startswith(CHATS),
         )
         channel, is_new = await self._channels.open(wanted)
         reached("after_channel_opened")

@@ -90,6 +90,7 @@ def request(channel: Channel) -> Event:
         recipient=channel.target,
         text=channel.brief,
         work_item=channel.work_item or UNSET,
+        for_chat=channel.for_chat or UNSET,
     )
     return Event.new(
         types.A2A_REQUEST,
@@ -119,6 +120,7 @@ def message(channel: Channel) -> Event:
         asked_in=channel.asked_in,
         failed=not reply.by,
         work_item=channel.work_item or UNSET,
+        for_chat=channel.for_chat or UNSET,
     )
     return Event.new(
         types.A2A_MESSAGE,
