@@ -37,10 +37,24 @@ class Get(OneItem, kw_only=True):
     ] = ""
 
 
+class Find(ListItems, kw_only=True):
+    order: Annotated[
+        Literal["priority", "newest", "changed"] | None,
+        Meta(description="Default: `changed` (latest first) for closed items, else `priority`."),
+    ] = None  # type: ignore[assignment]
+
+
 class WholeText(Struct, frozen=True):
     key: str
     text: str
     next_offset: int | None
+
+
+async def find(access: Access, args: Find) -> Answer[Any]:
+    """Closed items pile up, and a model often reads only the first page."""
+    is_closed = args.state in ("closed", "done", "dropped")
+    order = args.order or ("changed" if is_closed else "priority")
+    return await operations.list_items(access, replace(args, order=order))
 
 
 async def get(access: Access, args: Get) -> Answer[Any]:
@@ -80,9 +94,12 @@ _KEY: Final = "The item's key"
 TOOLS: Final = (
     DomainTool(
         name="work_list",
-        description="List open tracker items, or search all. Also takes: state, unassigned, after.",
-        args=ListItems,
-        run=operations.list_items,
+        description=(
+            "List open tracker items, or search all. Also takes: state (done lists the latest "
+            "first), unassigned, after (a list's `next`)."
+        ),
+        args=Find,
+        run=find,
         offers={"text": "Words to find", "assignee": "A handle"},
         area="project",
     ),
