@@ -13,4 +13,4 @@ def test_a_model_that_has_asked_reads_the_line_above_the_answer():
         asks = running.task(shop.call("a2a_ask", handle="dev", brief=fix))
         running.call("send", handle="lead", text=asks)
         heard = running.wait(lambda: [one for one in running.requests[asks] if "pushed it." in one])
-    assert "`no change`\n\nI have pushed it." in heard[0]
+    assert "`no change in the repository`\n\nI have pushed it." in heard[0]

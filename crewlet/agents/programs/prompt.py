@@ -13,6 +13,7 @@ from crewlet.agents.log import ConversationLog
 from crewlet.agents.log_store import digest_of
 from crewlet.agents.mcp_server.turn_tools import DecidedCall
 from crewlet.agents.prompt import TRUST, fenced, note_text, system_text
+from crewlet.turns.context import is_in_chat
 from crewlet.turns.contract.turn import Note, Turn
 
 HOW: Final = f"""\
@@ -23,6 +24,8 @@ your turn and is its answer, and nothing goes on after it."""
 NOT_POSTED: Final = """\
 The answer is recorded, and sent to a colleague who asked you. People outside see only what you \
 write with a tool."""
+
+IN_CHAT: Final = "The answer is shown in this chat."
 
 BEFORE: Final = "Earlier turns in this conversation, oldest first:"
 NOW: Final = "This turn:"
@@ -48,7 +51,8 @@ call's outcome is unknown, check with a reading tool or ask a person before you 
 
 
 def role_text(turn: Turn, system: str, *, posted: bool, workspace: bool) -> str:
-    how = [HOW, POSTED if posted else NOT_POSTED, *([IN_WORKSPACE] if workspace else [])]
+    unposted = IN_CHAT if is_in_chat(turn) else NOT_POSTED
+    how = [HOW, POSTED if posted else unposted, *([IN_WORKSPACE] if workspace else [])]
     return system_text(turn, system, turn.colleagues(), "\n".join(how))
 
 

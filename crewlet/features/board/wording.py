@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from msgspec.structs import replace
+
 from crewlet.agents.prompt import fenced
 from crewlet.features.board.rules import Rules, sentence_of
+from crewlet.features.checks.machine.hint import NOT_YET, without_hint
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.results import CommentView, Detail
 from crewlet.features.tracker.schema import time_text
@@ -72,8 +75,14 @@ def result_of(part: Detail) -> str:
     last = [one for one in part.comments if one.number >= first]
     # The node posts an agent's notices under its name, without a turn.
     said = [one for one in last if one.turn or one.by != part.assignee or not turns]
+    # What would have merged the part is out of date, now that it is closed.
+    said = [replace(one, text=without_hint(one.text)) for one in said if not _is_hint(one)]
     texts = [f"On {part.key}, {one.by} wrote:\n{_quotation(one)}" for one in said[-MAX_RESULT:]]
     return "\n\n".join(texts) or f"{part.key} has no comment with a result."
+
+
+def _is_hint(comment: CommentView) -> bool:
+    return not comment.turn and comment.text.startswith(NOT_YET)
 
 
 def parts_of(item: Detail) -> str:

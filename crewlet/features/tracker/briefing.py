@@ -16,13 +16,13 @@ def item_told(company: Company, turn: Turn, people: Sequence[str] = ()) -> Told:
     source, _, key = turn.conversation.conversation_identity.partition(":")
     if source != TRACKER or company.work_tools.get(handle) in ("read", "none"):
         return Told()
-    text = "" if state_of(turn).reviews else _task(turn, key)
+    text = "" if state_of(turn).reviews else _task(company, turn, key)
     if people := people or company.approvers_of(handle):
         text += f' To ask a person, call `work_comment` with ask "{people[0]}", and end your turn.'
     return Told(text.lstrip())
 
 
-def _task(turn: Turn, key: str) -> str:
+def _task(company: Company, turn: Turn, key: str) -> str:
     reasons = {event.metadata.get("reason") for event in turn.events}
     are_parts = [PART in event.metadata for event in turn.events]
     if any(are_parts) and UNBLOCKED in reasons:
@@ -43,4 +43,9 @@ def _task(turn: Turn, key: str) -> str:
             f' To split it, file parts with parent "{key}" and an assignee, and leave it open: '
             "each part wakes you here when it closes."
         )
+        if any(one.check and one.merges for one in company.workspaces.values()):
+            text += (
+                " File parts for changes, and ask for findings with `a2a_ask`: a developer's part "
+                "that changes no file waits for a person."
+            )
     return text

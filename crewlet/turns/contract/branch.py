@@ -71,6 +71,11 @@ class Branch(Struct, frozen=True, kw_only=True):
         return "; ".join(parts) or NO_CHANGE
 
 
+def with_subject(line: str) -> str:
+    """For a reader who may not know that the seat has a checkout."""
+    return f"{NO_CHANGE} in the repository" if line == NO_CHANGE else line
+
+
 def listed(things: Sequence[object], limit: int = NAMED_FILES) -> str:
     more = f" and {len(things) - limit} more" if len(things) > limit else ""
     return ", ".join(map(str, things[:limit])) + more

@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 
 FINISHED: Final = ("review", "done")
 
+WITHOUT_CHANGE: Final = " If no file has changed and no part is done, a person must accept it."
+
 
 class Claims(StateGate):
     def __init__(self, host: Host) -> None:
@@ -109,11 +111,12 @@ class Claims(StateGate):
         await note_claim(self._host, turn, key, state)
         if state is None:
             return ""
+        may_wait = spec.merge != "off" and state == "done"
         return (
             f"Noted: {key} moves on once you have answered and your work has passed "
             f"{named(spec.check)}. Push what is not pushed yet. Give the result as your answer, "
             "because this call posts no comment."
-        )
+        ) + (WITHOUT_CHANGE if may_wait else "")
 
 
 def step_of(log: ConversationLog) -> str:
