@@ -79,7 +79,7 @@ class Verbs(Completer):
         self, document: Document, complete_event: CompleteEvent
     ) -> Iterator[Completion]:
         for word, about, prefix in self.proposals(document.text_before_cursor):
-            yield Completion(word, start_position=-len(prefix), display_meta=about)
+            yield Completion(f"{word} ", -len(prefix), display=word, display_meta=about)
 
     def proposals(self, text: str) -> Iterator[tuple[str, str, str]]:
         """Yield each candidate word with its description and the prefix already typed."""

@@ -124,7 +124,7 @@ def test_tab_completes_verbs_and_the_seats_of_the_node(terminal: Callable[..., T
     shell = terminal()
     shell.line("seat qui" + TAB)
     shell.until("esce")
-    shell.type(" o" + TAB)
+    shell.type("o" + TAB)
     shell.until("ps")
     shell.type("\r")
     shell.until("`crewlet seat unquiesce ops`")
