@@ -73,7 +73,7 @@ async def open_requests(
 ) -> list[Todo]:
     """Questions come first, the oldest first; then features' rows and the newest dead letters."""
     asking = [run for run in await runs.all() if run.state is RunState.ASKING]
-    rows = [_question(run) for run in asking if not is_repeat(run, asking)]
+    rows = [request_row(run) for run in asking if not is_repeat(run, asking)]
     rows.sort(key=lambda row: row.since)
     for waiting in added:
         rows += await waiting()
@@ -96,7 +96,7 @@ def failure_row(letter: DeadLetter) -> Todo:
     )
 
 
-def _question(run: Run) -> Todo:
+def request_row(run: Run) -> Todo:
     request = run.request
     question = run.question
     return Todo(

@@ -122,6 +122,7 @@ def _arguments_of_reads(shop, began, sent, dead):
         "history.find history.turn turn.transcript": {"id": turn["turn_id"]},
         "history.trace": {"id": turn["trace_id"]},
         "iam.show": {"login": "ada"},
+        "seat.requests": {"handle": "qa", "conversation": "chat:none"},
         "inbox.peek seat.waiting why": {"handle": "qa"},
         "lesson.show": dev | {"key": "tone"},
         "page.diff page.history page.show": {"page": "docs/Deploys"},

@@ -14,7 +14,7 @@ VERBS = [
     ("viewer", True, "lease.ls lesson.stats node.ls ps report retention.status run.ls run.show"),
     ("viewer", True, "page.diff page.history page.ls page.search page.show page.spaces"),
     ("viewer", True, "schedule.ls search.status seat.show seat.waiting seats skill.ls skill.show"),
-    ("viewer", True, "answer status todo token.ls why"),
+    ("viewer", True, "answer seat.requests status todo token.ls why"),
     ("viewer", True, "work.changes work.history work.load work.ls work.projects work.show"),
     ("viewer", False, "iam.ls iam.show token.create token.revoke"),
     ("operator", False, "artifact.publish artifact.purge artifact.revoke artifact.set"),

@@ -37,6 +37,7 @@ GOOD: dict[str, dict[str, object]] = {
     "channel.show": {"channel": "a2a-0123456789ab"},
     "ask": {"handle": "ops", "brief": "a secret thing", "turn": "turn-0"},
     "seat.show": {"handle": "dev"},
+    "seat.requests": {"handle": "dev", "conversation": "chat:c"},
     "seat.waiting": {"handle": "dev"},
     "seat.hold": {"handle": "dev", "reason": "a secret thing"},
     "seat.release": {"handle": "dev", "reason": "a secret thing"},

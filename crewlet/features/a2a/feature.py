@@ -10,6 +10,7 @@ from msgspec import Struct
 from actors.admin import Caller, Refused
 from crewlet.errors import AskRefused
 from crewlet.features.a2a.ask import AskService
+from crewlet.features.a2a.awaited import AwaitedRequest, awaited_requests
 from crewlet.features.a2a.channel import Channel
 from crewlet.features.a2a.closing import ChannelCloser
 from crewlet.features.a2a.maintenance import ChannelMaintenance
@@ -60,6 +61,14 @@ class Ask(Struct, frozen=True, forbid_unknown_fields=True):
     turn: str
 
 
+class OfWork(Struct, frozen=True, forbid_unknown_fields=True):
+    """Either the key of a `conversation`, such as `chat:pricing`, or the `event_id` of a task."""
+
+    handle: str
+    conversation: str = ""
+    event_id: str = ""
+
+
 VERBS: Final = Verbs[Host]()
 
 
@@ -86,6 +95,21 @@ async def show(host: Host, args: One, caller: Caller) -> Rows:
     more = msgspec.to_builtins(channel)
     hidden = ("reply", "trace", "state", "asker", "target")
     yield {**_row(host, channel), **{k: v for k, v in more.items() if k not in hidden}}
+
+
+@VERBS.add(
+    "seat.requests",
+    OfWork,
+    route="GET /seats/{handle}/requests",
+    about="The requests to people that a conversation or a task waits on, also colleagues'",
+    row=AwaitedRequest,
+)
+async def requests(host: Host, args: OfWork, caller: Caller) -> Rows:
+    agent_of(host.company(), args.handle)
+    if bool(args.conversation) == bool(args.event_id):
+        raise Refused("bad_args", "give either `conversation` or `event_id`", exit=2)
+    for row in await awaited_requests(host, args.handle, args.conversation, args.event_id):
+        yield row
 
 
 @VERBS.add("ask", Ask, as_turn=lambda args: args.turn)

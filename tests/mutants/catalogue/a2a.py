@@ -7,10 +7,13 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from crewlet.broker.queue import decode
 from crewlet.features.a2a import ask as asking
+from crewlet.features.a2a import awaited, maintenance_rules
 from crewlet.features.a2a.channel import TRANSITIONS, Owed
 from crewlet.features.a2a.maintenance import ChannelMaintenance
 from crewlet.features.a2a.replies import ReplyOutbox
+from crewlet.turns import suspend
 from tests.mutants.catalogue.cases import colleagues
 from tests.mutants.mutant import Patches, Tier
 
@@ -87,3 +90,37 @@ def a_closed_channel_swallows_answers(patch: Patches) -> None:
         return channel
 
     patch.item(TRANSITIONS, ("closed", Owed), swallow)  # type: ignore[arg-type]
+
+
+DURING_ITEMS = (
+    "tests/callers/test_busy_colleagues.py::"
+    "test_a_chats_question_is_answered_before_the_first_item_ends"
+)
+
+
+@TIER.fault(DURING_ITEMS, lines=(1983,))
+def chats_question_waits_behind_items(patch: Patches) -> None:
+    """A chat's question does not take the place for chat."""
+    patch.set(decode, "MAY_BE_FOR_CHAT", frozenset())
+
+
+@TIER.fault(DURING_ITEMS, lines=(1983,))
+def resumed_colleague_forgets_the_chat(patch: Patches) -> None:
+    """After a wait for a person, a chat's question waits behind items."""
+    patch.set(suspend, "is_for_chat", lambda turn: False)
+
+
+@TIER.fault(colleagues("maintenance.py::test_a_question_in_the_mailbox_has_a_day"), lines=(1984,))
+def queued_question_expires(patch: Patches) -> None:
+    """A question expires after an hour in the mailbox."""
+    patch.set(maintenance_rules, "QUEUED", maintenance_rules.IDLE)
+
+
+@TIER.fault(
+    "tests/callers/test_awaited_requests.py::"
+    "test_a_chat_and_its_task_have_their_own_requests_and_no_others",
+    lines=(1980,),
+)
+def chat_hides_a_colleagues_request(patch: Patches) -> None:
+    """A chat finds only the requests of its own seat."""
+    patch.set(awaited, "request_id", str)
