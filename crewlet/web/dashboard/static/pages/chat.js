@@ -1,8 +1,9 @@
 // A conversation with one agent, and the earlier ones.
 
-import { act, session, useGet, useOperator } from "../api.js";
+import { act, get, session, useGet, useLoad, useOperator } from "../api.js";
 import { Avatar, Empty, Failure, Loaded, Page, Time } from "../components.js";
 import { Markdown } from "../components/markdown.js";
+import { isMine } from "../inbox.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib.js";
 import { fileItem, useMayFile } from "../overlays.js";
 import { nameOf } from "../roster.js";
@@ -14,6 +15,7 @@ import { Composer, Message, RequestEntry, TRY_AGAIN, Thread } from "./parts/thre
 import { TurnEntry, useConversation, useTurnTexts } from "./parts/thread.js";
 
 const PREFIX = "chat:";
+const REQUESTS = ["question", "approval", "loop"];
 const TURNS = 20;
 const MAX_TURNS = 500;
 const EARLIER = 8;
@@ -36,7 +38,7 @@ function MakeTask({ seat, asked, answer = "" }) {
   return html`<button type="button" class="link" onClick=${file}>Make this a task</button>`;
 }
 
-function Exchange({ turn, retry, onInputs }) {
+function Exchange({ turn, retry, onInputs, children }) {
   const texts = useTurnTexts(turn);
   const inputs = texts?.input.filter(({ row }) => row.type === "task_assigned") ?? [];
   useLayoutEffect(() => onInputs(inputs.map(({ row }) => row.id)), [texts]);
@@ -47,7 +49,7 @@ function Exchange({ turn, retry, onInputs }) {
   if (!texts) return null;
   const asked = inputs.map(({ text }) => text).join("\n\n");
   const task = html`<${MakeTask} seat=${turn.seat} asked=${asked} answer=${texts.answer} />`;
-  return html`${inputs.map(said)}
+  return html`${inputs.map(said)}${children}
     <${TurnEntry} turn=${turn} answer=${texts.answer} texts=${texts} retry=${retry}
       action=${task} />`;
 }
@@ -77,6 +79,13 @@ function useWaiting(handle) {
   return (isBusy && data?.rows) || [];
 }
 
+function YourAnswer({ by, at, question, text }) {
+  return html`<${Message} by=${by} at=${at} about=" answered ${nameOf(question.handle)}">
+    <p class="said muted" dir="auto">${question.text}</p>
+    <${Markdown} text=${text} />
+  <//>`;
+}
+
 function WaitsFor({ handle, row }) {
   const to = row.working_on.map(subjectHref).find(Boolean) ?? href("seats", handle);
   return html`<p class="muted small" role="status">
@@ -84,18 +93,40 @@ function WaitsFor({ handle, row }) {
   </p>`;
 }
 
+/** A question that is asked again has the same id. */
+const identity = ({ handle, id, since }) => `${handle} ${id} ${since}`;
+
+/** The chat's open requests, with those of the colleagues whom its agent has asked. */
+function useRequests(handle, conversation, turns) {
+  const load = () => get(`/seats/${encodeURIComponent(handle)}/requests`, { conversation });
+  const options = { every: WAITING_EVERY_S, variant: turns[0]?.outcome };
+  return useLoad(conversation, load, options).data?.rows;
+}
+
 export function Conversation({ agent, name, isNew, onSent }) {
   const [limit, setLimit] = useState(TURNS);
   const [sent, setSent] = useState([]);
   const [taken, setTaken] = useState([]);
-  const { page, turns, rows } = useConversation(PREFIX + name, limit);
+  const [answers, setAnswers] = useState([]);
+  const { page, turns, rows: inInbox } = useConversation(PREFIX + name, limit);
   const { handle } = agent;
+  const isOpen = (row) => !answers.some(({ id }) => id === identity(row));
+  const requests = (useRequests(handle, PREFIX + name, turns) ?? []).filter(isOpen);
+  const isOther = (row) => isOpen(row) && !requests.some((one) => one.id === row.id);
+  const rows = [...inInbox.filter(isOther), ...requests];
+  const [only, ...more] = rows.filter((row) => REQUESTS.includes(row.kind));
+  const question = only?.kind === "question" && !more.length && isMine(only) ? only : null;
   const seat = useSeats().get(handle);
   const sender = session.use().person ?? "operator";
   async function send({ text }) {
     const [{ event_id: id }] = await act("send", { handle, text, sender, conversation: name });
     setSent((old) => [...old, { id, text, at: Date.now() }]);
     onSent();
+  }
+  async function answer({ text }) {
+    const at = Date.now();
+    await act("run.answer", { handle: question.handle, run_id: question.id, text });
+    setAnswers((old) => [...old, { id: identity(question), question, text, at }]);
   }
   const retry = () => send({ text: TRY_AGAIN });
   const onInputs = (ids) => setTaken((old) => [...old, ...ids]);
@@ -110,12 +141,18 @@ export function Conversation({ agent, name, isNew, onSent }) {
     html`<${Message} key=${id} by=${by} at=${at} about=" · queued">
       <${Markdown} text=${text} />
     <//>`;
+  const answered = (one) => html`<${YourAnswer} key=${one.id} by=${sender} ...${one} />`;
+  // A resumed turn keeps its place in the thread, so the answer to its question goes inside it.
+  const isFor = (turn) => (one) => one.question.turn_id === turn.id;
   const entries = [
     ...turns.map((turn, index) => ({
       at: Date.parse(turn.started_at),
       view: html`<${Exchange} key=${turn.id} turn=${turn} retry=${index === 0 && retry}
-        onInputs=${onInputs} />`,
+        onInputs=${onInputs}>${answers.filter(isFor(turn)).map(answered)}<//>`,
     })),
+    ...answers
+      .filter((one) => !turns.some((turn) => isFor(turn)(one)))
+      .map((one) => ({ at: Date.parse(one.question.since), view: answered(one) })),
     ...rows.map((row) => last(html`<${RequestEntry} key=${row.id} row=${row} />`)),
     ...sentEarlier.map((one) => last(queued(one))),
     ...sent.filter(({ id }) => !taken.includes(id)).map((one) => last(queued(one))),
@@ -139,8 +176,9 @@ export function Conversation({ agent, name, isNew, onSent }) {
       ${causeOf(seat.state)}, so messages wait.${" "}
       <a href=${href("seats", handle)}>Open ${nameOf(handle)}</a>
     </p>`}
-    <${Composer} label="Message" placeholder="Write to ${nameOf(handle)}…" button="Send"
-      draft="chat ${handle} ${isNew ? "" : name}" send=${send} enterSends />
+    <${Composer} label="Message" draft="chat ${handle} ${isNew ? "" : name}" enterSends
+      placeholder="${question ? "Answer" : "Write to"} ${nameOf(question?.handle ?? handle)}…"
+      button=${question ? "Send answer" : "Send"} send=${question ? answer : send} />
   </div>`;
 }
 
