@@ -199,3 +199,29 @@ def test_after_a_full_budget_an_item_gets_its_turn_at_midnight():
     company = scheduled(each_minute, more=", budget: {day: 0.4 USD}")
     company = company.replace("input: 1, output: 9", "input: 10, output: 1")
     play(test, company=company, more="scheduling: {timezone: Etc/GMT+1}\n")
+
+
+@pytest.mark.parametrize("removed", [False, True])
+def test_an_outage_of_hours_ends_with_one_paid_turn_or_none(removed):
+    answered = None
+
+    def answer(request):
+        if answered is None:
+            raise ConnectionError("refused")
+        answered.append(request)
+        return "Done."
+
+    async def test(night):
+        nonlocal answered
+        await sleep(2 * 3600)
+        if removed:
+            await night.first.one("apply", text=COMPANY)
+        answered = []
+        await sleep(900)
+        assert list(map(time_in, answered)) == ([] if removed else ["01:55"])
+        assert all(one.text.partition("skipped:")[2].count("5+00:00") == 11 for one in answered)
+        assert (await night.report())["skipped_fires"] == 11 + removed
+        assert await night.needs() == []
+        assert await night.first.node.request("dev", "hello", timeout_s=5) == "Done."
+
+    play(test, answer, company=scheduled(entry(cron="5-55/10 0-1 * * *")))
