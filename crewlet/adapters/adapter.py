@@ -10,45 +10,59 @@ from typing import Any, ClassVar
 import msgspec
 
 from actors.tasks import cancel_and_wait
+from crewlet.adapters.endings import NoAnswer
 from crewlet.adapters.run import FrameworkRun, Waits
 from crewlet.agents.briefing import briefing_for
+from crewlet.agents.compaction import halve_earlier
 from crewlet.agents.loop import PHASE, outcome_for
 from crewlet.agents.models.exceptions import classified
 from crewlet.agents.session import agent_session
 from crewlet.errors import ConfigError
-from crewlet.turns.contract.outcomes import raised
 from crewlet.turns.contract.turn import Abandon, Ack, Nak, Outcome, Suspend, Turn, state_of
 
 
 class Adapter(ABC):
-    """A handler. `limits` are the framework's errors for a run that has had too many rounds."""
+    """A handler."""
 
     name: ClassVar[str]
-    limits: ClassVar[tuple[type[Exception], ...]]
 
     @abstractmethod
     async def drive(self, run: FrameworkRun) -> object:
-        """Run the agent on `run.history()` and return its output."""
+        """Run the agent on `run.history()` and return its output. Raises NoAnswer."""
+
+    @abstractmethod
+    def ending_of(self, error: Exception) -> NoAnswer | None:
+        """None unless the framework has ended the run for good with this error."""
 
     async def __call__(self, turn: Turn) -> Outcome:
-        session = await agent_session(turn)
+        session = await agent_session(turn, for_model=True)
         if (answer := session.log.answer) is not None:
             return Ack(answer or None)
         briefing = await briefing_for(turn, session, "", tools=True, asks_people=False)
         async with turn.phase(PHASE) as phase:
             run = FrameworkRun(self.name, turn, session, briefing, phase)
             try:
-                await run.resume()
-                output = await self._until_stopped(run)
+                output = await self._until_it_fits(run)
                 run.raise_if_halted()
             except Exception as error:
-                if (outcome := self._outcome(run, run.halt or error)) is not None:
+                if (outcome := await self._outcome(run, run.halt or error)) is not None:
                     return outcome
                 run.raise_if_halted()  # the framework may have wrapped that error
                 raise
             finally:
                 await run.meter.close()
             return await run.finish(_as_text(output))
+
+    async def _until_it_fits(self, run: FrameworkRun) -> object:
+        """Only a refusal shows the size of the model's context."""
+        while True:
+            await run.resume()
+            try:
+                return await self._until_stopped(run)
+            except Exception as error:
+                is_too_long = run.meter.has_failed and classified(error).kind == "too_long"
+                if run.halt or not is_too_long or not await halve_earlier(run.session.log):
+                    raise
 
     async def _until_stopped(self, run: FrameworkRun) -> object:
         """A stop cancels the framework at once, except that it waits for a seat's tool."""
@@ -64,21 +78,33 @@ class Adapter(ABC):
             await cancel_and_wait(working)
             await cancel_and_wait(stopping)
 
-    def _outcome(self, run: FrameworkRun, error: Exception) -> Outcome | None:
+    async def _outcome(self, run: FrameworkRun, error: Exception) -> Outcome | None:
         """None if the error is the agent's own, which the node reports with its traceback."""
         if isinstance(error, Waits):
             return Suspend(error.run_id)
         if run.halt is not None:
             return None
-        if isinstance(error, self.limits):
-            reason = raised(error).reason
-            state_of(run.turn).guard = "max_iter"
-            run.phase.fail("no_reply", reason)
-            return Abandon(reason) if run.session.wrote else Nak(reason, retry=False)
-        if run.meter.has_failed and (found := classified(error)).cause != "unknown":
-            run.phase.fail(found.kind, found.reason)
-            return outcome_for(found)
-        return None
+        if ending := error if isinstance(error, NoAnswer) else self.ending_of(error):
+            return await _give_up(run, ending)
+        if not run.meter.has_failed or (found := classified(error)).cause == "unknown":
+            return None
+        if found.kind == "declined":
+            return await _give_up(run, NoAnswer("declined", found.reason))
+        run.phase.fail(found.kind, found.reason)
+        await run.session.log.refused(found.kind)
+        return outcome_for(found)
+
+
+async def _give_up(run: FrameworkRun, ending: NoAnswer) -> Outcome:
+    """The guard tells this from a handler's deliberate `Abandon`, of which no person hears."""
+    if ending.kind == "limit":
+        state_of(run.turn).guard = "max_iter"
+        run.phase.fail("no_reply", ending.reason)
+        return Abandon(ending.reason) if run.session.wrote else Nak(ending.reason, retry=False)
+    state_of(run.turn).guard = "abandoned"
+    run.phase.fail("declined", ending.reason)
+    await run.session.log.refused(ending.kind)
+    return Abandon(ending.reason)
 
 
 def refuse_options(options: Collection[str], own: Iterable[str]) -> None:

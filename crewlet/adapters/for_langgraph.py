@@ -7,23 +7,37 @@ import json
 import uuid
 from collections.abc import Coroutine, Mapping
 from contextlib import aclosing
-from typing import Any
+from typing import Any, Final
 
 from langchain_core import messages as lc
 from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.tools import BaseTool
-from langgraph.errors import GraphRecursionError
 from langgraph.pregel import Pregel
 
 from crewlet.adapters.adapter import Adapter
+from crewlet.adapters.endings import Kind, NoAnswer, by_class, check_answer, is_whole
 from crewlet.adapters.run import FrameworkRun, Message
 from crewlet.agents.models.reply import Call, Usage, count_at
 from crewlet.errors import ConfigError, SeatBlocked
 
+_ENDINGS: Final[Mapping[str, Kind]] = {
+    "PIIDetectionError": "blocked",
+    "OpenAIModerationError": "blocked",
+    "ModelRefusalError": "declined",
+    "ContentFilterFinishReasonError": "declined",
+    "GraphRecursionError": "limit",
+    "ModelCallLimitExceededError": "limit",
+    "ToolCallLimitExceededError": "limit",
+    "StructuredOutputError": "limit",
+    "LengthFinishReasonError": "limit",
+}
+
+_FINISH_KEYS: Final = ("normalized_finish_reason", "finish_reason", "stop_reason")
+"""Not every integration of a provider sets the first."""
+
 
 class LangGraph(Adapter):
     name = "langgraph"
-    limits = (GraphRecursionError,)
 
     def __init__(self, build: Any, config: Mapping[str, Any]) -> None:
         if not isinstance(build, Pregel) and not callable(build):
@@ -38,14 +52,15 @@ class LangGraph(Adapter):
         messages = [lc.SystemMessage(run.instructions), *map(_message, run.history())]
         for one in messages:
             one.id = one.id or str(uuid.uuid4())
+        reporter = _Reporter(run)
         config = {
             **self._config,
-            "callbacks": [*self._config.get("callbacks", ()), _Reporter(run)],
+            "callbacks": [*self._config.get("callbacks", ()), reporter],
             "configurable": {**self._config.get("configurable", {}), "turn": run.turn},
         }
         seen = {one.id for one in messages}
         state = {}
-        answer = ""
+        answer = None
         steps = self._graph(run).astream({"messages": messages}, config, stream_mode="values")
         async with aclosing(steps):
             async for state in steps:
@@ -58,7 +73,12 @@ class LangGraph(Adapter):
                         await _log(run, one)
                         answer = answer if isinstance(one, lc.HumanMessage) else str(one.text)
                 run.raise_if_halted()
+        if state.get("structured_response") is None and answer in reporter.finish_reasons:
+            check_answer(answer, reporter.finish_reasons[answer], may_be_empty=run.may_be_silent)
         return state.get("structured_response", answer)
+
+    def ending_of(self, error: Exception) -> NoAnswer | None:
+        return by_class(error, _ENDINGS)
 
     def _graph(self, run: FrameworkRun) -> Any:
         graph = self._build
@@ -82,6 +102,8 @@ class _Reporter(BaseCallbackHandler):
     def __init__(self, run: FrameworkRun) -> None:
         self._run = run
         self._loop = asyncio.get_running_loop()
+        self.finish_reasons: dict[str, str] = {}
+        """By the text of each answer without calls, which a graph may copy to a new message."""
 
     def on_chat_model_start(
         self, serialized: Any, messages: Any, *, run_id: Any, metadata: Any = None, **more: Any
@@ -103,6 +125,8 @@ class _Reporter(BaseCallbackHandler):
             count_at(used, "input_token_details", "cache_creation"),
         )
         calls = bool(getattr(answer, "tool_calls", ()))
+        if answer is not None and not calls:
+            self.finish_reasons[str(answer.text)] = _finish_reason(answer)
         _from_thread(
             self._loop, self._run.meter.end(run_id, usage, calls=calls, written=_text_of(response))
         )
@@ -112,6 +136,24 @@ class _Reporter(BaseCallbackHandler):
     ) -> None:
         if isinstance(error, Exception):  # a cancelled request is charged when the run ends
             _from_thread(self._loop, self._run.meter.fail(run_id, error, _text_of(response)))
+
+    def on_tool_start(self, serialized: Any, input_str: str, *, run_id: Any, **more: Any) -> None:
+        call = Call(more.get("tool_call_id") or "", (serialized or {}).get("name", ""), input_str)
+        self._note(self._run.inner_calls.begin(run_id, call))
+
+    def on_tool_end(self, output: Any, *, run_id: Any, **_: Any) -> None:
+        text = str(output.text if isinstance(output, lc.BaseMessage) else output)
+        self._note(self._run.inner_calls.end(run_id, text))
+
+    def _note(self, work: Coroutine[Any, Any, None]) -> None:
+        """A coroutine may `invoke` a tool of its own, and cannot wait for the log then."""
+        noting = asyncio.run_coroutine_threadsafe(work, self._loop)
+        if asyncio._get_running_loop() is not self._loop:
+            noting.result()
+
+
+def _finish_reason(answer: Any) -> str:
+    return str(next(filter(None, map(answer.response_metadata.get, _FINISH_KEYS)), "")).lower()
 
 
 def _text_of(response: Any) -> str:
@@ -159,7 +201,7 @@ def _from_thread(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any]
 async def _log(run: FrameworkRun, one: Any) -> None:
     if isinstance(one, lc.ToolMessage):
         await run.returned(one.tool_call_id, str(one.text), failed=one.status == "error")
-    elif isinstance(one, lc.AIMessage):
+    elif isinstance(one, lc.AIMessage) and (one.tool_calls or is_whole(_finish_reason(one))):
         calls = [
             Call(call["id"], call["name"], json.dumps(call["args"])) for call in one.tool_calls
         ]

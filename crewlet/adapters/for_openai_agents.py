@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any
+from dataclasses import replace
+from typing import Any, Final
 
-from agents import Agent, FunctionTool, ItemHelpers, MaxTurnsExceeded, RunHooks, Runner
+from agents import (
+    Agent,
+    FunctionTool,
+    ItemHelpers,
+    ModelBehaviorError,
+    RunConfig,
+    RunContextWrapper,
+    RunHooks,
+    Runner,
+)
 from agents.models import get_default_model
 
 from crewlet.adapters.adapter import Adapter, refuse_options
+from crewlet.adapters.endings import CUT, Kind, NoAnswer, by_class, check_answer, is_whole
 from crewlet.adapters.run import FrameworkRun, Message
 from crewlet.agents.models.reply import Call, Json, Usage
 from crewlet.errors import ConfigError, SeatBlocked
@@ -17,10 +29,19 @@ from crewlet.turns.contract.turn import Turn
 
 _OWN = ("input", "hooks", "session", "conversation_id", "previous_response_id")
 
+_ENDINGS: Final[Mapping[str, Kind]] = {
+    "InputGuardrailTripwireTriggered": "blocked",
+    "OutputGuardrailTripwireTriggered": "blocked",
+    "ToolInputGuardrailTripwireTriggered": "blocked",
+    "ToolOutputGuardrailTripwireTriggered": "blocked",
+    "ModelRefusalError": "declined",
+    "MaxTurnsExceeded": "limit",
+    "ModelBehaviorError": "limit",
+}
+
 
 class OpenAiAgents(Adapter):
     name = "openai_agents"
-    limits = (MaxTurnsExceeded,)
 
     def __init__(
         self, agent: Any, context: Callable[[Turn], Any] | None, options: Mapping[str, Any]
@@ -30,54 +51,107 @@ class OpenAiAgents(Adapter):
         refuse_options(options, _OWN)
         self._agent = agent
         self._context = context
-        self._options = options
+        self._options = dict(options)
+        config = self._options.pop("run_config", None) or {}
+        self._config = RunConfig(**config) if isinstance(config, dict) else config
 
     async def drive(self, run: FrameworkRun) -> object:
-        async def instructions(context: Any, _: Any) -> str:
-            own = await self._agent.get_system_prompt(context)
-            return "\n\n".join(filter(None, (own, run.instructions)))
-
-        tools = [*self._agent.tools, *(_tool(run, tool) for tool in run.tools)]
-        reporter = _Reporter(run, self._options.get("run_config"))
+        agent = self._agent.clone(
+            tools=[*self._agent.tools, *(_tool(run, tool) for tool in run.tools)],
+            input_guardrails=_before_the_agent(self._agent.input_guardrails),
+        )
+        reporter = _Reporter(run, self._config)
+        config = replace(
+            self._config,
+            call_model_input_filter=reporter.with_role,
+            input_guardrails=_before_the_agent(self._config.input_guardrails),
+        )
+        own = None if self._context is None else self._context(run.turn)
+        context = own if isinstance(own, RunContextWrapper) else RunContextWrapper(own)
         try:
             result = await Runner.run(
-                self._agent.clone(tools=tools, instructions=instructions),
+                agent,
                 [item for one in run.history() for item in _items(one)],
-                context=None if self._context is None else self._context(run.turn),
+                context=context,
                 hooks=reporter,
+                run_config=config,
                 **self._options,
             )
         except Exception as error:
             await run.meter.fail(reporter, error)  # no hook reports a request's error
             raise
         finally:
-            if (usage := reporter.usage) is not None:
-                run.meter.add_rest(run.meter.model, usage.input_tokens, usage.output_tokens)
+            model = run.meter.model or _model_name(self._config, agent)
+            run.meter.add_rest(model, context.usage.input_tokens, context.usage.output_tokens)
         if result.interruptions:
             reason = "a tool of the agent has `needs_approval`, which a seat cannot resume"
             raise SeatBlocked(reason, fix="put the tool on a tool server, under `approve`")
         await _log_results(run, result.to_input_list())
+        if reporter.finish_reason != "tool_calls":  # else the output is a tool's result
+            check_answer(
+                result.final_output, reporter.finish_reason, may_be_empty=run.may_be_silent
+            )
         return result.final_output
+
+    def ending_of(self, error: Exception) -> NoAnswer | None:
+        # Only the text tells a provider's failure from an answer that the SDK cannot use.
+        if isinstance(error, ModelBehaviorError):
+            text = str(error)
+            if "reason='max_output_tokens'" in text or "reason='length'" in text:
+                return NoAnswer("limit", CUT)
+            if "reason='content_filter'" in text:
+                return NoAnswer("declined", text)
+            if "terminal event" in text or "has no choices" in text:
+                return None
+        ending = by_class(error, _ENDINGS)
+        if ending is not None and ending.kind == "blocked":
+            tripped: Any = getattr(error, "guardrail_result", error)
+            return NoAnswer("blocked", f"the guardrail {tripped.guardrail.get_name()} has tripped")
+        return ending
+
+
+def _before_the_agent(guardrails: list[Any] | None) -> list[Any]:
+    """Beside them the agent could log a call, which a later attempt would make unchecked."""
+    return [replace(one, run_in_parallel=False) for one in guardrails or ()]
+
+
+def _model_name(config: Any, agent: Any) -> str:
+    model = config.model or agent.model or get_default_model()
+    return model if isinstance(model, str) else str(getattr(model, "model", ""))
 
 
 class _Reporter(RunHooks[Any]):
     def __init__(self, run: FrameworkRun, config: Any) -> None:
         self._run = run
-        self._model = (
-            config.get("model") if type(config) is dict else getattr(config, "model", None)
-        )
-        self.usage: Any = None
+        self._config = config
+        self._acting: Any = None
+        self.finish_reason = ""
+
+    async def on_agent_start(self, context: Any, agent: Any) -> None:
+        self._acting = agent
+
+    async def with_role(self, data: Any) -> Any:
+        """An agent that is used as a tool inherits this filter, but does not act for the seat."""
+        sent = data.model_data
+        if data.agent is self._acting:
+            sent.instructions = "\n\n".join(
+                filter(None, (sent.instructions, self._run.instructions))
+            )
+        if (own := self._config.call_model_input_filter) is not None:
+            sent = own(data)
+        return await sent if inspect.isawaitable(sent) else sent
+
+    def _limit(self, agent: Any) -> Any:
+        return agent.model_settings.resolve(self._config.model_settings).max_tokens
 
     async def on_llm_start(
         self, context: Any, agent: Any, system_prompt: str | None, input_items: list[Any]
     ) -> None:
-        self.usage = context.usage
         await _log_results(self._run, input_items)
-        model = self._model or agent.model or get_default_model()
-        name = model if isinstance(model, str) else str(getattr(model, "model", ""))
+        name = _model_name(self._config, agent)
         tools = [(one.description, one.params_json_schema) for one in _functions(agent)]
         sent = [system_prompt, *input_items, *tools]
-        await self._run.before_request(self, name, sent, agent.model_settings.max_tokens)
+        await self._run.before_request(self, name, sent, self._limit(agent))
 
     async def on_llm_end(self, context: Any, agent: Any, response: Any) -> None:
         used = response.usage
@@ -92,7 +166,12 @@ class _Reporter(RunHooks[Any]):
         text = "".join(ItemHelpers.extract_text(one) or "" for one in output)
         written = text + "".join(call.arguments for call in calls)
         await self._run.meter.end(self, usage, calls=bool(calls), written=written)
-        await self._run.answered(text, calls, response.to_input_items())
+        # The SDK drops the finish reason of a chat completion. Some providers count reasoning
+        # beyond the limit, so a higher count proves nothing.
+        is_cut = used.output_tokens == self._limit(agent)
+        self.finish_reason = "tool_calls" if calls else "length" if is_cut else "stop"
+        if is_whole(self.finish_reason):
+            await self._run.answered(text, calls, response.to_input_items())
 
 
 def _functions(agent: Any) -> list[Any]:

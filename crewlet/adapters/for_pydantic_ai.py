@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
-from pydantic_ai import FunctionToolset, Tool, UsageLimitExceeded
+from pydantic_ai import FunctionToolset, Tool
 from pydantic_ai import messages as parts
 from pydantic_ai.agent import AbstractAgent
 from pydantic_ai.capabilities import AbstractCapability, ReinjectSystemPrompt
 
 from crewlet.adapters.adapter import Adapter, refuse_options
+from crewlet.adapters.endings import Kind, NoAnswer, by_class, check_answer, is_whole
 from crewlet.adapters.run import FrameworkRun, Message
 from crewlet.agents.models.reply import Call, Usage
 from crewlet.errors import ConfigError
@@ -21,10 +22,18 @@ from crewlet.turns.contract.turn import Turn
 _KEY = "request"
 """A run makes one request at a time."""
 
+_ENDINGS: Final[Mapping[str, Kind | None]] = {
+    "ContentFilterError": "declined",
+    "UsageLimitExceeded": "limit",
+    "UnexpectedModelBehavior": "limit",
+    "ModelAPIError": None,  # an unreadable response is both, and the next may be readable
+    "RunCancelled": "limit",
+    "RunTimedOut": None,
+}
+
 
 class PydanticAi(Adapter):
     name = "pydantic_ai"
-    limits = (UsageLimitExceeded,)
 
     def __init__(
         self, agent: Any, deps: Callable[[Turn], Any] | None, options: Mapping[str, Any]
@@ -56,7 +65,11 @@ class PydanticAi(Adapter):
             if (usage := reporter.usage) is not None:
                 run.meter.add_rest(run.meter.model, usage.input_tokens, usage.output_tokens)
         await _log_results(run, result.all_messages())
+        check_answer(result.output, result.response.finish_reason, may_be_empty=True)
         return result.output
+
+    def ending_of(self, error: Exception) -> NoAnswer | None:
+        return by_class(error, _ENDINGS)
 
 
 class _Reporter(AbstractCapability[Any]):
@@ -86,7 +99,8 @@ class _Reporter(AbstractCapability[Any]):
         written = (response.text or "") + "".join(call.arguments for call in calls)
         await self._run.meter.end(_KEY, usage, calls=bool(calls), written=written)
         (native,) = parts.ModelMessagesTypeAdapter.dump_python([response], mode="json")
-        await self._run.answered(response.text or "", calls, native)
+        if calls or is_whole(response.finish_reason):
+            await self._run.answered(response.text or "", calls, native)
         return response
 
     async def on_model_request_error(

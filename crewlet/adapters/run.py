@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from msgspec import Struct, structs
 
+from crewlet.adapters.inner_calls import InnerCalls
 from crewlet.adapters.meter import Meter
 from crewlet.agents import prompt
 from crewlet.agents.briefing import Briefing, keep_system, keep_tools
@@ -73,6 +74,8 @@ class FrameworkRun:
         self.phase = phase
         self.tools = [_fitted(tool) for tool in briefing.tools]
         self.meter = Meter(turn, phase)
+        self.inner_calls = InnerCalls(session.log)
+        self.may_be_silent = briefing.posts
         self.halt: Exception | None = None
         self.calling = asyncio.Lock()
         self._framework = framework
@@ -95,6 +98,7 @@ class FrameworkRun:
                 self.raise_if_halted()
             else:
                 await self._log.append(tool_message(call, INTERRUPTED, failed=True))
+        await self.inner_calls.tell()
         await keep_system(self.session, self.instructions)
         await keep_tools(self.session, [definition_of(tool) for tool in self.tools])
         for message in news(self._log.messages, self._briefing.situation, self._briefing.now):
@@ -165,12 +169,17 @@ class FrameworkRun:
 
     async def call(self, call: Call) -> str:
         """Call a tool of the seat, in the model's order, and return the text for the model."""
+        key = object()
         async with self.calling:
             try:
                 self.raise_if_halted()
+                if any(tool.writes and tool.name == call.name for tool in self.tools):
+                    await self.inner_calls.begin(key, call)
                 result = await self.session.call(call)
                 if isinstance(result, Parked):
+                    await self.inner_calls.end(key, None)
                     raise Waits(result.run_id)
+                await self.inner_calls.end(key, result.text)
             except Exception as error:
                 self.halt = error
                 self._postponed.add(call.id)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.mutants.catalogue import (
     a2a,
+    adapters,
     api,
     approvals,
     artifacts,
@@ -96,6 +97,7 @@ TIERS = (
     approvals,
     artifacts,
     schedule,
+    adapters,
     revisions,
     toolbox,
     memory_broker,

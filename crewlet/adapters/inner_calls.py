@@ -1,0 +1,74 @@
+"""Keeps the calls that the logged messages lack, such as a subgraph's, for a resumed model."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.agents.history import hint
+from crewlet.agents.log import ConversationLog
+from crewlet.agents.log_state import EXPOSED, shortened
+from crewlet.agents.models.reply import Call
+from crewlet.agents.prompt import fenced
+from crewlet.agents.rows import Note
+
+NOTE: Final = "inner_calls"
+KEPT: Final = 50
+CHARS: Final = 300
+"""Of a call's arguments, and of its result."""
+
+MADE: Final = "This turn was interrupted after it had made these calls. Do not repeat them:"
+UNKNOWN: Final = "outcome unknown, it may have taken effect"
+
+
+class _Noted(Struct, frozen=True):
+    """`start` is the position of the turn in the log, because a note outlasts its turn."""
+
+    start: int
+    lines: list[str]
+    omitted: int
+
+
+class InnerCalls:
+    """Those of one attempt. A `key` names a call from `begin` to `end`."""
+
+    def __init__(self, log: ConversationLog) -> None:
+        self._log = log
+        self._calls: dict[object, tuple[str, str]] = {}
+
+    async def begin(self, key: object, call: Call) -> None:
+        """A call that the log has is ignored."""
+        if self._log.state.open_call(call.id) is None:
+            self._calls[key] = (f"{call.name} {shortened(call.arguments, CHARS)}", UNKNOWN)
+            await self._save()
+
+    async def end(self, key: object, result: str | None) -> None:
+        """None: the call was not made."""
+        if key not in self._calls:
+            return
+        if result is None:
+            del self._calls[key]
+        else:
+            self._calls[key] = (self._calls[key][0], shortened(result, CHARS))
+        await self._save()
+
+    async def tell(self) -> None:
+        """Turn what an earlier run of this turn has noted into a message."""
+        if not (note := self._log.note(NOTE)):
+            return
+        noted = msgspec.json.decode(note, type=_Noted)
+        if noted.start == self._log.start and noted.lines:
+            gap = [f"[{noted.omitted} earlier calls are not listed.]", self._log.writes_text()]
+            text = "\n".join([*noted.lines, *(gap if noted.omitted else ())])
+            await self._log.set_note(EXPOSED, "1")  # a result may hold a stranger's text
+            await self._log.append(hint(f"{MADE}\n{fenced(text)}"), with_next=True)
+        self._calls.clear()
+        await self._log.set_note(NOTE, "")
+
+    async def _save(self) -> None:
+        lines = [f"- {call}: {result}" for call, result in list(self._calls.values())[-KEPT:]]
+        lines = [line.encode(errors="replace").decode() for line in lines]
+        noted = _Noted(self._log.start, lines, len(self._calls) - len(lines))
+        await self._log.write(Note(key=NOTE, text=msgspec.json.encode(noted).decode()))
