@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import inspect
 import itertools
 import os
 import threading
@@ -16,6 +17,8 @@ from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
+
+import structlog
 
 CANCEL_S: Final = 1.0
 """How long the tasks that a call has left get to handle their cancellation."""
@@ -27,6 +30,8 @@ MAX_IDLE: Final = 64
 """How many idle loops are kept. Each has three open files."""
 
 _runs: Final = itertools.count(1)
+
+log = structlog.get_logger(__name__)
 
 
 class _Loop:
@@ -68,6 +73,7 @@ class _Loop:
             return True
         self._marker.cancel()
         try:
+            _warn_of_unfinished(self.loop)
             _cancel_all(self.loop)
         except BaseException:  # also a task's SystemExit
             self.close()
@@ -147,6 +153,20 @@ class LoopBorrower:
                 pool.give_back(lent)
 
         return call
+
+
+def _warn_of_unfinished(loop: asyncio.AbstractEventLoop) -> None:
+    """The call succeeds, so nothing else shows that the effect of a task or a timer is lost."""
+    tasks = [one.get_coro() for one in asyncio.all_tasks(loop) if not one.cancelling()]
+    timers = [one._callback for one in getattr(loop, "_scheduled", ()) if not one.cancelled()]
+    # Most timers belong to a task. The loop's own tasks, which close generators, are no loss.
+    if left := [one for one in tasks if inspect.iscoroutine(one)] or timers:
+        log.warning(
+            "handler_tasks_cancelled",
+            call=threading.current_thread().name,
+            tasks=sorted({getattr(one, "__qualname__", type(one).__name__) for one in left}),
+            fix="wait for them before the function returns",
+        )
 
 
 def _cancel_all(loop: asyncio.AbstractEventLoop) -> None:

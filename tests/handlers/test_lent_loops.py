@@ -12,6 +12,7 @@ import httpx
 import psutil
 import pytest
 from handler_turns import a_turn
+from structlog.testing import capture_logs
 
 from crewlet.handlers import wrap
 from crewlet.turn import Ack
@@ -226,3 +227,23 @@ def test_a_forked_child_has_its_own_loops():
     child.start()
     child.join()
     assert child.exitcode == 0
+
+
+async def mail():
+    pass
+
+
+@pytest.mark.certifies(2027)
+@pytest.mark.parametrize(
+    ("work", "named"),
+    [
+        (lambda loop: loop.create_task(mail()), [["mail"]]),
+        (lambda loop: loop.call_later(60, print), [["print"]]),
+        (lambda loop: loop.create_task(mail()).cancel(), []),
+        (lambda loop: loop.run_until_complete(asyncio.wait_for(mail(), 60)), []),
+    ],
+)
+def test_the_log_names_the_work_that_is_cancelled(work, named):
+    with capture_logs() as logs:
+        play(wrap(lambda turn: bool(work(asyncio.get_event_loop()))))
+    assert [one["tasks"] for one in logs if one["log_level"] == "warning"] == named
