@@ -76,9 +76,15 @@ class Attendance:
         self._log = session.log
         self._tools = tools
         self._meter = meter
+        self._has_served_call = False
         rows = session.log if run.shows_steps else None
         stderr = Lines(self._log_stderr)
         self.output = Follower(run.folder.path, start.id, preset, rows, stderr, run.progressed)
+
+    @property
+    def has_called(self) -> bool:
+        """Whether the model has called a tool, the program's or the seat's."""
+        return self._has_served_call or self.output.has_call
 
     def save(self, **fields: object) -> None:
         """Raises OSError."""
@@ -220,6 +226,7 @@ class Attendance:
             await self._run.hand_over(NO_LOG)
 
     async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        self._has_served_call = True
         await self._show()
         written = len(self._log.state.writes)
         result = await self._tools.call(name, arguments)

@@ -151,4 +151,5 @@ CODEX: Final = Preset(
     transcript=lambda session_id: f".codex/sessions/*/*/*/rollout-*{session_id}.jsonl*",
     started_session=_started_session,
     session_usage=True,
+    keeps_failed_run=True,
 )

@@ -75,6 +75,7 @@ class Follower:
         self._text = ""
         self._open: dict[str, None] = {}
         self.steps = 0
+        self.has_call = False
         last_start, last = ("", 0) if log is None else log.state.output_place
         self._written = last if last_start == start_id else 0
         self._reading = asyncio.Lock()
@@ -135,6 +136,7 @@ class Follower:
 
     def _numbered(self, row: Output) -> Output:
         self.steps += 1
+        self.has_call |= row.kind == "call"
         return structs.replace(row, place=(self._start_id, self.steps))
 
     async def _write(self, rows: list[Output]) -> None:

@@ -88,6 +88,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     - `instruction_files`: the repository's files that the program does not read by itself. It is
       given the first that exists.
     - `session_usage`: tokens are reported for the whole session. Cost always is.
+    - `keeps_failed_run`: its session keeps the prompt and the steps of a run that has failed.
     """
 
     api: Api | None
@@ -107,6 +108,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     instruction_files: Sequence[str] = ()
     session_usage: bool = False
     plan_variable: str = ""
+    keeps_failed_run: bool = False
 
 
 def total_usage(usages: Iterable[Usage]) -> Usage:

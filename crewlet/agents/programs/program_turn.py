@@ -20,7 +20,7 @@ from crewlet.agents.programs.changes import head_of, record_changes
 from crewlet.agents.programs.failures import FIX_PROBE, outcome_for_error
 from crewlet.agents.programs.instructions import repository_instructions
 from crewlet.agents.programs.launcher import Launcher, NoResult, Reported, Result
-from crewlet.agents.programs.sessions import NOTE, ProgramSession, resumable
+from crewlet.agents.programs.sessions import NOTE, ProgramSession, noted, resumable
 from crewlet.agents.programs.start import Stage, Start
 from crewlet.agents.programs.turn_run import Left, TurnRun
 from crewlet.agents.prompt import NOTHING_WRITTEN, mail_text
@@ -127,6 +127,8 @@ class ProgramTurn:
         if adopted is None:
             note = session.log.note(NOTE)
             known = await asyncio.to_thread(resumable, note, launcher.preset, launcher.home)
+            if known and known.refused and (held := await self._probe(session, phase)):
+                return held
             writes = session.log.writes_text()
             decided = await self._tools.decided_calls(answered_approvals(self._turn))
             known = known and known.taken_over_by(session.log)
@@ -147,6 +149,8 @@ class ProgramTurn:
             session.start_over()
             text, stage = await self._opening(session, None, writes, decided)
             result = await self._saved(session, await launcher.run(text, stage, phase))
+            if isinstance(result, Reported) and result.progress == "unanswered":
+                await session.log.set_note(NOTE, stage.note)  # no session has replaced it
         if not self._unexplained(result):
             return result
         if isinstance(result, NoResult) and (result.began_work or session.wrote):
@@ -168,10 +172,12 @@ class ProgramTurn:
         standing = await self._standing_texts(briefing)
         await keep_system(session, standing["role"])
         await keep_tools(session, briefing.definitions)
-        work = prompt.work_text(session.log, known.read if known else None, writes, decided)
-        news = prompt.news(standing, known.told if known else {})
-        text = "\n\n".join([*news, briefing.situation.get(TIME, ""), work])
         current = known or ProgramSession.new().taken_over_by(session.log)
+        work = prompt.work_text(
+            session.log, current.read, writes, decided, unfinished=current.unfinished
+        )
+        news = prompt.news(standing, current.told)
+        text = "\n\n".join([*news, briefing.situation.get(TIME, ""), work])
         note = session.log.note(NOTE)
         self._turn.checkpoint()
         if not current.told:
@@ -192,14 +198,16 @@ class ProgramTurn:
         return {"role": role, "repository's instructions": instructions, **situation}
 
     async def _saved(self, session: AgentSession, result: Result) -> Result:
-        """Keep the session in which the program has reported."""
+        """Keep the session in which the program has reported, unless it got no answer."""
         if not isinstance(result, Reported):
             return result
-        if result.report.error:
-            current = structs.replace(result.session, told={})
-        else:
-            read = session.log.start, len(session.log.messages)
-            current = structs.replace(result.session, read=read)
+        if result.progress == "unanswered":
+            earlier = noted(session.log.note(NOTE))
+            if earlier is not None and earlier.agent_id:  # only an ACP agent knows its files
+                await structs.replace(earlier, refused=True).save(session.log)
+            return result
+        read = session.log.start, len(session.log.messages)
+        current = result.session.after_prompt(read, result.progress, self._launcher.preset)
         await current.save(session.log)
         return structs.replace(result, session=current)
 

@@ -49,6 +49,8 @@ RERUN: Final = """\
 This turn was interrupted after the calls below. Do not repeat a call that succeeded. If a \
 call's outcome is unknown, check with a reading tool or ask a person before you make it again."""
 
+GO_ON: Final = "An error interrupted your work on the messages above. Go on with it."
+
 
 def role_text(turn: Turn, system: str, *, posted: bool, workspace: bool) -> str:
     unposted = IN_CHAT if is_in_chat(turn) else NOT_POSTED
@@ -91,12 +93,20 @@ def _earlier_text(log: ConversationLog, *, is_resumed: bool) -> str:
 
 
 def work_text(
-    log: ConversationLog, read: tuple[int, int] | None, writes: str, decided: Sequence[DecidedCall]
+    log: ConversationLog,
+    read: tuple[int, int] | None,
+    writes: str,
+    decided: Sequence[DecidedCall],
+    *,
+    unfinished: bool = False,
 ) -> str:
     """Return what the session lacks. `read` is `ProgramSession.read`, `writes` earlier calls."""
     parts = []
     first = log.state.turn_index
-    if read is not None and read[0] == log.start:
+    if read is not None and read[0] == log.start and unfinished:
+        parts.append(GO_ON)
+        first = read[1]
+    elif read is not None and read[0] == log.start:
         last = max(n for n, one in enumerate(log.messages) if not mark_of(one).own)
         first = min(read[1], last)  # a rerun gets the last message again
     elif earlier := _earlier_text(log, is_resumed=read is not None):

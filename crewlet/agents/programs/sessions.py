@@ -7,7 +7,7 @@ import uuid
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 from msgspec import Struct, field, structs
@@ -17,17 +17,33 @@ from crewlet.agents.log import ConversationLog
 from crewlet.agents.log_state import KEPT_FOR
 from crewlet.agents.models.reply import Usage
 from crewlet.agents.programs.preset import Preset, Report, total_usage, usage_beyond
+from crewlet.events.phases import Round
 
 NOTE: Final = PROGRAM_SESSION
 MAX_ID: Final = 500
+
+Progress: TypeAlias = Literal["unanswered", "answered", "working", "finished"]
+"""How far a start came. An `answered` request may have been side work, such as a summary. A model
+that is `working` has called a tool, so it has read the prompt."""
+
+
+def progress_of(report: Report | None, rounds: Sequence[Round], *, has_called: bool) -> Progress:
+    if report is not None and not report.error:
+        return "finished"
+    if has_called:
+        return "working"
+    whole = (one for one in rounds if not one.estimated and not one.error_kind)
+    return "answered" if any(one.tokens for one in whole) else "unanswered"
 
 
 class ProgramSession(Struct, frozen=True, kw_only=True):
     """`usage` and `cost_usd` are the totals that the program last reported for the session.
 
-    `read` is the position of the log's turn and its number of messages at the last successful run,
+    `read` is the position of the log's turn and its number of messages at the last prompt read,
     and `told` the digest of each standing text that the session had by then. `log` is that log's
     id. `input_tokens` is the size of the last request. `agent_id` is an ACP agent's name for it.
+    `unfinished`: the work on that prompt has failed. `refused`: the last prompt got no answer, and
+    could not be taken back.
     """
 
     id: str
@@ -38,18 +54,23 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
     told: dict[str, str] = field(default_factory=dict)
     input_tokens: int = 0
     agent_id: str = ""
+    unfinished: bool = False
+    refused: bool = False
 
     @classmethod
     def new(cls) -> ProgramSession:
         return cls(id=str(uuid.uuid4()))
+
+    def named(self, id: str) -> ProgramSession:
+        """Take the id that the program has printed, if it is one."""
+        return structs.replace(self, id=id) if _is_id(id) else self
 
     def after(self, report: Report, own: Report, preset: Preset | None = None) -> ProgramSession:
         """`own` is the run's share. It is added if the program reported no totals."""
         added = total_usage((self.usage, own.usage))
         is_acp = preset is not None and preset.transcript is None
         return structs.replace(
-            self,
-            id=report.session_id if _is_id(report.session_id) else self.id,
+            self.named(report.session_id),
             agent_id=report.session_id[:MAX_ID] if is_acp else "",
             usage=report.usage if report.usage.input_tokens else added,
             cost_usd=report.cost_usd or round(self.cost_usd + (own.cost_usd or 0.0), 9),
@@ -60,6 +81,15 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
         sizes = [self.input_tokens, *inputs]
         told = self.told if sizes == sorted(sizes) else {}
         return structs.replace(self, told=told, input_tokens=sizes[-1])
+
+    def after_prompt(
+        self, read: tuple[int, int], progress: Progress, preset: Preset
+    ) -> ProgramSession:
+        """Note a prompt as `read` if the session is sure to have it. Otherwise it is sent again."""
+        is_kept = progress == "working" and preset.keeps_failed_run and bool(self.told)
+        if progress == "finished" or is_kept:
+            return structs.replace(self, read=read, unfinished=is_kept, refused=False)
+        return structs.replace(self, told={}, unfinished=False, refused=False)
 
     def own_share(self, report: Report, preset: Preset) -> Report:
         """Subtract earlier runs. A total that has shrunk was restarted, and counts whole."""
@@ -80,9 +110,13 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
         return structs.replace(self, log=log.id, read=read)
 
 
+def noted(note: str) -> ProgramSession | None:
+    return msgspec.json.decode(note, type=ProgramSession) if note else None
+
+
 def resumable(note: str, preset: Preset, home: Path) -> ProgramSession | None:
     """Return the noted session if this node has its transcript. Deletes outdated transcripts."""
-    session = msgspec.json.decode(note, type=ProgramSession) if note else None
+    session = noted(note)
     if preset.transcript is None:  # only the agent knows, and it fails if it has lost the session
         return session if session is not None and session.agent_id else None
     oldest = time.time() - KEPT_FOR.total_seconds()

@@ -13,6 +13,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec import Struct
 
+from crewlet.agents.programs.rewind import Ends
 from crewlet.agents.programs.sessions import ProgramSession
 from crewlet.events.phases import Round
 
@@ -38,6 +39,7 @@ class Start(Struct, frozen=True, kw_only=True):
     """`port` and `secret` make the gateway's URL. `limited`: a budget had less than its allowance.
 
     `parked` is the run in which it has asked a person, and `asked` are the colleagues it has asked.
+    `ends` are those of the session's files before the start, if it can be taken back.
     """
 
     protocol: int
@@ -51,6 +53,7 @@ class Start(Struct, frozen=True, kw_only=True):
     run_id: str = ""
     parked: str = ""
     asked: tuple[str, ...] = ()
+    ends: Ends | None = None
 
 
 class RoundsFile:
