@@ -41,7 +41,7 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import StoreUnavailable
 from crewlet.turns.context import node_context
 from crewlet.turns.contract.tool import Tool, ToolResult
-from crewlet.turns.contract.turn import Turn
+from crewlet.turns.contract.turn import Turn, state_of
 
 EXIT_S: Final = 10.0
 """A program whose request was refused gets this time to save its session and end by itself."""
@@ -77,6 +77,7 @@ class Attendance:
         self._tools = tools
         self._meter = meter
         self._has_served_call = False
+        self._requests_at_hook: int | None = None
         rows = session.log if run.shows_steps else None
         stderr = Lines(self._log_stderr)
         self.output = Follower(run.folder.path, start.id, preset, rows, stderr, run.progressed)
@@ -85,6 +86,11 @@ class Attendance:
     def has_called(self) -> bool:
         """Whether the model has called a tool, the program's or the seat's."""
         return self._has_served_call or self.output.has_call
+
+    @property
+    def has_unsent_result(self) -> bool:
+        """Whether a tool has ended, and no request for the model's next step has followed."""
+        return self._requests_at_hook == state_of(self._turn).program_requests
 
     def save(self, **fields: object) -> None:
         """Raises OSError."""
@@ -204,6 +210,7 @@ class Attendance:
 
     async def _serve_notes(self, exchange: Exchange) -> None:
         """Answer the program's hook, which runs after each of its own tools."""
+        self._requests_at_hook = state_of(self._turn).program_requests
         event = self._preset.hook_event
         text = await self.take_notes()
         added = {"hookSpecificOutput": {"hookEventName": event, "additionalContext": text}}

@@ -10,6 +10,7 @@ from typing import Final
 from crewlet.agents.gateway import providers
 from crewlet.agents.models.reply import Json, Usage, count_at
 from crewlet.agents.programs.preset import (
+    NOT_SENT,
     Invocation,
     Job,
     Preset,
@@ -71,21 +72,29 @@ def _rows(line: Json) -> Iterator[Output]:
 
 
 def _report(stdout: str, stderr: str) -> Report | None:
-    """The answer is the last text, also if a tool was called after it."""
+    """The answer is the last text, also if a tool was called after it.
+
+    A run that Gemini CLI stops has the status `success`. It ends with a warning, or has no step.
+    """
     result = None
     session_id = ""
     error = ""
     pieces: list[str] = []
     is_whole = False
+    ends_at_result = False
     for line in json_lines(stdout):
         if piece := _text_piece(line):
             pieces = [] if is_whole else pieces
             pieces.append(piece)
+            error = ""
+            ends_at_result = False
         is_whole = not piece
         match line.get("type"):
             case "init":
                 session_id = text_at(line, "session_id")
-            case "error" if line.get("severity") == "error":
+            case "tool_result":
+                ends_at_result = True
+            case "error":
                 error = text_at(line, "message")
             case "result":
                 result = line
@@ -96,8 +105,12 @@ def _report(stdout: str, stderr: str) -> Report | None:
     models = models if isinstance(models, dict) else {}
     read = count_at(stats, "input_tokens")
     whole = count_at(stats, "total_tokens")
-    error = text_at(result, "error", "message") or error or "an unnamed error"
-    error = error if result.get("status") == "error" else ""
+    has_failed = result.get("status") == "error"
+    gave_up = bool(error) and not has_failed
+    if has_failed:
+        error = text_at(result, "error", "message") or error or "an unnamed error"
+    elif not (error or pieces or ends_at_result):
+        error = NOT_SENT
     return Report(
         answer="" if error else "".join(pieces),
         session_id=session_id,
@@ -105,6 +118,8 @@ def _report(stdout: str, stderr: str) -> Report | None:
         usage=Usage(read, max(0, whole - read), count_at(stats, "cached")),  # with its thoughts
         error=error,
         status=status_in(error),
+        gave_up=gave_up,
+        ends_at_result=ends_at_result,
     )
 
 

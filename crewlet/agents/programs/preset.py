@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Literal
+from typing import Final, Literal
 
 from msgspec import Struct, field, structs
 
@@ -14,6 +14,9 @@ from crewlet.agents.gateway.providers import Api
 from crewlet.agents.models.reply import Json, Usage, decoded
 from crewlet.agents.rows import Output
 from crewlet.company.sections.program import ProgramSpec
+
+NOT_SENT: Final = "it ended without sending its next request, which would exceed the context"
+"""Gemini CLI reports success then, and prints no warning."""
 
 
 class Job(Struct, frozen=True, kw_only=True):
@@ -53,7 +56,8 @@ class Report(Struct, frozen=True, kw_only=True):
     """What a program printed. It failed if `error` is set; `status` is the HTTP status, or 0.
 
     `at_limit` means that it was stopped at its allowance, and `limited_by_budget` that this was
-    the rest of a budget.
+    the rest of a budget. `gave_up`: the program has ended the model's work, as for a loop.
+    `ends_at_result`: no text follows the last result of a tool.
     """
 
     answer: str = ""
@@ -65,6 +69,8 @@ class Report(Struct, frozen=True, kw_only=True):
     status: int = 0
     at_limit: bool = False
     limited_by_budget: bool = False
+    gave_up: bool = False
+    ends_at_result: bool = False
 
 
 class Preset(Struct, frozen=True, kw_only=True):

@@ -213,7 +213,7 @@ class ProgramTurn:
 
     def _unexplained(self, result: Result) -> str:
         """The reason of a failure that may be the message's, the session's or the set-up's."""
-        if isinstance(result, Reported) and result.report.at_limit:
+        if isinstance(result, Reported) and (result.report.at_limit or result.report.gave_up):
             return ""
         outcome = self._outcome(result)
         failed = isinstance(result, Reported | NoResult) and isinstance(outcome, Nak)
