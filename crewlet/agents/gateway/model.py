@@ -40,6 +40,11 @@ MAX_ERROR_BYTES: Final = 64 * 1024
 MAX_AT_ONCE: Final = 16
 """Further requests wait, because each is held in memory."""
 
+ESCAPED_AT: Final = "\ufdd0\\@"
+"""Stands for `@` in a program's input. Gemini CLI takes `@word` for a file unless a backslash
+precedes it, and then leaves the backslash in. The noncharacter marks those that the node added."""
+
+_ESCAPED_AT: Final = json.dumps(ESCAPED_AT, ensure_ascii=False).strip('"').encode()
 _JSON: Final = b"application/json"
 _ENCODED: Final = (b"content-length", b"content-encoding")
 
@@ -98,7 +103,7 @@ class ModelRoute:
         path = self._api.paths.fullmatch(exchange.path)
         if path is None or exchange.method != "POST":
             raise Refusal(404, "only the provider's inference paths pass the gateway")
-        body = await exchange.whole_body(MAX_REQUEST_BYTES)
+        body = unescaped(await exchange.whole_body(MAX_REQUEST_BYTES))
         try:
             request = read_request(body)
         except ValueError as error:
@@ -186,6 +191,15 @@ class ModelRoute:
             yield chunk
         reader.end()
         await payment.end(reader.ending())
+
+
+def escaped(text: str) -> str:
+    return text.replace("@", ESCAPED_AT)
+
+
+def unescaped(body: bytes) -> bytes:
+    """Undo `escaped` in the JSON of a request."""
+    return body.replace(_ESCAPED_AT, b"@")
 
 
 async def _error(response: httpx.Response) -> AsyncIterator[bytes]:

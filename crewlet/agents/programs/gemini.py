@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from crewlet.agents.gateway import providers
+from crewlet.agents.gateway.model import escaped
 from crewlet.agents.models.reply import Json, Usage, count_at
 from crewlet.agents.programs.preset import (
     NOT_SENT,
@@ -131,6 +132,7 @@ GEMINI: Final = Preset(
     report=_report,
     rows=_rows,
     text_piece=_text_piece,
+    escaped=escaped,
     hook_event=_HOOK,
     transcript=lambda session_id: f".gemini/tmp/*/chats/session-*{session_id[:8]}.json*",
 )

@@ -86,6 +86,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     - `report` reads stdout and stderr, and returns None if they hold no result.
     - `rows` returns the steps in one line of its output, except calls of the seat's tools.
       `text_piece` returns a line's part of a text that is streamed.
+    - `escaped` returns a prompt in the form in which the model gets it unchanged.
     - `hook_event` names its hook that runs after each tool.
     - `client` returns the arguments and the input of a process that talks to the program.
     - `transcript` returns the glob pattern of a session's file below the home folder; for an empty
@@ -107,6 +108,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     report: Callable[[str, str], Report | None]
     rows: Callable[[Json], Iterable[Output]]
     text_piece: Callable[[Json], str] = lambda line: ""
+    escaped: Callable[[str], str] = lambda text: text
     hook_event: str = ""
     client: Callable[[Job, Sequence[str], str], tuple[list[str], str]] | None = None
     transcript: Callable[[str], str] | None
