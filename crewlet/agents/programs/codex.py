@@ -150,6 +150,7 @@ CODEX: Final = Preset(
     rows=_rows,
     transcript=lambda session_id: f".codex/sessions/*/*/*/rollout-*{session_id}.jsonl*",
     started_session=_started_session,
+    own_instructions=("AGENTS.override.md", "AGENTS.md"),
     session_usage=True,
     keeps_failed_run=True,
 )

@@ -135,4 +135,6 @@ GEMINI: Final = Preset(
     escaped=escaped,
     hook_event=_HOOK,
     transcript=lambda session_id: f".gemini/tmp/*/chats/session-*{session_id[:8]}.json*",
+    instruction_files=("AGENTS.md",),
+    own_instructions=("GEMINI.md",),
 )

@@ -1,50 +1,114 @@
-"""Reads a repository's instructions for a program that is not allowed to find them itself.
+"""Finds and reads a repository's instructions for a model.
 
 They come from the base branch, so neither a turn nor a pull request can change them.
 """
 
 from __future__ import annotations
 
+import json
 import posixpath
 import re
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Final
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import Final, TypeAlias
 
 from crewlet.agents.services import agents_of
 from crewlet.agents.turn_workspace import open_workspace
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.git import GitFailed, git
+from crewlet.agents.workspaces.service import Workspaces
 from crewlet.turns.contract.turn import Turn
+from crewlet.turns.contract.workspace import Workspace
 
 MAX_CHARS: Final = 40_000
 MAX_FILES: Final = 20
 """Of the files that are looked up, with those that `@path` names."""
 
+MAX_NAMES: Final = 50
+
+_INSTRUCTION_FILE: Final = re.compile(
+    r"(^|/)(AGENTS|AGENTS\.override|CLAUDE|GEMINI|\.claude/rules/.+|copilot-instructions)\.md$"
+)
 _IMPORT: Final = re.compile(r"(?<!\S)@([\w./-]*\w)")
+_OTHERS: Final = (
+    "Read and follow these too: a subfolder's file before you work in that folder, "
+    "and rules for the whole repository before you begin"
+)
+
+Read: TypeAlias = Callable[[str], Awaitable[str]]
 
 
-async def repository_instructions(turn: Turn, names: Sequence[str]) -> str:
-    """Return the first of these files that the turn's repository has, or ''."""
+async def repository_instructions(turn: Turn, names: Sequence[str], own: Sequence[str] = ()) -> str:
+    """Return `instructions_text` for the turn's repository, or ''."""
     agents = agents_of(turn)
     workspace = open_workspace(turn)
     if agents is None or (workspaces := agents.workspaces) is None or workspace is None:
         return ""
-    for name in names:
-        if text := await with_imports(name, lambda path: workspaces.base_file(workspace, path)):
-            return f"The repository's instructions, from the branch {workspace.base}:\n\n{text}"
-    return ""
+    paths = await base_paths(workspaces, workspace)
+    text = await instructions_text(paths, names, own, partial(workspaces.base_file, workspace))
+    return text and f"The repository's instructions, from the branch {workspace.base}:\n\n{text}"
 
 
-async def with_imports(first: str, read: Callable[[str], Awaitable[str]]) -> str:
+async def instructions_text(
+    paths: Sequence[str], names: Sequence[str], own: Sequence[str], read: Read
+) -> str:
+    """Quote the files `names`, and name the others. The program reads those in `own` by itself."""
+    known = await _imported(own, read)
+    files = await _imported(names, read)
+    quoted: dict[str, str] = {}
+    for name, text in files.items():
+        if text not in (*known.values(), *quoted.values()):  # one is often a link to another
+            quoted[name] = text
+    others = [one for one in instruction_files(paths) if one not in {*own, *files}]
+    named = f"{_OTHERS}: {listed(others)}" if others else ""
+    return "\n\n".join(filter(None, [_joined(quoted, listed(list(quoted))), named]))
+
+
+async def with_imports(first: str, read: Read) -> str:
     """Return a file, and after it the files of the repository that it names as `@path`."""
-    names = [first]
-    parts = []
+    return _joined(await _imported([first], read), f"{first} and the files that it names")
+
+
+async def _imported(first: Sequence[str], read: Read) -> dict[str, str]:
+    names = list(first)
+    files = {}
     for name in names:
         if not (text := await read(name)):
             continue
-        parts.append(f"# {name}\n{text}")
+        files[name] = text
         for path in _IMPORT.findall(text[:MAX_CHARS]):
             path = posixpath.normpath(posixpath.join(posixpath.dirname(name), path))
             if path not in names and len(names) < MAX_FILES and not path.startswith(("/", "..")):
                 names.append(path)
-    whole = "\n\n".join(parts)
-    cut = f"\n[cut; read {first} and the files that it names]" if len(whole) > MAX_CHARS else ""
+    return files
+
+
+def _joined(files: Mapping[str, str], source: str) -> str:
+    whole = "\n\n".join(f"# {name}\n{text}" for name, text in files.items())
+    cut = f"\n[cut; read {source}]" if len(whole) > MAX_CHARS else ""
     return whole[:MAX_CHARS] + cut
+
+
+def instruction_files(paths: Sequence[str]) -> list[str]:
+    """The files that some agent program would read, from the top folder down."""
+    return sorted(filter(_INSTRUCTION_FILE.search, paths), key=lambda path: path.count("/"))
+
+
+async def base_paths(workspaces: Workspaces, workspace: Workspace) -> list[str]:
+    clone = workspaces.checkout_of(workspace).clone
+    try:
+        names = await git(clone.path, "ls-tree", "-rz", "--name-only", HEADS + workspace.base)
+    except GitFailed:  # an empty repository has no branch
+        return []
+    return [path for path in names.split("\0") if path]
+
+
+def listed(names: Sequence[str]) -> str:
+    """An unusual name is quoted, so that it cannot pass for a sentence of the node."""
+    shown = [one if re.fullmatch(r"[\w./@+-]+", one) else _quoted(one) for one in names[:MAX_NAMES]]
+    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
+    return ", ".join(shown) + more
+
+
+def _quoted(name: str) -> str:
+    return json.dumps(name, ensure_ascii=not name.isprintable())

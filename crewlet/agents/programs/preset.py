@@ -92,8 +92,8 @@ class Preset(Struct, frozen=True, kw_only=True):
     - `transcript` returns the glob pattern of a session's file below the home folder; for an empty
       id, that of all sessions. It is None if only the program knows.
     - `started_session` finds the id in the stdout of an unfinished run, if the program chooses it.
-    - `instruction_files`: the repository's files that the program does not read by itself. It is
-      given the first that exists.
+    - `instruction_files`: the repository's files that are quoted to the program. It reads
+      `own_instructions` by itself, and is told the names of all others.
     - `session_usage`: tokens are reported for the whole session. Cost always is.
     - `keeps_failed_run`: its session keeps the prompt and the steps of a run that has failed.
     """
@@ -114,6 +114,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     transcript: Callable[[str], str] | None
     started_session: Callable[[str], str] | None = None
     instruction_files: Sequence[str] = ()
+    own_instructions: Sequence[str] = ()
     session_usage: bool = False
     plan_variable: str = ""
     keeps_failed_run: bool = False

@@ -193,7 +193,9 @@ class ProgramTurn:
         role = prompt.role_text(
             self._turn, launcher.spec.system, posted=briefing.posts, workspace=workspace is not None
         )
-        instructions = await repository_instructions(self._turn, launcher.preset.instruction_files)
+        instructions = await repository_instructions(
+            self._turn, launcher.preset.instruction_files, launcher.preset.own_instructions
+        )
         situation = {topic: text for topic, text in briefing.situation.items() if topic != TIME}
         return {"role": role, "repository's instructions": instructions, **situation}
 

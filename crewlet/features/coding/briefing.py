@@ -5,26 +5,18 @@ Names and instructions come from the base branch, which neither a turn nor a pul
 
 from __future__ import annotations
 
-import json
-import re
 from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from crewlet.agents.programs.instructions import with_imports
+from crewlet.agents.programs.instructions import MAX_NAMES as MAX_NAMES
+from crewlet.agents.programs.instructions import base_paths, instruction_files, listed, with_imports
 from crewlet.agents.prompt import Told
-from crewlet.agents.workspaces.clone import HEADS
-from crewlet.agents.workspaces.git import GitFailed, git
 from crewlet.agents.workspaces.service import NEW, Workspaces
 from crewlet.turns.contract.workspace import Workspace
 
 INSTRUCTIONS: Final = ("AGENTS.md", "CLAUDE.md", ".claude/CLAUDE.md", "GEMINI.md")
 INSTRUCTION_CHARS: Final = 12_000
-MAX_NAMES: Final = 50
-
-_INSTRUCTION_FILE: Final = re.compile(
-    r"(^|/)(AGENTS|AGENTS\.override|CLAUDE|GEMINI|\.claude/rules/.+|copilot-instructions)\.md$"
-)
 
 
 def state_told(notes: Sequence[str], own: int = 0) -> Told:
@@ -36,30 +28,21 @@ async def checkout_told(
     workspaces: Workspaces, workspace: Workspace, limit: str, *, has_past: bool
 ) -> Told:
     """`limit` says what the model cannot do there. `has_past`: it may remember earlier edits."""
-    paths = await _paths(workspaces, workspace)
+    paths = await base_paths(workspaces, workspace)
     top = list(dict.fromkeys("".join(path.partition("/")[:2]) for path in paths))
     # The first note names the repository's URL, which models take for the checkout's path.
     notes = ["" if line == NEW and not has_past else line for line in workspace.notes.split("\n")]
     state = state_told(["", *notes[1:]], workspace.own_notes)
-    files = f"Your checkout is based on these files: {_listed(top) or 'none yet'}"
+    files = f"Your checkout is based on these files: {listed(top) or 'none yet'}"
     lines = [files, state.instructions, limit, *await _instructions(workspaces, workspace, paths)]
     return Told("\n".join(filter(None, lines)), state.data)
-
-
-async def _paths(workspaces: Workspaces, workspace: Workspace) -> list[str]:
-    clone = workspaces.checkout_of(workspace).clone
-    try:
-        listed = await git(clone.path, "ls-tree", "-rz", "--name-only", HEADS + workspace.base)
-    except GitFailed:  # an empty repository has no branch
-        return []
-    return [path for path in listed.split("\0") if path]
 
 
 async def _instructions(
     workspaces: Workspaces, workspace: Workspace, paths: Sequence[str]
 ) -> list[str]:
     """Quote the top folder's file, and name all others that an agent program would read."""
-    found = sorted(filter(_INSTRUCTION_FILE.search, paths), key=lambda path: path.count("/"))
+    found = instruction_files(paths)
     lines = []
     for name in (one for one in INSTRUCTIONS if one in found):
         found.remove(name)
@@ -69,16 +52,5 @@ async def _instructions(
                 lines.append(f"[cut; read {name} for the rest]")
             break
     if found:
-        lines.append(f"\nRead and follow these before you work in their folder: {_listed(found)}")
+        lines.append(f"\nRead and follow these before you work in their folder: {listed(found)}")
     return lines
-
-
-def _listed(names: Sequence[str]) -> str:
-    """An unusual name is quoted, so that it cannot pass for a sentence of the node."""
-    shown = [one if re.fullmatch(r"[\w./@+-]+", one) else _quoted(one) for one in names[:MAX_NAMES]]
-    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
-    return ", ".join(shown) + more
-
-
-def _quoted(name: str) -> str:
-    return json.dumps(name, ensure_ascii=not name.isprintable())
