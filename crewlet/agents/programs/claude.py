@@ -21,11 +21,13 @@ from crewlet.agents.programs.preset import (
     text_at,
 )
 from crewlet.agents.rows import Output
+from crewlet.company.sections.program import ProgramSpec
 
 _TOOLS: Final = "Bash,Edit,Glob,Grep,Read,Write"
 _SERVERS: Final = ".claude/crewlet-mcp.json"
 """A file, because other users can read arguments, and the gateway's URL has a secret."""
 
+_SYSTEM: Final = ".claude/crewlet-system.txt"
 _HOOKS: Final = ".claude/crewlet-hooks.json"
 _HOOK: Final = "PostToolUse"
 
@@ -56,6 +58,7 @@ def _invocation(job: Job) -> Invocation:
         *("--permission-mode", "acceptEdits", "--permission-prompts", "none"),
         *("--setting-sources", "user"),  # a repository's settings could add hooks and permissions
         *("--settings", str(job.home / _HOOKS)),
+        *(("--append-system-prompt-file", str(job.home / _SYSTEM)) if job.system else ()),
         *("--max-budget-usd", f"{job.max_cost_usd:.6f}"),
         *(("--model", job.spec.model) if job.spec.model else ()),
         *job.spec.args,
@@ -69,8 +72,14 @@ def _invocation(job: Job) -> Invocation:
         files={
             _SERVERS: json.dumps({"mcpServers": {"crewlet": server}}),
             _HOOKS: json.dumps(hooks_for(_HOOK, job.notes_command)),
+            _SYSTEM: job.system,
         },
     )
+
+
+def _takes_system(spec: ProgramSpec) -> bool:
+    """Claude Code appends only one text, and the seat's `args` may have one."""
+    return not any(arg.startswith("--append-system-prompt") for arg in spec.args)
 
 
 def _rows(line: Json) -> Iterator[Output]:
@@ -133,6 +142,7 @@ CLAUDE: Final = Preset(
     invocation=_invocation,
     report=_report,
     rows=_rows,
+    takes_system=_takes_system,
     hook_event=_HOOK,
     transcript=lambda session_id: f".claude/projects/*/*{session_id}.jsonl",
     instruction_files=("CLAUDE.md", ".claude/CLAUDE.md", "AGENTS.md"),

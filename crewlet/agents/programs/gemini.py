@@ -54,7 +54,10 @@ def _invocation(job: Job) -> Invocation:
     return Invocation(
         args=args,
         variables={"GEMINI_CLI_NO_RELAUNCH": "1", **endpoint},  # one process instead of two
-        files={".gemini/settings.json": json.dumps(settings)},
+        files={
+            ".gemini/settings.json": json.dumps(settings),
+            ".gemini/GEMINI.md": escaped(job.system),
+        },
     )
 
 
@@ -133,6 +136,7 @@ GEMINI: Final = Preset(
     rows=_rows,
     text_piece=_text_piece,
     escaped=escaped,
+    takes_system=lambda spec: True,
     hook_event=_HOOK,
     transcript=lambda session_id: f".gemini/tmp/*/chats/session-*{session_id[:8]}.json*",
     instruction_files=("AGENTS.md",),

@@ -6,7 +6,7 @@ A stranger's turn can write to the home. What a seat should keep belongs in its 
 from __future__ import annotations
 
 import shutil
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
@@ -30,8 +30,11 @@ _OWN: Final = (".codex/skills/.system", ".codex/memories_*.sqlite*", ".claude/pl
 log = structlog.get_logger(__name__)
 
 
-def clear_home(home: Path) -> None:
-    """Raises OSError. The first time, files are moved aside: a person may have put them there."""
+def clear_home(home: Path, written: Collection[str] = ()) -> None:
+    """Raises OSError. The first time, files are moved aside: a person may have put them there.
+
+    `written` are the files that the node writes for each run.
+    """
     aside = home.with_name(f"{home.name}.aside")
     done = aside / ".done"
     for pattern in STANDING:
@@ -39,7 +42,8 @@ def clear_home(home: Path) -> None:
             name = path.relative_to(home)
             is_folder = path.is_dir() and not path.is_symlink()
             inside = path.iterdir() if is_folder else [path]
-            if not all(any(map(one.match, _OWN)) for one in inside):
+            is_the_nodes = str(name) in written and done.exists()
+            if not is_the_nodes and not all(any(map(one.match, _OWN)) for one in inside):
                 kept_in = "" if done.exists() else str(aside)
                 log.warning("program_file_removed", path=str(path), kept_in=kept_in)
                 if kept_in and not (aside / name).exists():

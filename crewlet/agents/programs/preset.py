@@ -42,6 +42,8 @@ class Job(Struct, frozen=True, kw_only=True):
     git_folders: Sequence[Path] = ()
     tools: Sequence[str] = ()
     """The names of the seat's tools, for a `Preset.client`."""
+    system: str = ""
+    """What is added to the program's system text, if `Preset.takes_system`."""
 
 
 class Invocation(Struct, frozen=True, kw_only=True):
@@ -87,6 +89,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     - `rows` returns the steps in one line of its output, except calls of the seat's tools.
       `text_piece` returns a line's part of a text that is streamed.
     - `escaped` returns a prompt in the form in which the model gets it unchanged.
+    - `takes_system`: whether it can add `Job.system` to its system text, which no summary drops.
     - `hook_event` names its hook that runs after each tool.
     - `client` returns the arguments and the input of a process that talks to the program.
     - `transcript` returns the glob pattern of a session's file below the home folder; for an empty
@@ -109,6 +112,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     rows: Callable[[Json], Iterable[Output]]
     text_piece: Callable[[Json], str] = lambda line: ""
     escaped: Callable[[str], str] = lambda text: text
+    takes_system: Callable[[ProgramSpec], bool] = lambda spec: False
     hook_event: str = ""
     client: Callable[[Job, Sequence[str], str], tuple[list[str], str]] | None = None
     transcript: Callable[[str], str] | None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -59,6 +59,7 @@ class ProgramTurn:
         self._launcher = launcher
         self._tools = tools
         self._briefed: Briefing | None = None
+        self._system = ""
 
     async def run(self) -> Outcome:
         session = await agent_session(self._turn, render=mail_text)
@@ -71,6 +72,8 @@ class ProgramTurn:
             self._run.base = await head_of(self._turn)
         elif adopted is None:
             return Interrupted(LOST, 0.0, keeps_run=False)
+        else:
+            self._system = adopted.stage.system
         async with self._turn.phase("execute") as phase:
             try:
                 await self._run.begin()
@@ -101,7 +104,13 @@ class ProgramTurn:
             outcome, known = await self._follow_up(session, start.stage, adopting)
         reminded = start is not None and start.stage.name == "remind"
         while isinstance(outcome, Ack) and known is not None and self._launcher.allowance.left_usd:
-            stage = Stage(name="tell", session=known, resume=True, answer=outcome.answer or "")
+            stage = Stage(
+                name="tell",
+                session=known,
+                resume=True,
+                answer=outcome.answer or "",
+                system=self._system,
+            )
             if text := prompt.notes_text(self._turn.notes(phase.name, len(phase.rounds))):
                 await session.log.append(user_message(text, Mark(kind="note")))
             elif not reminded and await self._is_unseen(session):
@@ -170,21 +179,30 @@ class ProgramTurn:
         """The first text of the turn for a `known` session, or for a new one."""
         briefing = await self._briefing(session)
         standing = await self._standing_texts(briefing)
-        await keep_system(session, standing["role"])
+        await keep_system(session, standing[prompt.ROLE])
         await keep_tools(session, briefing.definitions)
         current = known or ProgramSession.new().taken_over_by(session.log)
         work = prompt.work_text(
             session.log, current.read, writes, decided, unfinished=current.unfinished
         )
-        news = prompt.news(standing, current.told)
+        lasting = self._lasting(standing)
+        if known is None or not lasting:
+            current = structs.replace(current, lasting=prompt.digests(lasting))
+        # Claude Code keeps a session's first system text until a summary, so a change is told too.
+        news = prompt.news(standing, current.lasting | current.told)
         text = "\n\n".join([*news, briefing.situation.get(TIME, ""), work])
         note = session.log.note(NOTE)
         self._turn.checkpoint()
         if not current.told:
             await session.log.set_note(PROGRAM_HAS_READ, "")
         await current.save(session.log)  # first, so that the rerun after a crash resumes it
-        current = structs.replace(current, told=prompt.digests(standing))
-        return text, Stage(name="work", session=current, resume=known is not None, note=note)
+        current = structs.replace(
+            current, told=prompt.digests(standing), lasting=prompt.digests(lasting)
+        )
+        self._system = prompt.lasting_text(lasting)
+        return text, Stage(
+            name="work", session=current, resume=known is not None, note=note, system=self._system
+        )
 
     async def _standing_texts(self, briefing: Briefing) -> dict[str, str]:
         """By topic, what a session is told once, and again when it has changed."""
@@ -197,7 +215,13 @@ class ProgramTurn:
             self._turn, launcher.preset.instruction_files, launcher.preset.own_instructions
         )
         situation = {topic: text for topic, text in briefing.situation.items() if topic != TIME}
-        return {"role": role, "repository's instructions": instructions, **situation}
+        return {prompt.ROLE: role, prompt.INSTRUCTIONS: instructions, **situation}
+
+    def _lasting(self, standing: Mapping[str, str]) -> dict[str, str]:
+        """The texts that go into the system text. The others may quote strangers."""
+        if not self._launcher.preset.takes_system(self._launcher.spec):
+            return {}
+        return {topic: standing[topic] for topic in (prompt.ROLE, prompt.INSTRUCTIONS)}
 
     async def _saved(self, session: AgentSession, result: Result) -> Result:
         """Keep the session in which the program has reported, unless it got no answer."""
@@ -224,8 +248,10 @@ class ProgramTurn:
     async def _probe(self, session: AgentSession, phase: Phase) -> Outcome | None:
         """Run a new session without any mail. Return the outcome that holds the seat, if any."""
         standing = await self._standing_texts(await self._briefing(session))
-        text = "\n\n".join([*prompt.news(standing, {}), prompt.PROBE])
-        stage = Stage(name="probe", session=ProgramSession.new(), resume=False)
+        lasting = self._lasting(standing)
+        text = "\n\n".join([*prompt.news(standing, prompt.digests(lasting)), prompt.PROBE])
+        system = prompt.lasting_text(lasting)
+        stage = Stage(name="probe", session=ProgramSession.new(), resume=False, system=system)
         result = await self._launcher.run(text, stage, phase)
         if reason := self._unexplained(result):
             return outcome_of(Misconfigured(reason, FIX_PROBE))

@@ -49,6 +49,9 @@ RERUN: Final = """\
 This turn was interrupted after the calls below. Do not repeat a call that succeeded. If a \
 call's outcome is unknown, check with a reading tool or ask a person before you make it again."""
 
+ROLE: Final = "role"
+INSTRUCTIONS: Final = "repository's instructions"
+
 GO_ON: Final = "An error interrupted your work on the messages above. Go on with it."
 
 
@@ -66,6 +69,11 @@ def news(standing: Mapping[str, str], told: Mapping[str, str]) -> list[str]:
             changed = situation.withdrawal(topic) if topic in told else ""
             found += filter(None, [f"{changed}\n{standing[topic]}".strip()])
     return found
+
+
+def lasting_text(lasting: Mapping[str, str]) -> str:
+    """The text can be stored with a start, even if a file's name was not UTF-8."""
+    return "\n\n".join(filter(None, lasting.values())).encode(errors="replace").decode()
 
 
 def digests(standing: Mapping[str, str]) -> dict[str, str]:

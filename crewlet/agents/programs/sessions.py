@@ -43,7 +43,7 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
     and `told` the digest of each standing text that the session had by then. `log` is that log's
     id. `input_tokens` is the size of the last request. `agent_id` is an ACP agent's name for it.
     `unfinished`: the work on that prompt has failed. `refused`: the last prompt got no answer, and
-    could not be taken back.
+    could not be taken back. `lasting` is the part of `told` that a summary does not drop.
     """
 
     id: str
@@ -56,6 +56,7 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
     agent_id: str = ""
     unfinished: bool = False
     refused: bool = False
+    lasting: dict[str, str] = field(default_factory=dict)
 
     @classmethod
     def new(cls) -> ProgramSession:

@@ -25,7 +25,7 @@ class Stage(Struct, frozen=True, kw_only=True):
     """Why the program was started, and with which session.
 
     `note` is the log's note of the session before the turn. `answer` is that of the turn's `work`,
-    which stands if a later stage fails.
+    which stands if a later stage fails. `system` is `Job.system`.
     """
 
     name: Literal["work", "probe", "tell", "remind"]
@@ -33,6 +33,7 @@ class Stage(Struct, frozen=True, kw_only=True):
     resume: bool
     note: str = ""
     answer: str = ""
+    system: str = ""
 
 
 class Start(Struct, frozen=True, kw_only=True):
