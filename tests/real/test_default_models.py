@@ -89,3 +89,17 @@ async def test_claude_code_pays_little_for_a_cut_stream_and_uses_most_of_its_bud
     assert (first["cost_usd"], first["estimated"]) == (0.004, True)
     assert budget["spent"] == pytest.approx(0.004 + 0.128 * len(rest))
     assert 4.8 < budget["spent"] <= 5
+
+
+@pytest.mark.certifies(2005)
+@in_loop
+async def test_codex_asks_a_person_with_the_seats_tool(start, model):
+    model.script = [call("ask_person", question="Which version?"), "I wait"]
+    async with start("codex") as acme:
+        await acme.node.send("dev", "work")
+        assert await answer(acme, 1) == "suspend"
+        assert [run["text"] for run in await acme.questions()] == ["Which version?"]
+    first = model.seen[0]
+    assert any(tool.endswith("ask_person") for tool in first.tools)
+    assert not any("request_user_input" in tool for tool in first.tools)
+    assert "To ask a person, call `ask_person`" in model.requests[0]

@@ -26,6 +26,11 @@ from crewlet.agents.rows import Output
 # Codex cannot start its own sandbox inside of crewlet's.
 _SANDBOX: Final = {"none": "read-only", "edit": "workspace-write", "shell": "danger-full-access"}
 
+_QUESTIONS: Final = (
+    "No user reads or answers your messages while you work. To ask a person, call `ask_person` of "
+    "the MCP server `crewlet`, and no other tool."
+)
+"""Some models come with a tool for messages to the user, which no setting removes."""
 
 _ARGUMENTS: Final = {
     "command_execution": ("command",),
@@ -64,6 +69,8 @@ def _settings(job: Job) -> Iterator[str]:
     yield 'shell_environment_policy.exclude = ["CODEX_API_KEY"]'
     yield "features.unbounded_connection_retries = false"  # the node waits out an outage
     yield "features.plugins = false"  # or each start would fetch their lists from three hosts
+    yield "tools.experimental_request_user_input.enabled = false"
+    yield f"developer_instructions = {_toml(_QUESTIONS)}"
     if job.access == "none":
         yield "features.shell_tool = false"
     if job.access == "edit":
@@ -80,6 +87,8 @@ def _settings(job: Job) -> Iterator[str]:
     yield "[mcp_servers.crewlet]"
     yield f"url = {_toml(job.mcp_url)}"
     yield "required = true"
+    # Otherwise the model must search for the seat's tools, and call them from a script.
+    yield 'omit_tools_from = ["deferred", "code_mode"]'
     yield 'default_tools_approval_mode = "approve"'
     yield "startup_timeout_sec = 60"
     yield "tool_timeout_sec = 1800"  # the node limits each call itself
