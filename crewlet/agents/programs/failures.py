@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from datetime import datetime
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
@@ -29,6 +29,7 @@ _URL: Final = re.compile(r", url: \S+")
 """Codex adds the address of its request, whose path would read as the vendor's advice."""
 
 _TOO_LONG: Final = re.compile(r"ran out of room", re.I)
+_DECLINED: Final = re.compile(r"anthropic\.com/legal/aup|blocked due to (safety|other policy) ")
 _NO_KEY: Final = re.compile(
     r"not logged in|run /login|missing environment variable|must specify the \w+_API_KEY"
     r"|authentication required|API key is missing",
@@ -68,11 +69,19 @@ def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
     error = _classified(report)
     if error.kind == "setup":
         return Misconfigured(reason, error.fix)
+    if error.kind == "declined":  # first, because Codex calls it a disconnected stream
+        return Abandon(reason)
     if error.kind == "outage" or (not report.status and _OUTAGE.search(report.error)):
         return Unavailable(reason, RETRY_AFTER_S)
-    if error.kind == "declined":
-        return Abandon(reason)
     return Nak(reason, retry=error.kind != "too_long")
+
+
+def refusal_in(report: Report) -> Literal["declined", "too_long"] | None:
+    """Why the vendor would refuse the same text again, if it would."""
+    match _classified(report).kind:
+        case "declined" | "too_long" as kind if not report.at_limit:
+            return kind
+    return None
 
 
 def at_max_cost(reason: str) -> Outcome:
@@ -98,6 +107,8 @@ def outcome_for_end(cause: str, name: str, timeout_s: float, *, attended: bool) 
 def _classified(report: Report) -> ModelError:
     if _TOO_LONG.search(report.error):
         return ModelError("too_long", report.error)
+    if _DECLINED.search(report.error):
+        return ModelError("declined", report.error)
     # A known status wins over words such as "try again", which programs add to many errors.
     words = _URL.sub("", report.error)
     if report.status:

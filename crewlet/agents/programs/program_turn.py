@@ -17,7 +17,7 @@ from crewlet.agents.mcp_server.turn_socket import answered_approvals
 from crewlet.agents.mcp_server.turn_tools import DecidedCall, TurnTools
 from crewlet.agents.programs import prompt
 from crewlet.agents.programs.changes import head_of, record_changes
-from crewlet.agents.programs.failures import FIX_PROBE, outcome_for_error
+from crewlet.agents.programs.failures import FIX_PROBE, outcome_for_error, refusal_in
 from crewlet.agents.programs.instructions import repository_instructions
 from crewlet.agents.programs.launcher import Launcher, NoResult, Reported, Result
 from crewlet.agents.programs.sessions import NOTE, ProgramSession, noted, resumable
@@ -97,6 +97,7 @@ class ProgramTurn:
     async def _conclude(self, session: AgentSession, phase: Phase, start: Start | None) -> Outcome:
         if start is None or start.stage.name == "work":
             result = await self._work(session, phase, start)
+            await _keep_out_refused(session, result)
             outcome = self._outcome(result)
             known = result.session if isinstance(result, Reported) else None
         else:
@@ -289,3 +290,11 @@ class ProgramTurn:
             case Reported(report):
                 return answered(redacted(prompt.answer_in(report.answer)))
         return result
+
+
+async def _keep_out_refused(session: AgentSession, result: Result) -> None:
+    """A text that the vendor has refused would fail the conversation's later turns too."""
+    if isinstance(result, Reported) and (refusal := refusal_in(result.report)):
+        await session.log.refused(refusal)
+        if result.progress != "unanswered":  # the session has kept the text
+            await session.log.set_note(NOTE, "")
