@@ -86,12 +86,13 @@ def use_tools(calls):
 
 
 def session_output(step):
-    """Like Claude Code, report the cost and the tokens of the whole session."""
+    """Like Claude Code, keep a refused prompt too, and report the whole session's cost."""
     session = option("--resume") or option("--session-id")
     transcript = Path.home() / ".claude/projects/any" / f"{session}.jsonl"
     transcript.parent.mkdir(parents=True, exist_ok=True)
     with transcript.open("a") as file:
-        print("run", file=file)
+        print("run", json.dumps(seen["stdin"]), sep="\n", file=file)
+    seen["session"] = transcript.read_text()
     runs = transcript.read_text().splitlines().count("run")
     output = {"type": "result", "result": "done", "session_id": session}
     output["total_cost_usd"] = RUN_USD * runs
@@ -107,6 +108,8 @@ def session_output(step):
 step, *rest = json.loads((FOLDER / "plan.json").read_text()) or [{}]
 (FOLDER / "plan.json").write_text(json.dumps(rest))
 seen = {"argv": sys.argv[1:], "env": dict(os.environ), "stdin": sys.stdin.read()}
+if system := option("--append-system-prompt-file"):
+    seen["system"] = Path(system).read_text()
 output = session_output(step) if "-p" in sys.argv else "done"
 if "shell" in step:
     subprocess.run(["sh", "-c", step["shell"]], check=True, capture_output=True)

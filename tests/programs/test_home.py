@@ -1,5 +1,7 @@
 """What is cleared from a program's home before each run."""
 
+from structlog.testing import capture_logs
+
 from crewlet.agents.programs.home import clear_home
 
 PLANTED = (".codex/AGENTS.md", ".claude/skills/a/SKILL.md", ".gemini/GEMINI.md", ".bashrc")
@@ -34,3 +36,14 @@ def test_a_link_is_removed_and_not_followed(tmp_path):
     (home / ".agents").symlink_to(tmp_path / "outside")
     clear_home(home)
     assert not list(home.iterdir()) and len(files(tmp_path / "outside")) == 2
+
+
+def test_the_nodes_own_file_raises_no_warning_but_a_persons_is_kept(tmp_path):
+    home = tmp_path / "gemini"
+    written = [".gemini/GEMINI.md"]
+    with capture_logs() as logs:
+        for _ in range(2):
+            write(home, written)
+            clear_home(home, written)
+    assert len(logs) == 1
+    assert files(tmp_path / "gemini.aside") == {*written, ".done"}

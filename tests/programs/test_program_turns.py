@@ -8,17 +8,19 @@ import httpx
 import pytest
 
 from crewlet.events import types
-from tests.doubles import Answer, Vendor
+from tests.doubles import Answer, Failure, Vendor
 from tests.programs.company import COMMENT, ENV, STAND_IN, Company, running, until
 
 pytestmark = pytest.mark.real
 
 
 def counted(asked):
-    """Count a stand-in's request as it says. One of 3,333 tokens is cut off."""
+    """Count a stand-in's request as it says. One of 3,333 tokens is cut off, one of 402 refused."""
     tokens = int(asked.messages[-1]["text"].split()[0])
     if tokens == 3333:
         return httpx.Response(200, content=b'data: {"type": "ping"}\n\n')
+    if tokens == 402:
+        return Failure(402, "Your credit balance is too low")
     return Answer("ok", usage=(tokens, 0))
 
 
@@ -77,7 +79,8 @@ async def test_a_program_uses_the_seats_tools_and_gets_no_other_secret(company):
     assert acme.board == ["Fixed in 1.2"] * 2
     assert "no tool 'board__die'" in run["results"][2]
     assert acme.turns[0].text == "Ok?"
-    role, _, mail = run["stdin"].partition("\n<data-")
+    opening, _, mail = run["stdin"].partition("\n<data-")
+    role = run["system"] + opening
     assert "Your goal: Fix bugs" in role and "it crashes" not in role and "it crashes" in mail
     assert acme.vendor.keys == {ENV["DEV_KEY"]}
     assert "hunter2" not in json.dumps(run) and ENV["BOARD_TOKEN"] not in json.dumps(run)

@@ -15,6 +15,7 @@ from tests.workspaces.conftest import origin, person  # noqa: F401
 pytestmark = pytest.mark.real
 
 READS = {"write": []}
+OWN_SYSTEM = {"args": ["--append-system-prompt", "Be brief."]}
 ODD = {"result": {"is_error": True, "result": "API Error: 400 odd", "api_error_status": 400}}
 
 
@@ -36,7 +37,7 @@ def converse(started, count):
 
 def test_standing_texts_are_told_once_and_again_after_the_program_has_summarised_them(company):
     plan = [{"requests": sizes} for sizes in ([1000], [2000, 300], [400], [500])]
-    acme, _ = converse(company(*plan, board=READS), 4)
+    acme, _ = converse(company(*plan, board=READS, more=OWN_SYSTEM), 4)
     assert ["Your goal: Fix bugs" in run["stdin"] for run in acme.runs] == [
         True,
         False,
@@ -44,6 +45,39 @@ def test_standing_texts_are_told_once_and_again_after_the_program_has_summarised
         False,
     ]
     assert all("It is " in run["stdin"] for run in acme.runs)
+
+
+@pytest.mark.certifies(2004)
+def test_each_start_has_the_role_in_its_system_text_and_in_no_message(company):
+    acme, _ = converse(company({"requests": [2000, 300]}), 2)
+    assert len(acme.runs) == 4, "each turn is reminded to write"
+    for run in acme.runs:
+        assert "Your goal: Fix bugs" in run["system"] and "Your goal" not in run["stdin"]
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(2000)
+def test_a_try_that_gets_no_answer_leaves_nothing_in_the_session(company):
+    async def main():
+        async with company(*[{"requests": [402]}, {}] * 2, board=READS) as acme:
+            for number in (1, 2):
+                await acme.comment(7, f"message {number}")
+                await acme.ended(2 * number - 1)
+                await acme.held()
+                await acme.ask("seat.release", handle="dev", reason="setup")
+                await acme.ended(2 * number)
+        return acme.runs[-1]["session"]
+
+    session = asyncio.run(main())
+    assert [session.count(f"message {number}") for number in (1, 2)] == [1, 1]
+
+
+@pytest.mark.certifies(2001)
+def test_a_declined_turn_is_not_tried_again_and_its_session_is_dropped(company):
+    flagged = {"is_error": True, "result": "API Error: see https://www.anthropic.com/legal/aup"}
+    acme, outcome = converse(company({"result": flagged}, board=READS), 2)
+    assert outcome == "ack"
+    assert [after(run, "--resume") for run in acme.runs] == [None, None]
 
 
 @pytest.mark.certifies(580)
@@ -119,7 +153,7 @@ def test_a_pull_request_continues_the_session_of_its_branch_also_on_another_node
             return acme.runs, await acme.spent()
 
     (issue, pull, again, moved), spent = asyncio.run(main())
-    assert "Use tabs." in issue["stdin"] and "Use tabs." not in pull["stdin"]
+    assert "Use tabs." in issue["system"] and "Use tabs." not in pull["stdin"]
     assert after(pull, "--resume") == after(again, "--resume") == after(issue, "--session-id")
     assert "Add a test" in pull["stdin"] and "message 1" not in pull["stdin"]
     assert spent[2] == (pytest.approx(0.01, abs=1e-4), 1000), (

@@ -12,7 +12,8 @@ import httpx
 import pytest
 
 from tests.doubles import Failure
-from tests.programs.company import until
+from tests.programs.company import Company, running, until
+from tests.real.test_detached_runs import over_acp
 from tests.real.test_programs import WITHIN_S, answer, in_loop, model, name, start  # noqa: F401
 from tests.real.vendor_server import call
 from tests.workspaces.conftest import origin, person  # noqa: F401
@@ -82,9 +83,7 @@ async def test_a_hold_does_not_grow_the_next_request(start, seat, name, model, c
         free = await night.request_for(7, TASK)
         held = await night.request_after_hold(8, lambda asked: REFUSALS[cause])
         later = await night.request_for(8, "Thanks")
-    print(
-        f"\n{name} {cause} {turn}: {TRIES} tries, {held.tokens} tokens, {free.tokens} without"
-    )
+    print(f"\n{name} {cause} {turn}: {TRIES} tries, {held.tokens} tokens, {free.tokens} without")
     assert held.tokens <= 1.1 * free.tokens
     for asked in (held, later):
         assert set(copies(asked, "Mend the parser", "Your goal: Fix bugs", *earlier)) == {1}
@@ -124,3 +123,13 @@ async def test_an_error_inside_a_stream_is_no_answer(start, seat, name, model):
     async with start(**seat) as acme:
         held = await Night(acme, model).request_after_hold(7, overloaded)
     assert copies(held, "Mend the parser") == [1]
+
+
+@in_loop
+async def test_an_acp_agent_is_not_sent_the_task_with_each_try(model, seat, tmp_path):
+    async with running(Company(tmp_path, over_acp(model.url), **seat)) as acme:
+        night = Night(acme, model)
+        await night.request_for(7, "the first question", "the first answer")
+        held = await night.request_after_hold(7, lambda asked: REFUSALS["key"], steps=["OK"])
+    assert sum(copies(asked, "Mend the parser") != [0] for asked in model.seen) == 2
+    assert copies(held, "the first answer") == [1]

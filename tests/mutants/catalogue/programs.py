@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from crewlet.agents import handover
+from crewlet.agents.gateway import model
 from crewlet.agents.gateway.requests import Parts
-from crewlet.agents.programs import handler, launcher, turn_run
+from crewlet.agents.programs import gemini, handler, instructions, launcher, turn_run
+from crewlet.agents.programs.preset import json_lines
 from crewlet.agents.programs.program_turn import ProgramTurn
 from crewlet.agents.programs.sessions import ProgramSession
 from crewlet.turns.runs.programs import ProgramRuns
@@ -14,6 +16,7 @@ TIER = Tier("programs")
 TURNS = "tests/programs/test_program_turns.py"
 GATEWAY = "tests/programs/test_model_gateway.py"
 DETACHED = "tests/programs/test_detached_runs.py"
+RULES = "tests/programs/test_bad_night.py"
 SESSIONS = "tests/programs/test_sessions.py"
 
 
@@ -83,3 +86,41 @@ def a_restarted_node_starts_the_program_again(patch: Patches) -> None:
 def a_silent_program_raises_no_alarm(patch: Patches) -> None:
     """A program that hangs keeps its seat for hours, unnoticed."""
     patch.set(turn_run.TurnRun, "progressed", lambda run, *, is_over=False: None)
+
+
+@TIER.fault(
+    f"{SESSIONS}::test_a_try_that_gets_no_answer_leaves_nothing_in_the_session", lines=(2000,)
+)
+def a_refused_prompt_stays_in_the_session(patch: Patches) -> None:
+    """Each try of a held seat makes all later requests larger."""
+    patch.set(launcher, "rewind", lambda home, pattern, ends: None)
+
+
+@TIER.fault(f"{RULES}::test_a_run_that_gemini_stops_is_no_answer", lines=(2001,))
+def a_warning_of_gemini_is_ignored(patch: Patches) -> None:
+    """The remark before a loop passes for the answer."""
+    patch.set(
+        gemini,
+        "json_lines",
+        lambda text: (one for one in json_lines(text) if "severity" not in one),
+    )
+
+
+@TIER.fault(f"{RULES}::test_the_gateway_restores_what_was_escaped_for_gemini", lines=(2002,))
+def an_at_word_is_not_escaped(patch: Patches) -> None:
+    """Gemini CLI replaces `@dev` by a file."""
+    patch.set(model, "ESCAPED_AT", "@")
+
+
+@TIER.fault(f"{RULES}::test_each_instruction_is_read_or_quoted_or_named", lines=(2003,))
+def further_instructions_are_not_named(patch: Patches) -> None:
+    """A program never learns of a subfolder's rules."""
+    patch.set(instructions, "instruction_files", lambda paths: [])
+
+
+@TIER.fault(
+    f"{SESSIONS}::test_each_start_has_the_role_in_its_system_text_and_in_no_message", lines=(2004,)
+)
+def the_role_is_only_a_message(patch: Patches) -> None:
+    """A summary within the turn drops the role."""
+    patch.set(ProgramTurn, "_lasting", lambda turn, standing: {})

@@ -1,0 +1,157 @@
+"""The decisions about a program's failed runs, and about what its model reads.
+
+tests/real has the same cases with the real programs.
+"""
+
+import json
+import re
+
+import pytest
+
+from actors.system import run_virtual
+from crewlet.agents.gateway.model import unescaped
+from crewlet.agents.programs.failures import outcome_for_error, refusal_in
+from crewlet.agents.programs.handler import PRESETS
+from crewlet.agents.programs.instructions import instructions_text
+from crewlet.agents.programs.preset import NOT_SENT, Report
+from crewlet.agents.programs.rewind import ends_of, rewind
+from crewlet.agents.programs.sessions import ProgramSession, progress_of
+from crewlet.events.phases import Round
+from crewlet.turn import Abandon, Nak, Unavailable
+
+FAILED = Report(error="no")
+
+
+@pytest.mark.parametrize(
+    ("report", "made", "has_called", "progress"),
+    [
+        (Report(), Round(), False, "finished"),
+        (FAILED, Round(), True, "working"),
+        (FAILED, Round(input_tokens=9), False, "answered"),
+        (FAILED, Round(input_tokens=9, estimated=True), False, "unanswered"),
+        (FAILED, Round(input_tokens=9, error_kind="outage"), False, "unanswered"),
+        (None, Round(), False, "unanswered"),
+    ],
+)
+def test_only_a_whole_response_or_a_call_is_progress(report, made, has_called, progress):
+    assert progress_of(report, [made], has_called=has_called) == progress
+
+
+@pytest.mark.parametrize(
+    ("name", "progress", "told", "is_read", "unfinished"),
+    [
+        ("gemini", "finished", {"role": "a"}, True, False),
+        ("claude", "working", {"role": "a"}, True, True),
+        ("claude", "working", {}, False, False),  # it has summarised the prompt
+        ("claude", "answered", {"role": "a"}, False, False),
+        ("gemini", "working", {"role": "a"}, False, False),
+    ],
+)
+def test_a_prompt_is_read_only_if_the_session_has_it(name, progress, told, is_read, unfinished):
+    before = ProgramSession(id="a", told=told, refused=True)
+    after = before.after_prompt((1, 2), progress, PRESETS[name])
+    assert (after.read, after.told) == (((1, 2), told) if is_read else (None, {}))
+    assert (after.unfinished, after.refused) == (unfinished, False)
+
+
+@pytest.mark.parametrize(
+    ("left", "is_rewound"),
+    [
+        ({"a": "earlier, refused", "b": "refused"}, True),
+        ({"a": "a new format of earlier"}, False),
+        ({"a": "ear"}, False),
+        ({"b": "earlier, unpacked"}, False),
+    ],
+)
+def test_only_what_was_added_to_a_session_is_taken_back(tmp_path, left, is_rewound):
+    (tmp_path / "a").write_text("earlier")
+    ends = ends_of(tmp_path, "*")
+    (tmp_path / "a").unlink()
+    for name, text in left.items():
+        (tmp_path / name).write_text(text)
+    rewind(tmp_path, "*", ends)
+    found = {path.name: path.read_text() for path in tmp_path.iterdir()}
+    assert found == ({"a": "earlier"} if is_rewound else left)
+
+
+def test_nothing_behind_a_link_is_taken_back(tmp_path):
+    (home := tmp_path / "home").mkdir()
+    (outside := tmp_path / "file").write_text("a person's")
+    (home / "sessions").symlink_to(tmp_path)
+    rewind(home, "sessions/*", {})
+    assert outside.read_text() == "a person's"
+
+
+SAID = {"type": "message", "role": "assistant", "content": "I will run the tests now."}
+RESULT = {"type": "tool_result", "tool_id": "1", "status": "success"}
+LOOP = {"type": "error", "severity": "warning", "message": "Loop detected, stopping execution"}
+LIMIT = {"type": "error", "severity": "error", "message": "Maximum session turns exceeded"}
+
+
+@pytest.mark.certifies(2001)
+@pytest.mark.parametrize(
+    ("lines", "error"),
+    [
+        ([SAID, RESULT, LOOP], LOOP["message"]),
+        ([SAID, LOOP, RESULT], LOOP["message"]),
+        ([SAID, LIMIT], LIMIT["message"]),
+        ([], NOT_SENT),
+        ([LOOP, RESULT, SAID], ""),
+        ([SAID, RESULT], ""),
+    ],
+)
+def test_a_run_that_gemini_stops_is_no_answer(lines, error):
+    stdout = "\n".join(map(json.dumps, [*lines, {"type": "result", "status": "success"}]))
+    report = PRESETS["gemini"].report(stdout, "")
+    assert (report.error, report.answer) == (error, "" if error else SAID["content"])
+
+
+@pytest.mark.parametrize(
+    ("error", "outcome", "refusal"),
+    [
+        ("flagged this message (https://www.anthropic.com/legal/aup)", Abandon, "declined"),
+        ("stream disconnected before completion: reason: content_filter", Abandon, "declined"),
+        ("The model response was blocked due to safety settings.", Abandon, "declined"),
+        ("stream disconnected before completion", Unavailable, None),
+        (NOT_SENT, Nak, "too_long"),
+        (LOOP["message"], Nak, None),
+    ],
+)
+def test_a_vendors_final_refusal_is_told_from_other_errors(error, outcome, refusal):
+    report = Report(error=error)
+    assert type(outcome_for_error("a", PRESETS["codex"], report)) is outcome
+    assert refusal_in(report) == refusal
+
+
+@pytest.mark.certifies(2002)
+@pytest.mark.parametrize("text", ["@dev", "a@b.org @@", r"\@a \\@b", '@"a b"', "\ufdd0\\@a"])
+def test_the_gateway_restores_what_was_escaped_for_gemini(text):
+    sent = PRESETS["gemini"].escaped(text)
+    assert not re.search(r"(?<!\\)@", sent)
+    assert json.loads(unescaped(json.dumps(sent, ensure_ascii=False).encode())) == text
+
+
+@pytest.mark.certifies(2003)
+@pytest.mark.parametrize(
+    ("name", "more", "quotes", "named"),
+    [
+        ("claude", {"CLAUDE.md": "Be brief."}, 1, ""),
+        ("claude", {"CLAUDE.md": "@AGENTS.md"}, 1, ""),
+        ("claude", {"CLAUDE.md": "Use tabs."}, 1, ""),
+        ("claude", {".claude/rules/db.md": "a", "b.md": "b"}, 1, ".claude/rules/db.md"),
+        ("gemini", {"GEMINI.md": "Be brief.", "api/AGENTS.md": "a"}, 1, "api/AGENTS.md"),
+        ("gemini", {"GEMINI.md": "@./AGENTS.md"}, 0, ""),
+        ("codex", {"CLAUDE.md": "Be brief."}, 0, "CLAUDE.md"),
+    ],
+)
+def test_each_instruction_is_read_or_quoted_or_named(name, more, quotes, named):
+    files = {"AGENTS.md": "Use tabs.", **more}
+    preset = PRESETS[name]
+
+    async def read(path):
+        return files.get(path, "")
+
+    names = preset.instruction_files, preset.own_instructions
+    text = run_virtual(lambda: instructions_text(list(files), *names, read))
+    assert text.count("Use tabs.") == quotes
+    assert text.partition("before you begin: ")[2] == named
