@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from crewlet.events import Event, Trace
 from crewlet.turns.constituent import (
@@ -85,8 +86,9 @@ def _trigger(events: Sequence[Event], constituents: tuple[Constituent, ...], tex
 
 def digest(constituents: Sequence[Constituent]) -> str:
     """Render several messages: the earlier ones as a list, then a rule, then the last in full."""
-    *earlier, last = constituents
-    bullets = [_bullet(one, constituents[at + 1 :]) for at, one in enumerate(earlier)]
+    titled = _without_common_title(constituents)
+    *earlier, last = titled
+    bullets = [_bullet(one, titled[at + 1 :]) for at, one in enumerate(earlier)]
     blocks = (
         f"## {len(constituents)} messages in one conversation{_about(constituents)}",
         f"These {len(constituents)} messages waited together and are one piece of work. Read "
@@ -99,6 +101,12 @@ def digest(constituents: Sequence[Constituent]) -> str:
         last.body,
     )
     return "\n\n".join(blocks)
+
+
+def _without_common_title(constituents: Sequence[Constituent]) -> Sequence[Constituent]:
+    """The heading has a title that all share. If the titles differ, each message shows its own."""
+    titles = {_line(one.subject) for one in constituents} - {""}
+    return constituents if len(titles) > 1 else [replace(one, subject="") for one in constituents]
 
 
 def _about(constituents: Sequence[Constituent]) -> str:
@@ -136,7 +144,7 @@ def _bullet(one: Constituent, later: Sequence[Constituent]) -> str:
 
 
 def _is_repeated(one: Constituent, later: Sequence[Constituent]) -> bool:
-    """Whether the digest shows the same text from the same sender further down.
+    """Whether the digest shows the same title and text from the same sender further down.
 
     The same text from two senders is kept twice. A superseded text counts only if it is the last
     message, because only then is it shown.
@@ -145,15 +153,17 @@ def _is_repeated(one: Constituent, later: Sequence[Constituent]) -> bool:
         return False
     text = one.salient.strip()
     return any(
-        other.sender == one.sender and other.salient.strip() == text
+        (other.sender, other.subject, other.salient.strip()) == (one.sender, one.subject, text)
         for at, other in enumerate(later, 1)
         if not other.lead or at == len(later)
     )
 
 
 def _head(one: Constituent) -> str:
-    """One line with sender, time, event type and addressee, even if a name contains line breaks."""
+    """One line with sender, time, event type, title and addressee, even if one has line breaks."""
     line = f"**{_sender(one)}** · {format_time(one)} · {_line(one.event_type)}"
+    if title := _line(one.subject):
+        line += f' · "{title}"'
     return f"{line} · {TO_YOU}" if one.addressed else line
 
 
