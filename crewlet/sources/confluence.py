@@ -9,6 +9,7 @@ from crewlet.sources import atlassian, fields
 from crewlet.sources import confluence_rules as rules
 from crewlet.sources.body import PATH_EVENT, header
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
+from crewlet.sources.event_facts import with_facts
 from crewlet.sources.fields import Payload
 from crewlet.sources.notification import Parsed
 from crewlet.sources.source import Source
@@ -58,7 +59,9 @@ class Confluence(Source):
             metadata=facts,
             involved=(facts.get("author", ""), *facts.get("participants", ())),
         )
-        return [compose(self.name, read)]
+        found = compose(self.name, read)
+        is_described = rules.noun(event) in _NOUNS or rules.comment(payload)
+        return [found if is_described else with_facts(found, payload, ("timestamp",))]
 
 
 def _metadata(stated: str, payload: Payload) -> dict[str, Any]:

@@ -15,8 +15,9 @@ from crewlet.sources import fields
 from crewlet.sources.body import RULE, header
 from crewlet.sources.chat import distinct
 from crewlet.sources.compose import bounded
-from crewlet.sources.generic_rule import ANYBODY, PREFIX, Rule, rule_of
-from crewlet.sources.json_path import BadPath, values
+from crewlet.sources.event_facts import with_left_out
+from crewlet.sources.generic_rule import ANYBODY, PATHS, PREFIX, Rule, rule_of
+from crewlet.sources.json_path import BadPath, parse_path, values
 from crewlet.sources.notification import Notification, Parsed, Skip
 from crewlet.sources.signatures import is_token, signed
 from crewlet.sources.skip_reasons import PARSER_REFUSED
@@ -87,9 +88,10 @@ class Generic(Source):
         sender = _one(payload, rule.sender) or UNKNOWN
         names = _names(payload, rule.addressed)
         addressed = distinct(names, sender)
-        subject = _text(payload, rule.subject, _MAX_NAME)[: fields.MAX_TEXT]
+        subject = bounded(_text(payload, rule.subject, _MAX_NAME), fields.MAX_TEXT)
         happened = f"{event} from {self.name.removeprefix(PREFIX)}"
-        return Notification(
+        body = _text(payload, rule.body, MAX_JSON_CHARS)
+        found = Notification(
             source=self.name,
             event_type=event,
             verdict="wake" if addressed else "follow" if key else "nothing",
@@ -98,9 +100,10 @@ class Generic(Source):
             sender=sender,
             addressed=addressed,
             subject=subject,
-            body=_text(payload, rule.body, MAX_JSON_CHARS) or happened,
+            body=body or happened,
             metadata=_metadata(rule, event, conversation, _missing(rule, payload)),
         )
+        return found if body else with_left_out(found, _unread(rule, payload))
 
     def _refused(self, event: str, detail: str) -> Skip:
         return Skip(source=self.name, event_type=event, reason=PARSER_REFUSED, detail=detail)
@@ -136,6 +139,12 @@ def _missing(rule: Rule, payload: object) -> list[str]:
     return [key for key in optional if (path := getattr(rule, key)) and not values(payload, path)]
 
 
+def _unread(rule: Rule, payload: object) -> list[str]:
+    """Return the payload's top-level keys that no path reads whole."""
+    read = {parse_path(path) for key in PATHS if (path := getattr(rule, key))}
+    return [key for key in fields.obj(payload) if (key,) not in read]
+
+
 def _unusable(what: str, payload: object, path: str) -> str:
     """Explain why a path gives no name."""
     if any(isinstance(value, dict) for value in values(payload, path)):
@@ -145,7 +154,9 @@ def _unusable(what: str, payload: object, path: str) -> str:
 
 def _text(payload: object, path: str, json_chars: int) -> str:
     """Return a line for each value at a path: the whole texts, then objects and lists as JSON."""
-    found = values(payload, path) if path else []
+    found = values(payload, path, fields.MAX_ITEMS + 1) if path else []
+    if len(found) > fields.MAX_ITEMS:
+        found[-1] = f"[entries after the {fields.MAX_ITEMS}th are left out]"
     nested = "\n".join(_as_json(one) for one in found if one and isinstance(one, dict | list))
     return "\n".join(filter(None, (*map(_as_text, found), bounded(nested, json_chars))))
 

@@ -9,6 +9,7 @@ from typing import Final
 from crewlet.sources import fields, github_acts, github_rules, github_text
 from crewlet.sources.body import header
 from crewlet.sources.compose import UNKNOWN, bounded, each_once, kind_of, refused
+from crewlet.sources.event_facts import with_facts
 from crewlet.sources.fields import Payload
 from crewlet.sources.mentions import Names
 from crewlet.sources.notification import Notification, Parsed, Verdict
@@ -17,6 +18,10 @@ from crewlet.sources.source import Source
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,63}")
 _BOT: Final = "[bot]"
+
+_CONTEXT: Final = ("repository", "organization", "enterprise", "installation", "sender")
+_OF_THREAD: Final = (*_CONTEXT, *github_rules.THREADS.values(), "comment", "review", "label")
+"""The parts of a payload that give no side fields: the body and the metadata cover them."""
 
 
 class GitHub(Source):
@@ -89,7 +94,7 @@ def _notification(
     if event in github_rules.RUNS and identity:
         metadata["number"] = int(identity.rpartition("#")[2])
     verdict = "nothing" if redundant else _verdict(event, action, others, key)
-    return Notification(
+    found = Notification(
         source=source.name,
         event_type=_type(event, action),
         verdict=verdict,
@@ -107,6 +112,9 @@ def _notification(
         previous_identity=metadata.get("moved_from", ""),
         description=bounded(fields.text(payload, github_rules.THREADS.get(event, ""), "body")),
     )
+    if github_text.says_all(event, action):
+        return found
+    return with_facts(found, payload, _OF_THREAD if event in github_rules.THREADS else _CONTEXT)
 
 
 def _verdict(event: str, action: str, others: tuple[str, ...], key: str) -> Verdict:

@@ -9,6 +9,7 @@ from crewlet.sources import fields, gitlab_text
 from crewlet.sources import gitlab_rules as rules
 from crewlet.sources.body import RECEIVED, header
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
+from crewlet.sources.event_facts import with_facts
 from crewlet.sources.fields import MAX_TEXT, first
 from crewlet.sources.notification import Parsed
 from crewlet.sources.signatures import is_token, signed_standard
@@ -16,6 +17,11 @@ from crewlet.sources.source import Source
 
 TOLERANCE_S: Final = 300
 """Maximum difference between a signed time and the arrival time."""
+
+_DESCRIBED: Final = (*rules.ITEMS, "note", "pipeline", "push", "tag_push")
+"""The body and the metadata have what a person sees of these."""
+
+_CONTEXT: Final = (*rules.ITEMS, "object_kind", "project", "repository", "user")
 
 
 class GitLab(Source):
@@ -81,7 +87,8 @@ class GitLab(Source):
             involved=tuple(rules.involved(payload)),
             aliases=rules.aliases(payload),
         )
-        return [compose(self.name, read)]
+        found = compose(self.name, read)
+        return [found if kind in _DESCRIBED else with_facts(found, payload, _CONTEXT)]
 
 
 def _is_recent(sent: str, received: str) -> bool:

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Final
 
 from crewlet.sources import atlassian, jira_forge, jira_text
 from crewlet.sources import jira_rules as rules
 from crewlet.sources.body import header
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
+from crewlet.sources.event_facts import with_facts
 from crewlet.sources.notification import Parsed
 from crewlet.sources.source import Source
+
+_CONTEXT: Final = ("webhookEvent", "timestamp", "user", "issue")
 
 
 class Jira(Source):
@@ -62,4 +66,6 @@ class Jira(Source):
             aliases={names[0]: names[1:] for names in people if names[1:]},
             previous_identity=rules.previous_identity(payload),
         )
-        return [compose(self.name, read)]
+        found = compose(self.name, read)
+        is_described = event in rules.ISSUE_EVENTS or "comment" in payload
+        return [found if is_described else with_facts(found, payload, _CONTEXT)]

@@ -64,17 +64,17 @@ def takes_many(path: str) -> bool:
     return None in parse_path(path)
 
 
-def values(payload: object, path: str) -> list[object]:
-    """Return up to MAX_ITEMS values at the path, in order. A missing step finds nothing."""
+def values(payload: object, path: str, most: int = MAX_ITEMS) -> list[object]:
+    """Return up to `most` values at the path, in order. A missing step finds nothing."""
     found = [payload]
     for step in parse_path(path):
-        found = [inner for value in found for inner in _down(value, step)][:MAX_ITEMS]
+        found = [inner for value in found for inner in _down(value, step, most)][:most]
     return found
 
 
-def _down(value: object, step: Step) -> Iterator[object]:
+def _down(value: object, step: Step, most: int) -> Iterator[object]:
     if step is None and isinstance(value, list):
-        yield from value[:MAX_ITEMS]
+        yield from value[:most]
     elif isinstance(step, int) and isinstance(value, list):
         yield from value[step : step + 1]
     elif isinstance(step, str) and isinstance(value, dict) and step in value:

@@ -12,6 +12,7 @@ from crewlet.sources import plane_rules as rules
 from crewlet.sources.body import header
 from crewlet.sources.changes import is_bookkeeping, lasting_change, spoken
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
+from crewlet.sources.event_facts import with_facts
 from crewlet.sources.fields import Payload
 from crewlet.sources.mentions import QUESTION_MARKS, has_question
 from crewlet.sources.notification import Parsed
@@ -90,7 +91,9 @@ class Plane(Source):
             metadata=facts,
             involved=tuple(rules.involved(event, payload)),
         )
-        return [compose(self.name, read)]
+        found = compose(self.name, read)
+        is_described = identity or rules.comment(payload)
+        return [found if is_described else with_facts(found, fields.obj(payload, "data"))]
 
 
 def _occurrence(event: str, identity: str, payload: Payload) -> str:

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from crewlet.sources import fields, slack_actions, slack_events
 from crewlet.sources.body import RECEIVED, decode, decode_form, header, is_form
+from crewlet.sources.event_facts import with_facts
 from crewlet.sources.fields import Payload
 from crewlet.sources.notification import Notification, Parsed, Reply, Skip, Verdict
 from crewlet.sources.signatures import signed, without_tokens
@@ -103,16 +104,17 @@ class Slack(Source):
             return [_refused("", "the payload does not name its type")]
         event_type = ".".join(part for part in named if _NAME.fullmatch(part))
         if kind == _CALLBACK:
-            return _event(event_type, slack_events.read(event, payload, headers))
+            return _event(event_type, slack_events.read(event, payload, headers), event)
         return [_form(kind, payload)]
 
 
-def _event(event_type: str, reading: SlackReading) -> list[Parsed]:
+def _event(event_type: str, reading: SlackReading, event: Payload) -> list[Parsed]:
     subject, body = slack_events.said_in(reading)
     read = _notification(event_type, reading, subject, body)
     if reading.from_human and not reading.place.partition:
         return [read, _refused(event_type, "the message does not name its channel and time")]
-    return [read]
+    is_about_post = reading.content or event_type.startswith(("message", "reaction_"))
+    return [read if is_about_post else with_facts(read, event, ("type", "event_ts"))]
 
 
 def _form(kind: str, payload: Payload) -> Notification:
@@ -132,7 +134,9 @@ def _form(kind: str, payload: Payload) -> Notification:
         )
     text = slack_actions.action_text(payload)
     reading = slack_actions.action(payload)
-    return _notification(kind, reading, slack_events.subject(reading), text)
+    found = _notification(kind, reading, slack_events.subject(reading), text)
+    entries = fields.obj(fields.obj(payload, "view") or payload, "state", "values")
+    return with_facts(found, entries)
 
 
 def _notification(event_type: str, reading: SlackReading, subject: str, body: str) -> Notification:

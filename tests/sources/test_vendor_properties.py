@@ -69,13 +69,18 @@ def test_any_headers_are_a_skip_or_a_notification(
 
 
 @given(st.sampled_from(OWN), st.text(min_size=1, max_size=30), ODD)
-def test_a_new_field_changes_nothing(source: vendors.Delivery, name: str, odd: Any) -> None:
+def test_a_new_field_changes_only_the_side_fields(
+    source: vendors.Delivery, name: str, odd: Any
+) -> None:
     value = json.loads(source.body)
     if odd is DROP:
         return
     before = parse(source.vendor, source.headers, source.body)
     body = json.dumps({**value, f"new_{name}": odd}).encode()
-    assert parse(source.vendor, source.headers, body) == before
+    after = parse(source.vendor, source.headers, body)
+    for one in (*before, *after):
+        getattr(one, "metadata", {}).pop("side_fields", None)
+    assert after == before
 
 
 SEGMENT = st.from_regex(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,20}", fullmatch=True)

@@ -6,8 +6,10 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from crewlet.agents import prompt
 from crewlet.events import Trace
 from crewlet.node import dead_letters
+from crewlet.sources import github_text
 from crewlet.turn import Turn
 from crewlet.turns import build as build_turn
 from crewlet.turns import coalesce
@@ -74,3 +76,18 @@ def replays_leave_the_ledger_as_it_is(patch: Patches) -> None:
     handled.
     """
     patch.set(dead_letters, "_blocking_keys", lambda letter, event: [])
+
+
+FACTS = "tests/sources/test_event_facts.py::test_"
+
+
+@TIER.fault(f"{FACTS}a_model_reads_the_facts_of_each_message_in_a_digest", lines=(1920,))
+def a_digest_has_only_the_last_facts(patch: Patches) -> None:
+    """The model reads why the last check failed, and nothing about the others."""
+    patch.set(prompt, "_BESIDE_TEXT", ())
+
+
+@TIER.fault(f"{FACTS}a_failed_deployment_says_so_beside_its_body", lines=(1921,))
+def an_event_is_only_its_sentence(patch: Patches) -> None:
+    """A failed deployment reads like a successful one."""
+    patch.set(github_text, "says_all", lambda event, action: True)
