@@ -15,6 +15,10 @@ _MARKS: Final = (
 )
 
 
+def has_byte_order_mark(data: bytes) -> bool:
+    return any(data.startswith(mark) for mark, _ in _MARKS)
+
+
 def decoded(data: bytes, fallback: str = "utf-8", errors: str = "strict") -> str:
     """Follow a byte order mark, else take UTF-8, else `fallback`. Raises UnicodeDecodeError."""
     for mark, encoding in _MARKS:

@@ -65,6 +65,27 @@ def test_any_other_file_is_text_or_says_why_it_is_not_shown(data, note, field, e
     in_team(test, looks, company=WITH_FILES)
 
 
+@pytest.mark.certifies(1923)
+@pytest.mark.parametrize(
+    ("data", "text", "notice"),
+    [
+        ("Größe".encode() + b"\xff", "Größe\ufffd", "not valid"),
+        ("日本語".encode()[:-1], "日本\ufffd", "not valid"),
+        ("size".encode("utf-16")[:-1], "siz\ufffd", "not valid"),
+        ("disk: 容量が足りません".encode("shift_jis"), "disk: ", "ask for it in UTF-8"),
+        ("disk: 没有足够的空间".encode("gbk"), "disk: ", "ask for it in UTF-8"),
+    ],
+    ids=["bad byte", "cut utf-8", "cut utf-16", "shift-jis", "gbk"],
+)
+def test_a_doubtful_text_has_a_notice(data, text, notice) -> None:
+    async def test(team) -> None:
+        await team.new(assignee="dev", body=await attach(team, data), wait_s=20)
+        (shown,) = json.loads(team.asked()[1].results[0])["attachments"]
+        assert shown["text"].startswith(text) and notice in shown["notice"]
+
+    in_team(test, looks, company=WITH_FILES)
+
+
 @pytest.mark.certifies(875)
 def test_a_purge_deletes_the_attachments_that_no_other_item_links() -> None:
     async def test(team) -> None:

@@ -25,7 +25,7 @@ from crewlet.features.domains.parts import Access
 from crewlet.features.tracker.arguments import Purge
 from crewlet.features.tracker.attachments import UNSHARED, Purging
 from crewlet.storage.statelog.domain import Rejected
-from crewlet.text_files import decoded
+from crewlet.text_files import decoded, has_byte_order_mark
 from crewlet.turns.contract.tool import Image
 
 MAX_PICTURE_BYTES: Final = 3 * MIB
@@ -34,6 +34,9 @@ MAX_PICTURE_BYTES: Final = 3 * MIB
 PIECE_CHARS: Final = 4000
 
 ALONE: Final = "give its id as `attachment` to see it"
+_IF_GARBLED: Final = "if the text looks garbled, ask for it in UTF-8"
+DAMAGED: Final = f"some bytes are not valid text, and are shown as \ufffd; {_IF_GARBLED}"
+GUESSED: Final = f"the file is not UTF-8, and was read as Windows-1252; {_IF_GARBLED}"
 
 
 async def purge(access: Access, item: Purge) -> None:
@@ -84,15 +87,26 @@ async def _file(access: Access, id: str) -> tuple[str, bytes]:
 
 def _piece(data: bytes, offset: int) -> dict[str, Any]:
     """Return a piece of a text file; nothing for any other file."""
-    try:
-        text = decoded(data)
-    except UnicodeDecodeError:
-        text = data.decode("cp1252", "replace")  # as from a spreadsheet on Windows
+    text, doubt = _text_of(data)
     if "\0" in text or text.startswith("%PDF-"):
         return {}
     end = offset + PIECE_CHARS
     more = {"more": f"give its id as `attachment`, and `offset`: {end}"} if end < len(text) else {}
-    return {"text": text[offset:end], **more}
+    notice = {"notice": doubt} if doubt else {}
+    return {**notice, "text": text[offset:end], **more}
+
+
+def _text_of(data: bytes) -> tuple[str, str]:
+    """Return the most likely text, and what its reader must know if that is a guess."""
+    with suppress(UnicodeDecodeError):
+        return decoded(data), ""
+    text = decoded(data, errors="replace")
+    bad = text.count("\ufffd")
+    good = len(text) - len(text.encode("ascii", "ignore")) - bad
+    # Other encodings seldom form a character of UTF-8 by chance.
+    if good >= bad or has_byte_order_mark(data):
+        return text, DAMAGED
+    return data.decode("cp1252", "replace"), GUESSED  # as from a spreadsheet on Windows
 
 
 def _picture(data: bytes, room: int) -> Image:
