@@ -6,7 +6,7 @@ import asyncio
 import hashlib
 import secrets
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -35,11 +35,14 @@ from crewlet.features.artifacts.results import ArtifactDetail, ArtifactList, Loc
 from crewlet.features.domains.parts import Access
 from crewlet.features.domains.seats import known_handle
 from crewlet.features.people import includes
+from crewlet.sources.compose import bounded
 from crewlet.storage.statelog.answers import Answer, Freshness, Level, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import ReadRefused
 
 T = TypeVar("T")
+
+LOST_CHARS: Final = 1000
 
 
 class FilePart(Struct, frozen=True):
@@ -73,11 +76,36 @@ async def publish(access: Access, args: Publish) -> Written:
         files=files,
     )
     written = await access.write(commands.ADD_VERSION, version)
+    warnings = [*await _losses(access, version, written), *warnings]
     if warnings:
         written = _with(written, warnings=warnings[: page_check.MAX_WARNINGS])
     if "id" in written.result and (dashboard := access.use(Hosting).dashboard_url):
         return _with(written, url=f"{dashboard}/#/artifacts/{written.result['id']}")
     return written
+
+
+async def _losses(access: Access, new: AddVersion, written: Written) -> list[str]:
+    """Say what the new version lacks of the one before it."""
+    before = written.result.get("version", 0) - 1
+    if written.outcome != "applied" or before < 1:
+        return []
+    asked = ShowArtifact(artifact=written.result["id"], version=before)
+    try:
+        old = (await access.read(questions.SHOW, asked)).value
+    except (ReadRefused, Rejected):  # the write has succeeded all the same
+        return [f"this replaces all files of version {before}, which could not be compared"]
+    found = []
+    if lost := ", ".join(file.path for file in old.files if file.path not in new.files):
+        found.append(
+            f"these files of version {before} are not in this one: {bounded(lost, LOST_CHARS)}; "
+            "to keep them, publish all files again"
+        )
+    if not new.base_version and old.by not in (access.by.seat, access.by.name):
+        found.append(
+            f"this replaces version {before}, which {old.by} published; "
+            "to keep their changes, read that `version` and publish again"
+        )
+    return found
 
 
 async def _warnings(access: Access, files: dict[str, bytes | Content]) -> list[str]:

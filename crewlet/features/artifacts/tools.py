@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import Any, Final
 
 from msgspec import structs
@@ -61,14 +62,15 @@ async def _get(access: Access, args: ReadFile) -> Answer[Any]:
     reply["files"] = {file.path: file.size for file in found.files}
     for name in ("versions", "shares", "entry", "file_count"):
         del reply[name]
-    try:
-        text = decoded(data)
-        end = args.offset + PIECE_CHARS
-    except UnicodeDecodeError:
-        return operations.holding(answer, reply)
-    if "\0" not in text:
-        reply |= {"text": text[args.offset : end], "next_offset": end if end < len(text) else None}
-    return operations.holding(answer, reply)
+    return operations.holding(answer, reply | _piece(data, args.offset))
+
+
+def _piece(data: bytes, offset: int) -> dict[str, Any]:
+    end = offset + PIECE_CHARS
+    with suppress(UnicodeDecodeError):
+        if "\0" not in (text := decoded(data)):
+            return {"text": text[offset:end], "next_offset": end if end < len(text) else None}
+    return {"not_shown": "the file is not text in UTF-8"}
 
 
 async def _publish(access: Access, args: ArtifactPublish) -> Written:
@@ -109,12 +111,12 @@ TOOLS: Final = (
     DomainTool(
         name="artifact_publish",
         description="Publish files or a workspace folder for people to open. HTML runs offline. "
-        "The same key adds a version; another's key needs base_version.",
+        "The same key adds a version with only these files; another's key needs base_version.",
         args=ArtifactPublish,
         run=_publish,
         offers={
             "title": "One line",
-            "files": "Each with text or base64",
+            "files": "All files, each with text or base64",
             "folder": "In place of files",
             "key": "A short, lasting name",
             "base_version": "The version you read",
