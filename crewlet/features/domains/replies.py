@@ -73,6 +73,24 @@ def for_model(reply: Json) -> Json:
     return kept
 
 
+def within_page(reply: Json, offset: int, chars: int) -> Json:
+    """Shorten the piece of a text, which starts at `offset`, until its reply has `chars` at most.
+
+    If the other fields take most of the room, the reply stays as it is."""
+    name = "body" if "body" in reply else "text"
+    text = reply.get(name)
+    if "next_offset" not in reply or not text or len(tool_text(reply)) <= chars:
+        return reply
+
+    def until(end: int) -> Json:
+        return reply | {name: text[:end], "next_offset": offset + end}
+
+    if len(tool_text(until(0))) > chars * 3 // 4:
+        return reply
+    end = _largest(lambda end: len(tool_text(until(end))) <= chars, 1, len(text) - 1)
+    return until(text.rfind("\n", end * 3 // 4, end) + 1 or end)
+
+
 def _telling(fields: Json) -> Json:
     unusual = (field for field in fields.items() if field not in _USUAL.items())
     return {name: value for name, value in unusual if name not in _INTERNAL}

@@ -10,6 +10,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from crewlet.agents.insiders import from_insiders
+from crewlet.agents.long_results import PAGE_CHARS
 from crewlet.features.domains.calls import (
     OP_ID,
     OP_ID_SCHEMA,
@@ -21,7 +22,7 @@ from crewlet.features.domains.calls import (
 from crewlet.features.domains.parts import Access, DomainTool
 from crewlet.features.domains.placeholders import CLEAR, EXACT, with_cleared, without_placeholders
 from crewlet.features.domains.register import Domains
-from crewlet.features.domains.replies import for_model, reply_of, tool_text
+from crewlet.features.domains.replies import for_model, reply_of, tool_text, within_page
 from crewlet.features.domains.tool_schema import offer_of, schema_of
 from crewlet.storage.statelog.answers import Surface, Written
 from crewlet.storage.statelog.domain import Rejected
@@ -125,7 +126,8 @@ async def _call(
             turn=turn,
             provided=domains.provided,
         )
-        outcome = await tool.run(access, decoded(given, tool.args))
+        args = decoded(given, tool.args)
+        outcome = await tool.run(access, args)
     except (LogRefusal, Rejected, BadParams) as error:
         refusal = refusal_of(error)
         if is_model and refusal["refused"] in ("bad_params", "not_found"):
@@ -136,6 +138,10 @@ async def _call(
     images = tuple(Image(**image) for image in reply.pop("images", ()))
     if is_model:
         reply = for_model(reply)
+        if "offset" in tool.offers:
+            reply = within_page(reply, getattr(args, "offset", 0), PAGE_CHARS)
+    if "next_offset" in reply:  # last, so that a result that is cut names only `read_more`
+        reply["next_offset"] = reply.pop("next_offset")
     if ignored := [name for name in tool.clears if name in arguments and name not in given]:
         reply["ignored"] = f"empty: {', '.join(ignored)}; to erase a field, name it in `{CLEAR}`"
     return ToolResult(tool_text(reply), failed=unknown, unknown=unknown, images=images)
