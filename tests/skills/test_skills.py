@@ -51,14 +51,17 @@ def test_a_seat_is_offered_its_skills_and_loads_one_whole_with_its_lessons():
     attend(test, SKILLED)
 
 
+@pytest.mark.certifies(1926)
 def test_the_catalogue_has_thirty_skills_and_the_best_match_first():
     async def test(school):
         for number in range(31):
-            await shelve(school, f"a{number}", about="y" * 300)
+            await shelve(school, f"a{number}", about="y" * 900)
         await shelve(school, "zebra", about="Restores the database.")
         await school.send("Please restore the database")
         lines = [line for line in text_of(school.main.seen[-1]).split("\n") if ": yyy" in line]
-        assert len(lines) == 29 and lines[0] == "- a0: " + "y" * 200
+        assert len(lines) == 29 and lines[0] == "- a0: " + "y" * 900
+        assert "more characters" in lines[-1] and len("".join(lines)) < 15_000
+        assert "(2 more are left out" in text_of(school.main.seen[-1])
         assert (await school.bodies("prefetch_summary"))[0]["skills"][0] == "zebra"
 
     attend(test, SKILLED)

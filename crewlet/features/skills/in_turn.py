@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from crewlet.agents.log_state import shortened
@@ -18,6 +18,7 @@ from crewlet.features.pages.hooks import PageHooks
 from crewlet.features.skills import ageing
 from crewlet.features.skills.folder import SKILL_MD
 from crewlet.features.skills.shelf import Library, Skill
+from crewlet.features.skills.skill_file import SkillFile
 from crewlet.features.skills.tool_rules import Rule, ToolRules, matches
 from crewlet.sources.quoting import ATTACHED_PART
 from crewlet.storage.statelog.domain import Rejected
@@ -26,7 +27,10 @@ from crewlet.turns.contract.tool import ToolResult
 from crewlet.turns.contract.turn import Turn
 
 MAX_LISTED: Final = 30
+CATALOGUE_CHARS: Final = 10_000
 DESCRIPTION_CHARS: Final = 200
+"""What is left of a description once those before it have filled the catalogue."""
+
 FILES_CHARS: Final = 4000
 WHOLE_CHARS: Final = 20_000
 """A longer file beside SKILL.md is read in pieces."""
@@ -46,6 +50,15 @@ def _asks_for(turn: Turn, name: str) -> bool:
     return any(command.search(ATTACHED_PART.sub("", event.body)) for event in turn.events)
 
 
+def _catalogue(files: Sequence[SkillFile]) -> Iterator[str]:
+    room = CATALOGUE_CHARS
+    for one in files[:MAX_LISTED]:
+        yield f"- {one.name}: {shortened(one.description, max(room, DESCRIPTION_CHARS))}"
+        room -= len(one.description)
+    if rest := len(files[MAX_LISTED:]):
+        yield f"({rest} more are left out, which match this task less.)"
+
+
 class TurnSkills:
     """Its methods raise StoreUnavailable."""
 
@@ -63,10 +76,9 @@ class TurnSkills:
         files = (skills[name].file for name in order if name in skills)
         current = [one for one in files if one and ages.get(one.name) != "archived"]
         current = [one for one in current if not one.is_on_request or _asks_for(turn, one.name)]
-        listed = sorted(current, key=lambda one: ages.get(one.name) == "stale")[:MAX_LISTED]
-        lines = [f"- {one.name}: {one.description[:DESCRIPTION_CHARS]}" for one in listed]
-        text = "\n".join([HEADING, *lines]) if lines else ""
-        return Part(text=text, skills=tuple(one.name for one in listed))
+        current.sort(key=lambda one: ages.get(one.name) == "stale")
+        text = "\n".join([HEADING, *_catalogue(current)]) if current else ""
+        return Part(text=text, skills=tuple(one.name for one in current[:MAX_LISTED]))
 
     async def rules_for(self, turn: Turn, tool: str) -> list[Rule]:
         return [
