@@ -21,7 +21,7 @@ from crewlet.sources.native import BY_MACHINE
 from crewlet.turns.contract.turn import TurnEvent
 
 _CHATS: Final = ("slack", "mattermost")
-_OPENINGS: Final = ("issues.opened", "item.created")
+OPENINGS: Final = ("issues.opened", "item.created")
 """The sender of these has written both the title and the text."""
 
 _PLAIN_COMMENTS: Final = ("comment.created", "comment.asked")
@@ -37,13 +37,21 @@ class Words(Struct, frozen=True):
 
 def words_in(event: TurnEvent, company: Company) -> Words | None:
     """Return the words of a new message of a person; None for any other event."""
+    if (message := message_in(event, company)) is None:
+        return None
+    by, said = message
+    return Words(by, own_words(said))
+
+
+def message_in(event: TurnEvent, company: Company) -> tuple[str, str] | None:
+    """Return the author and the whole text of a new message of a person, or None."""
     if event.metadata.get(BY_MACHINE):
         return None
     if event.type == types.TASK_ASSIGNED:
         # The tasks of schedules and the reports of dead letters have a subject.
         if event.subject:
             return None
-        return Words(event.sender or "operator", own_words(event.body))
+        return event.sender or "operator", event.body
     if event.type != types.EXTERNAL_NOTIFICATION:
         return None
     found = Notification(
@@ -56,9 +64,9 @@ def words_in(event: TurnEvent, company: Company) -> Words | None:
         metadata=event.metadata,
     )
     act = act_in(found, company)
-    said = event.body if event.event_type in _OPENINGS else act.said
+    said = event.body if event.event_type in OPENINGS else act.said
     by = act.person or act.operator
-    return Words(by, own_words(said)) if by and said else None
+    return (by, said) if by and said else None
 
 
 def words_of_verdict(event: TurnEvent) -> Words | None:
@@ -85,9 +93,9 @@ def are_trusted(events: Sequence[TurnEvent], company: Company, trusted_text: str
             return False
         if SIDE_FIELDS in event.metadata:
             return False
-        if event.source == "tracker" and event.event_type not in (*_OPENINGS, *_PLAIN_COMMENTS):
+        if event.source == "tracker" and event.event_type not in (*OPENINGS, *_PLAIN_COMMENTS):
             return False
-        if event.source not in _CHATS and event.event_type not in _OPENINGS:
+        if event.source not in _CHATS and event.event_type not in OPENINGS:
             # A comment repeats its issue's title and labels, which a seat may have edited.
             labels = event.metadata.get("labels") or ()
             if any(text not in trusted_text for text in (event.subject, *labels)):

@@ -6,8 +6,10 @@ import shlex
 import sys
 import threading
 import time
-from collections.abc import Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Generator, Iterator, Mapping
+from contextlib import closing, suppress
+from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +19,7 @@ from crewlet import last_start
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, REFUSED, Failed
 from crewlet.cli.options import DEFAULT_DATA, ON
+from crewlet.cli.unkept_lessons import lesson_notice
 
 NAMED: Final = "--data DIR, or CREWLET_DATA"
 
@@ -56,10 +59,22 @@ def ask(
     With `--on`, the local node forwards the request to that node. With `follow` there is no time
     limit, and BrokenPipeError is raised as soon as standard output is closed.
     """
+    rows = _rows(data, verb, args or {}, follow=follow)
+    first = list(islice(rows, 1))  # the caller may wait for a long time after this row
+    if notice := lesson_notice(verb, args or {}, partial(_rows, data)):
+        click.echo(f"crewlet: {notice}", err=True)
+    with closing(rows):
+        yield from first
+        yield from rows
+
+
+def _rows(
+    data: Path, verb: str, args: Mapping[str, object], *, follow: bool = False
+) -> Generator[bytes, None, None]:
     # Imported late, so that commands without a node do not load the node's packages.
     from actors.admin import AdminClient, CallFailed, NoAnswer, NotRunning
 
-    verb, args = _routed(verb, args or {}, follow=follow)
+    verb, args = _routed(verb, args, follow=follow)
     output = sink.descriptor() if follow else None
     try:
         try:

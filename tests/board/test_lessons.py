@@ -32,12 +32,16 @@ def test_an_overruled_comment_teaches(act):
 
 @pytest.mark.certifies(873)
 @pytest.mark.parametrize(("text", "is_kept"), [("Use tabs.", True), ("Do this:", False)])
-def test_a_blocked_item_teaches_or_says_why_not(text, is_kept):
+def test_a_comment_without_a_turn_teaches_or_says_why_not(text, is_kept):
     async def test(team):
-        await team.new(assignee="ada")
-        await team.new(by=ADA, assignee="dev", blocked_by=("ENG-1",), body=f"remember: {text}")
+        await team.first.ask("seat.pause", handle="dev")
+        await team.new(by=ADA, assignee="dev", body="remember: Only this once.")
+        await team.comment(f"remember: {text}", by=ADA)
+        await team.set(state="dropped")
+        await team.first.ask("seat.resume", handle="dev")
+        await sleep(10)
         assert (await lessons(team), team.asked()) == ([text] if is_kept else [], [])
-        told = [said for _, said in await team.said("ENG-2") if "was not kept" in said]
+        told = [said for _, said in await team.said("ENG-1") if "was not kept" in said]
         assert len(told) == (0 if is_kept else 1)
 
     in_team(test, company=REMEMBERING)

@@ -10,6 +10,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from actors.admin import Refused
+from crewlet.agents.exposure import words_of_verdict
 from crewlet.agents.handover import PROGRAM_SESSION
 from crewlet.features.feature import Host
 from crewlet.features.learning.lesson import (
@@ -26,7 +27,7 @@ from crewlet.features.learning.lesson import (
 )
 from crewlet.features.learning.lessons import Lessons
 from crewlet.features.learning.opening import Part
-from crewlet.features.learning.teaching import teachings
+from crewlet.features.learning.teaching import WITHOUT_BLOCK, paragraphs_in, teachings
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn, state_of
 
@@ -76,6 +77,12 @@ NOT_KEPT: Final = (
     "undone, or you have too many lessons. Tell them so; `crewlet lesson add` gives the reason."
 )
 LOST: Final = "@{by} your line `remember:` was not kept. Add it with `crewlet lesson add`."
+IN_PART: Final = f"The new lesson of {{by}} {WITHOUT_BLOCK}. Tell them so."
+LOST_IN_PART: Final = f"@{{by}} your lesson {WITHOUT_BLOCK}. Add that with `crewlet lesson add`."
+IN_VERDICT: Final = (
+    "The line `remember:` in the answer of {by} counts only for this work. "
+    "Tell them so; `crewlet lesson add` makes it a lesson."
+)
 PROPOSED: Final = "Proposed. It takes effect only if a person accepts it."
 
 _TAKEN_BACK: Final = "lessons_taken_back"
@@ -108,9 +115,17 @@ class TurnLessons:
         await self.learn_from_people(turn)
         if turn.seat.handle not in self._host.company().remembering:
             return []
-        kept = {row.active.text for row in await self._lessons.of_turn(turn) if row.active}
-        lost = {one.by for one in teachings(turn, self._host.company()) if one.text not in kept}
-        return [LOST.format(by=by) for by in sorted(lost)]
+        return self._notices(turn, await self._lessons.of_turn(turn), LOST, LOST_IN_PART)
+
+    def _notices(self, turn: Turn, rows: Sequence[Lesson], lost: str, in_part: str) -> list[str]:
+        """Fill in these texts for each author whose line was not kept, or only in part."""
+        kept = {row.active.text for row in rows if row.active}
+        notices = {
+            (in_part if one.text in kept else lost).format(by=one.by)
+            for one in teachings(turn, self._host.company())
+            if one.text not in kept or one.loses_block
+        }
+        return sorted(notices)
 
     async def part(self, turn: Turn) -> Part:
         """The lessons for the start of a turn."""
@@ -126,11 +141,10 @@ class TurnLessons:
             if (one := row.active) and not (one.tool or one.skill)
             if not one.about or one.about.casefold() in senders
         ]
-        kept = {row.active.text for row in rows if row.active}
-        lost = {one.by for one in teachings(turn, company) if one.text not in kept}
         lines = [
             *lines_of([row for row in shown if _is_a_persons(row)]),
-            *(NOT_KEPT.format(by=by) for by in sorted(lost)),
+            *self._notices(turn, rows, NOT_KEPT, IN_PART),
+            *_verdict_notices(turn, rows),
         ]
         own = list(lines_of([row for row in shown if not _is_a_persons(row)]))
         return Part(
@@ -229,6 +243,13 @@ def _cached_since(turn: Turn) -> datetime | None:
     if not isinstance(session, AgentSession) or (start := session.log.state.start) is None:
         return None
     return whole_since(start)
+
+
+def _verdict_notices(turn: Turn, rows: Sequence[Lesson]) -> Iterator[str]:
+    kept = {row.active.text for row in rows if row.active}
+    for words in filter(None, map(words_of_verdict, turn.events)):
+        if any(one.text not in kept for one in paragraphs_in(words.text)):
+            yield IN_VERDICT.format(by=words.by)
 
 
 def _is_a_persons(row: Lesson) -> bool:

@@ -7,6 +7,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Collection
 from datetime import datetime, timedelta
+from itertools import groupby
 from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct
@@ -140,12 +141,14 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
             row = replace(row, versions=())
         return row
 
-    def written(self, new: Version) -> Lesson:
-        """Make `new` the active version, or with the state `removed` end the lesson."""
+    def written(self, new: Version, *, again: bool = False) -> Lesson:
+        """Make `new` the active version, or with the state `removed` end the lesson.
+
+        With `again`, a text that is active already gets a new version too."""
         if new.event and any(one.event == new.event for one in self.versions):
             return self  # a rerun of the turn must not bring back what was undone since
         # A person who says it again makes it the latest lesson, which wins over the others.
-        is_repeat = new.says_the_same(self.active) and not new.event
+        is_repeat = new.says_the_same(self.active) and not (new.event or again)
         if self.active is None if new.state == "removed" else is_repeat:
             return self
         settled = replace(self, proposal=None) if new.says_the_same(self.proposal) else self
@@ -202,8 +205,11 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return row.rejected(by, at) if row.proposal is not None and chosen(row.proposal) else row
 
     def latest_undone(self, by: str, at: datetime) -> Lesson:
-        latest = next(filter(_can_undo, reversed(self.versions)), None)
-        return self.undone(by, at, lambda one: one is latest)
+        """Take back the last change. A lesson that was said several times in a row is one."""
+        standing = filter(_can_undo, reversed(self.versions))
+        changes = groupby(standing, lambda one: (one.state, one.text, one.scope))
+        latest = next((list(versions) for _, versions in changes), [])
+        return self.undone(by, at, lambda one: one in latest)
 
     def _with(self, new: Version) -> Lesson:
         row = replace(self, versions=(*self.versions, new), count=max(self.count, new.version))

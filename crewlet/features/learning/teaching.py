@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from itertools import islice
 from typing import Final
 
 from msgspec import Struct, structs
 
-from crewlet.agents.exposure import Words, words_in
+from crewlet.agents.exposure import OPENINGS, message_in
 from crewlet.company import Company, Seat
-from crewlet.features.learning.lesson import one_line
+from crewlet.features.learning.lesson import MAX_TEXT, one_line
 from crewlet.inbound.quotes import own_words
 from crewlet.sources.native import BY_MACHINE
 from crewlet.turns.contract.turn import Turn, TurnEvent
@@ -34,6 +35,20 @@ _LINE: Final = re.compile(
     rf"(?P<text>.*(?:\n[ \t]*+{_NEXT_LINE}|\n[ \r]*\n[ \t]*{_ITEM}.*|(?!))*+)",
     re.IGNORECASE | re.MULTILINE,
 )
+_BLOCK: Final = re.compile(
+    r"\s*+(?:```|~~~|>|bq\. |\{(?:code|noformat|quote)|<(?:pre|blockquote))|\s*\n(?: {4}|\t)"
+)
+
+WITHOUT_BLOCK: Final = "is kept without the code block or quotation below it"
+
+
+class Paragraph(Struct, frozen=True):
+    """`to` has the mentions before `remember:`. `fault` says why it cannot be a lesson."""
+
+    to: str
+    text: str
+    fault: str
+    loses_block: bool
 
 
 class Teaching(Struct, frozen=True):
@@ -42,6 +57,7 @@ class Teaching(Struct, frozen=True):
     event: str
     is_whole: bool = True
     """False if a part of it cannot be told from the text of others. Its author is then told."""
+    loses_block: bool = False
 
 
 def may_teach(text: str) -> bool:
@@ -50,23 +66,49 @@ def may_teach(text: str) -> bool:
 
 def teachings(turn: Turn, company: Company) -> Iterator[Teaching]:
     for event in turn.events:
-        if not may_teach(event.body):
+        # A reminder in a description is meant for that item alone.
+        if not may_teach(event.body) or event.event_type in OPENINGS:
             continue
-        own = words_in(event, company)
-        if (words := own or _long_comment(event)) is None:
+        own = message_in(event, company)
+        if (message := own or _long_comment(event)) is None:
             continue
-        for line in list(_LINE.finditer(words.text))[:MAX_LINES]:
-            text = one_line(line["text"])
-            if text and _is_for(turn.seat.handle, line["to"], event, company):
-                # After a last colon came a code block or a quotation, which never count.
-                yield Teaching(text, words.by, event.id, own is not None and text[-1] != ":")
+        by, said = message
+        for one in paragraphs_in(said):
+            if _is_for(turn.seat.handle, one.to, event, company):
+                is_whole = own is not None and not one.fault
+                yield Teaching(one.text, by, event.id, is_whole, one.loses_block)
 
 
-def _long_comment(event: TurnEvent) -> Words | None:
+def paragraphs_in(said: str) -> Iterator[Paragraph]:
+    """Yield those of a message. Code and quotations never count: others may have written them."""
+    for number, found in enumerate(islice(_LINE.finditer(own_words(said)), MAX_LINES + 1)):
+        text = one_line(found["text"])
+        end = _end_in(said, found[0])
+        fault = ""
+        if number == MAX_LINES:
+            fault = f"a message teaches only its first {MAX_LINES}"
+        elif len(text) > MAX_TEXT:
+            fault = f"it has over {MAX_TEXT} characters"
+        elif end < 0 or not text or text[-1] in ":\uff1a":
+            fault = "it is incomplete without a code block or quotation, and those do not count"
+        yield Paragraph(found["to"], text, fault, end >= 0 and bool(_BLOCK.match(said, end)))
+
+
+def _end_in(said: str, paragraph: str) -> int:
+    """Return where the paragraph ends in its message; -1 if a block was taken out of a line."""
+    end = 0
+    for line in map(str.strip, paragraph.split("\n")):
+        if (start := said.find(line, end)) < 0:
+            return -1
+        end = start + len(line)
+    return end
+
+
+def _long_comment(event: TurnEvent) -> tuple[str, str] | None:
     """A node of an earlier release gives a person's own words only for a short comment."""
     by_person = event.metadata.get("author_role") == "operator" and BY_MACHINE not in event.metadata
     is_comment = event.source == "tracker" and event.event_type.startswith("comment.")
-    return Words(event.sender, own_words(event.body)) if by_person and is_comment else None
+    return (event.sender, event.body) if by_person and is_comment else None
 
 
 def without_teachings(text: str) -> str:

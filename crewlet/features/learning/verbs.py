@@ -224,7 +224,11 @@ async def add(subject: Subject, args: AddLesson, caller: Caller) -> Rows:
     new = Version(state="active", text=text, source="person", at=host.clock.now(), by=by)
     new = scoped(new, args.tool, args.skill, args.about)
     key = checked_key(args.key or key_for(text + "".join(new.scope)))
-    yield await _changed(subject, handle, key, new.written_to, by)
+    active = [row.active for row in await subject.lessons.of_seat(handle) if row.active]
+    # The latest lesson of a person wins. Only a repeat of that one changes nothing.
+    latest = max(active, key=lambda one: one.at, default=new)
+    again = latest.source != "person" or not new.says_the_same(latest)
+    yield await _changed(subject, handle, key, lambda row: row.written(new, again=again), by)
 
 
 @VERBS.add("lesson.accept", Accept, target=_its_seat, about="Accept a proposed lesson", **_ACT)

@@ -6,6 +6,7 @@ from typing import Any
 
 from crewlet.agents import exposure
 from crewlet.agents.session import AgentSession
+from crewlet.features.learning import teaching
 from crewlet.features.learning.episodes import Episodes
 from tests.mutants.mutant import Patches, Tier
 
@@ -38,3 +39,9 @@ def a_redelivery_reflects_again(patch: Patches) -> None:
         return True
 
     patch.set(Episodes, "add", always)
+
+
+@TIER.fault("tests/learning/test_meant.py::test_a_description_teaches_nothing", lines=(1927,))
+def a_description_teaches(patch: Patches) -> None:
+    """A reminder in one item's description becomes a rule for all work."""
+    patch.set(teaching, "OPENINGS", ())
