@@ -81,7 +81,7 @@ def test_each_vendor_gets_its_markup_and_code_stays_as_written(vendor, text, sen
         ("gitlab", "a <!-- ` ---> @all `", "a <!-- ` ---> @\u200ball `"),
         ("gitlab", "- ```\n/merge", "- ```\n\\/merge"),
         ("gitlab", ">>>\n```\n>>>\n/merge\n```", ">>>\n```\n>>>\n\\/merge\n```"),
-        ("jira", "[~ann] {html} \\\\[x] [a](~ann)", "\\[\\~ann] \\{html} &#92;\\[x] a (\\~ann)"),
+        ("jira", "[~ann] {html} \\\\[x] [a](~ann)", "\\[\\~ann] \\{html} \\\u200b\\[x] a (\\~ann)"),
         ("github", "a\x00\ud800 <b>", "a? <b>"),
     ],
 )

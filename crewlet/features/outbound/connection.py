@@ -69,7 +69,9 @@ class Connection:
         mention: str = "@{}",
         *,
         may_use_threads: bool = True,
+        colleagues: Sequence[Seat] = (),
     ) -> None:
+        self._colleagues = colleagues
         self._mention_form = mention
         self._may_use_threads = may_use_threads
         self.api = api
@@ -93,7 +95,9 @@ class Connection:
     async def posts(self, text: str, to: Sequence[Seat] = ()) -> Posts:
         """Return the text as the vendor gets it, after a mention of these people."""
         mentions = " ".join([await self._mention(person) for person in to])
-        convert = partial(posts_for, self._vendor, redacted(text), mentions)
+        kind = ACCOUNTS[self._vendor][0]
+        names = {one.account(kind).lower(): one.name for one in self._colleagues}
+        convert = partial(posts_for, self._vendor, redacted(text), mentions, names)
         if self._may_use_threads and len(text) > LONG_TEXT:
             return await asyncio.to_thread(convert)
         return convert()
@@ -193,7 +197,9 @@ async def connect(
     async with open_client(url, transport) as http:
         api = VendorApi(vendor, url, authorization, http, clock)
         mention = _form(vendor, url, secret)
-        yield Connection(api, vendor, seat, mention, may_use_threads=transport is None)
+        yield Connection(
+            api, vendor, seat, mention, may_use_threads=transport is None, colleagues=company.seats
+        )
 
 
 def _form(vendor: str, url: str, secret: str) -> str:

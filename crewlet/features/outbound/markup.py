@@ -10,11 +10,10 @@ from typing import ClassVar, Final
 from markdown_it.token import Token
 from msgspec.structs import replace
 
+from crewlet.features.outbound import jira_line
 from crewlet.features.outbound.markdown import CODE_BLOCKS, MAX_DEPTH, ZERO_WIDTH_SPACE, parser
+from crewlet.features.outbound.spans import ADDRESS, spans_of, with_names
 from crewlet.features.outbound.splitting import Block, framed
-
-_ADDRESS: Final = re.compile(r"https?://|mailto:", re.IGNORECASE)
-"""Any other target of a link could be a mention, such as Slack's `!channel`."""
 
 _CELL_BORDER: Final = re.compile(r"(?<!\\)\|")
 
@@ -22,9 +21,13 @@ _CELL_BORDER: Final = re.compile(r"(?<!\\)\|")
 class Markup(ABC):
     """A vendor's markup. All text passes through `escaped`, so an answer's own markup is inert."""
 
-    STYLES: ClassVar[Mapping[str, str]]
     QUOTE: ClassVar[str]
     RULE: ClassVar[str]
+    WIDEST_COLUMN = 40
+
+    def __init__(self, names: Mapping[str, str] | None = None) -> None:
+        """`names` has people's names by their accounts, in lower case."""
+        self._names = names or {}
 
     @abstractmethod
     def escaped(self, text: str) -> str: ...
@@ -33,10 +36,8 @@ class Markup(ABC):
     def code(self, text: str, language: str) -> Block: ...
 
     @abstractmethod
-    def code_span(self, text: str) -> str: ...
-
-    @abstractmethod
-    def link(self, address: str, label: str) -> str: ...
+    def inline(self, token: Token, *, bold: bool = False) -> str:
+        """`bold`: the text is bold already."""
 
     @abstractmethod
     def heading(self, level: int, text: str) -> str: ...
@@ -108,33 +109,18 @@ class Markup(ABC):
             return block
         return Block("\n".join(self.QUOTE + line for line in block.text.split("\n")))
 
-    def inline(self, token: Token, *, bold: bool = False) -> str:
-        """`bold`: the text is bold already."""
-        parts: list[str] = []
-        links: list[tuple[int, str]] = []
-        for span in token.children or ():
-            if span.type == "link_open":
-                links.append((len(parts), str(span.attrs["href"])))
-            elif span.type == "link_close":
-                start, address = links.pop()
-                parts[start:] = [self._link(address, "".join(parts[start:]))]
-            elif span.type == "image":
-                label = self.escaped(span.content)
-                parts.append(label if links else self._link(str(span.attrs["src"]), label))
-            elif span.nesting:
-                parts.append("" if bold and span.tag == "strong" else self.STYLES[span.tag])
-            elif span.type == "code_inline":
-                parts.append(self.code_span(span.content))
-            else:
-                parts.append("\n" if span.type.endswith("break") else self.escaped(span.content))
-        return "".join(parts)
+    def _aligned(self, rows: Sequence[Sequence[Token]]) -> list[str]:
+        """A table as lines of plain text."""
+        cells = [[self._plain(cell) for cell in row] for row in rows]
+        widths = [min(max(map(len, one)), self.WIDEST_COLUMN) for one in zip(*cells, strict=True)]
+        return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in cells]
 
-    def _link(self, address: str, label: str) -> str:
-        if not _ADDRESS.match(address):
-            return f"{label} ({self.escaped(address)})"
-        return self.link(
-            address, "" if label == self.escaped(address) else label.replace("\n", " ")
-        )
+    def _plain(self, cell: Token) -> str:
+        """A cell's text without emphasis. One with a link keeps its source, and so the address."""
+        spans = list(spans_of(cell, self._names))
+        if any(span.type in ("link_open", "image") for span in spans):
+            return with_names(cell.content, self._names)
+        return "".join(span.markup if span.tag == "s" else span.content for span in spans)
 
 
 def _rows(tokens: Iterator[Token]) -> list[list[Token]]:
@@ -153,7 +139,6 @@ class Slack(Markup):
     STYLES: ClassVar = {"strong": "*", "em": "_", "s": "~"}
     QUOTE = "> "
     RULE = "\u2014" * 10
-    WIDEST_COLUMN = 40
 
     def escaped(self, text: str) -> str:
         return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
@@ -161,10 +146,30 @@ class Slack(Markup):
     def code(self, text: str, language: str) -> Block:
         return framed("```\n", self.escaped(text), "\n```")
 
-    def code_span(self, text: str) -> str:
-        return f"`{self.escaped(text)}`"
+    def inline(self, token: Token, *, bold: bool = False) -> str:
+        parts: list[str] = []
+        links: list[tuple[int, str]] = []
+        for span in spans_of(token, self._names):
+            if span.type == "link_open":
+                links.append((len(parts), str(span.attrs["href"])))
+            elif span.type == "link_close":
+                start, address = links.pop()
+                parts[start:] = [self._link(address, "".join(parts[start:]))]
+            elif span.type == "image":
+                label = self.escaped(span.content)
+                parts.append(label if links else self._link(str(span.attrs["src"]), label))
+            elif span.nesting:
+                parts.append("" if bold and span.tag == "strong" else self.STYLES[span.tag])
+            elif span.type == "code_inline":
+                parts.append(f"`{self.escaped(span.content)}`")
+            else:
+                parts.append("\n" if span.type.endswith("break") else self.escaped(span.content))
+        return "".join(parts)
 
-    def link(self, address: str, label: str) -> str:
+    def _link(self, address: str, label: str) -> str:
+        if not ADDRESS.match(address):
+            return f"{label} ({self.escaped(address)})"
+        label = "" if label == self.escaped(address) else label.replace("\n", " ")
         return f"<{self.escaped(address)}{label and '|'}{label}>"
 
     def heading(self, level: int, text: str) -> str:
@@ -174,44 +179,24 @@ class Slack(Markup):
         return "    " * (len(lists) - 1) + (f"{number}. " if number else "\u2022 ")
 
     def table(self, rows: Sequence[Sequence[Token]]) -> Block:
-        cells = [[_plain(cell) for cell in row] for row in rows]
-        widths = [min(max(map(len, one)), self.WIDEST_COLUMN) for one in zip(*cells, strict=True)]
-        head, *body = (
-            self.escaped("  ".join(map(str.ljust, row, widths)).rstrip()) for row in cells
-        )
+        head, *body = map(self.escaped, self._aligned(rows))
         return framed(f"```\n{head}\n", "\n".join(body), "\n```")
-
-
-def _plain(cell: Token) -> str:
-    """A cell's text without styles. One with a link keeps its source, and so the address."""
-    spans = cell.children or ()
-    has_link = any(span.type in ("link_open", "image") for span in spans)
-    return cell.content if has_link else "".join(span.content for span in spans)
 
 
 class Jira(Markup):
     """Jira's wiki markup, which version 2 of its API takes."""
 
-    STYLES: ClassVar = {"strong": "*", "em": "_", "s": "-"}
     QUOTE = "bq. "
     RULE = "----"
     LANGUAGES = re.compile("bash|c|css|go|html|java|javascript|json|python|ruby|sql|xml|yaml")
 
-    _ACTIVE = re.compile(
-        r"(?P<url>https?://[\w./:%#?&=+~@-]+)"
-        r"|\\+(?=[\\\[{!|*_+^~?-]|\Z)"
-        r"|\\\\"
-        r"|[\[{!|]"  # mentions, macros, embedded files and cells
-        r"|(?<![^\W_])(?:[*_+^~-]|\?(?=\?))(?=\S)"  # the start of a style
+    _BREAKS_TABLE = re.compile(
+        r"\\(?:\||\[[^\[\]]*$|\{(?i:adf|anchor|code|color|noformat|panel|quote))"
     )
+    """Jira finds the cells before it reads escapes: a bar, an open bracket or a macro counts."""
 
     def escaped(self, text: str) -> str:
-        def escape(found: re.Match[str]) -> str:
-            if found[0][0] == "\\":
-                return "&#92;" * len(found[0])
-            return found["url"] or f"\\{found[0]}"
-
-        return self._ACTIVE.sub(escape, text)
+        return jira_line.escaped(text)
 
     def code(self, text: str, language: str) -> Block:
         """Jira shows an error for an unknown language, and ends code at its macro's name."""
@@ -221,12 +206,8 @@ class Jira(Markup):
         inert = re.sub(r"(?i)\{(?=noformat)", "{" + ZERO_WIDTH_SPACE, text)
         return framed("{noformat}\n", inert, "\n{noformat}")
 
-    def code_span(self, text: str) -> str:
-        return "{{" + self.escaped(text.strip()).replace("}", "\\}") + "}}"
-
-    def link(self, address: str, label: str) -> str:
-        label = label.replace("]", "\\]")
-        return f"[{label}{label and '|'}{address.replace('!', '%21')}]"
+    def inline(self, token: Token, *, bold: bool = False) -> str:
+        return jira_line.line_of(spans_of(token, self._names), bold=bold)
 
     def heading(self, level: int, text: str) -> str:
         return f"h{level}. {text}"
@@ -240,5 +221,7 @@ class Jira(Markup):
 
     def table(self, rows: Sequence[Sequence[Token]]) -> Block:
         head, *body = ([self.inline(cell) or " " for cell in row] for row in rows)
+        if any(self._BREAKS_TABLE.search(cell) for row in (head, *body) for cell in row):
+            return self.code("\n".join(self._aligned(rows)), "")
         lines = "\n".join(f"|{'|'.join(row)}|" for row in body)
         return framed(f"||{'||'.join(head)}||\n", lines, "")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from typing import Final
 
 from msgspec import Struct
@@ -28,7 +29,7 @@ RESERVE: Final = 200
 MAX_POSTS: Final = 50
 CUT: Final = "(The answer is too long for {most} posts, so a part of it is left out here.)\n\n"
 
-_CONVERTED: Final[dict[str, Markup]] = {"slack": Slack(), "jira": Jira()}
+_CONVERTED: Final[dict[str, type[Markup]]] = {"slack": Slack, "jira": Jira}
 _GROWS: Final = ("gitlab", "mattermost")
 """Each of their posts is escaped after the cut, which adds at most a third."""
 
@@ -42,9 +43,13 @@ class Posts(Struct, frozen=True):
     left_out: int = 0
 
 
-def posts_for(vendor: str, text: str, mentions: str = "") -> Posts:
-    """Convert Markdown, and cut it into posts. `mentions` is markup, which goes first."""
-    blocks = _blocks(vendor, text, mentions)
+def posts_for(
+    vendor: str, text: str, mentions: str = "", names: Mapping[str, str] | None = None
+) -> Posts:
+    """Convert Markdown, and cut it into posts. `mentions` is markup, which goes first.
+
+    At Slack and Jira, a mention in the text becomes the name that `names` has for its account."""
+    blocks = _blocks(vendor, text, mentions, names)
     room = LIMITS[vendor] - RESERVE
     if _units(whole := joined(blocks)) <= room and _units(whole := _inert(vendor, whole)) <= room:
         return Posts((whole,))
@@ -65,12 +70,15 @@ def split_markdown(text: str, room: int, size: Size) -> list[str]:
     return packed(markdown.blocks(_cleaned(text), html=False), room, size)
 
 
-def _blocks(vendor: str, text: str, mentions: str) -> list[Block]:
+def _blocks(
+    vendor: str, text: str, mentions: str, names: Mapping[str, str] | None = None
+) -> list[Block]:
     text = _cleaned(text)
     if vendor in _CONVERTED:
-        blocks = list(_CONVERTED[vendor].blocks(text))
+        markup = _CONVERTED[vendor](names)
+        blocks = list(markup.blocks(text))
         if not joined(blocks).strip():  # an answer such as `#` is all markup
-            blocks = [Block(_CONVERTED[vendor].escaped(text))]
+            blocks = [Block(markup.escaped(text))]
     else:
         blocks = list(markdown.blocks(text, html=vendor != "mattermost"))
     if not mentions:

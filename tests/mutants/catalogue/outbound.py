@@ -6,7 +6,7 @@ from datetime import timedelta
 from typing import Any
 
 from crewlet.agents.log_state import LogState
-from crewlet.features.outbound import api, connection, github_apps
+from crewlet.features.outbound import api, connection, github_apps, spans
 from crewlet.features.outbound.answers import PostingTurn
 from crewlet.features.outbound.post_tool import PostTool
 from tests.mutants.mutant import Patches, Tier
@@ -57,3 +57,11 @@ def an_apps_token_is_never_renewed(patch: Patches) -> None:
     """The first installation token is used after it has expired."""
     patch.set(github_apps, "REUSED", timedelta(days=1))
     patch.set(github_apps, "LAST_USE", timedelta(days=-1))
+
+
+@TIER.fault(
+    "tests/outbound/test_as_written.py::test_marks_inside_a_word_stay[24*60*60]", lines=(1929,)
+)
+def a_product_is_posted_in_italics(patch: Patches) -> None:
+    """`24*60*60` is posted as `24_60_60`."""
+    patch.set(spans, "_is_in_word", lambda *_: False)
