@@ -7,6 +7,7 @@ from typing import Final
 
 from crewlet.company import Company
 from crewlet.events import types
+from crewlet.inbound.disabled import SENDER_DISABLED
 from crewlet.inbound.recipients import UNKNOWN_SENDER, CompanyLike
 from crewlet.sources.ci import is_failed_run
 from crewlet.sources.generic_rule import PREFIX
@@ -44,6 +45,8 @@ def _is_insider(event: TurnEvent, company: CompanyLike) -> bool:
         return not event.metadata.get(FROM_OUTSIDER)
     # The sender of a custom webhook is a field of its payload, not an account that was verified.
     if event.sender in ("", UNKNOWN_SENDER) or event.source.startswith(PREFIX):
+        return False
+    if event.metadata.get(SENDER_DISABLED):
         return False
     # Only the exact account: `NAME` and `NAME[bot]` may have different owners.
     exact = accounts(event.source, event.sender)[:1]

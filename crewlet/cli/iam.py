@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 import click
 
 from crewlet.cli.options import examples
-from crewlet.cli.output import Output, encode
+from crewlet.cli.output import Output, encode, note
 from crewlet.cli.remote_command import given_only, group
 from crewlet.cli.state import Json, StateCall, read_options, write_options
-from crewlet.cli.table import columns_of
+from crewlet.cli.table import Column, columns_of
+from crewlet.cli.terminal import visible
 from crewlet.cli.token import ROLES
 
 PEOPLE: Final = columns_of("login role seat email state", spare="email")
@@ -62,7 +63,7 @@ def add(call: StateCall, out: Output, **args: Any) -> None:
     "--disable/--enable",
     "disabled",
     default=None,
-    help="Disabling ends their tokens and sessions for good.",
+    help="Disabling ends their logins for good, and their rights in chats and forges.",
 )
 @click.option("--unlink", is_flag=True, help="Forget their account at the sign-in provider.")
 @write_options
@@ -71,7 +72,7 @@ def set_(call: StateCall, out: Output, unlink: bool, **args: Any) -> None:
     change = given_only({**args, "unlink": unlink or None})
     if len(change) == 1:
         raise click.UsageError("name a change, such as --role or --disable")
-    out.written(call("iam.set", change), CHANGED)
+    _print(out, call("iam.set", change), CHANGED)
 
 
 @click.command("rm", epilog=examples("iam rm kim"))
@@ -79,7 +80,13 @@ def set_(call: StateCall, out: Output, unlink: bool, **args: Any) -> None:
 @write_options
 def rm(call: StateCall, out: Output, login: str) -> None:
     """Remove a person, and end their tokens and sessions."""
-    out.written(call("iam.rm", {"login": login}), ENDED)
+    _print(out, call("iam.rm", {"login": login}), ENDED)
+
+
+def _print(out: Output, reply: Json, columns: Sequence[Column]) -> None:
+    out.written(reply, columns)
+    for warning in reply.get("warnings", ()) if out.format == "table" else ():
+        note(visible(warning))
 
 
 @click.command("end-all", epilog=examples("iam end-all ada", "iam end-all"))

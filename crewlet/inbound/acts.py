@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from crewlet.company import Company
 from crewlet.events import Event, types
+from crewlet.inbound.disabled import SENDER_DISABLED
 from crewlet.inbound.recipients import SeatLike, failed_pusher, seat_of
 from crewlet.sources import Notification, native
 from crewlet.sources.generic_rule import PREFIX
@@ -65,6 +66,8 @@ def act_in(found: Notification, company: Company, delivery: str = "") -> Act:
     seat = seat_of(found, company, found.sender)
     if native.is_native(found.source):
         return _native_act(found, seat)
+    if found.metadata.get(SENDER_DISABLED):
+        seat = None
     is_bot = _is_bot(found)
     # The sender of a custom webhook is only a field of its payload.
     verified = not is_bot and not found.source.startswith(PREFIX)

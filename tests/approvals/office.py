@@ -55,11 +55,11 @@ class Office:
     def first(self) -> Operated:
         return self.nodes[0]
 
-    async def start(self, id: str) -> None:
+    async def start(self, id: str, **identity) -> None:
         node = Node(
             self.company,
             turn=self._turn,
-            settings=NodeSettings(node=NodeIdentity(id=id)),
+            settings=NodeSettings(node=NodeIdentity(id=id, **identity)),
             broker=self.broker.client(id),
             clock=LoopClock(asyncio.get_running_loop()),
             web=False,
@@ -69,7 +69,7 @@ class Office:
         await operated.dispatcher.start()
         self.stack.push_async_callback(operated.dispatcher.stop)
         self.nodes.append(operated)
-        await settled(self.nodes)
+        await (asyncio.sleep(20) if identity else settled(self.nodes))
 
     async def replace_node(self, id: str) -> None:
         """Stop the only node and start another, which knows only what is stored."""

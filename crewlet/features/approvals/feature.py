@@ -32,7 +32,7 @@ async def setup(host: Host) -> Parts:
     company = host.company
     clock = host.clock
     dashboard = host.settings.dashboard.url if host.settings.dashboard else ""
-    notifier = Notifier(company, host.folder, host.use(Poster), dashboard)
+    notifier = Notifier(company, host.folder, host.use(Poster), dashboard, host.disabled)
     reminders = Reminders(host, notifier)
     runs.on_request(reminders.watch)
     host.closers.push_async_callback(reminders.stop)

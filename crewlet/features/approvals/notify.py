@@ -17,7 +17,9 @@ from crewlet.agents.processes.process import ChildProcess
 from crewlet.agents.processes.stderr import Lines
 from crewlet.company import Company, Seat
 from crewlet.features.approvals import wording
+from crewlet.features.domains.seats import is_agent
 from crewlet.features.outbound import Poster, Receipt
+from crewlet.inbound.disabled import DisabledSeats
 from crewlet.sources.native import FOLLOWED, TRACKER, Change, Delivery, is_native
 from crewlet.turns.runs.request import Request
 from crewlet.turns.runs.state_machine import Run
@@ -30,7 +32,14 @@ log = structlog.get_logger(__name__)
 class NotifyHook:
     """Sends to `notify`. `folder` is that of the company file, and `dashboard` a public address."""
 
-    def __init__(self, company: Callable[[], Company], folder: Path, dashboard: str = "") -> None:
+    def __init__(
+        self,
+        company: Callable[[], Company],
+        folder: Path,
+        dashboard: str = "",
+        disabled: DisabledSeats | None = None,
+    ) -> None:
+        self._disabled = disabled or DisabledSeats()
         self._dashboard = dashboard.rstrip("/")
         self._company = company
         self._folder = folder
@@ -42,7 +51,7 @@ class NotifyHook:
 
         `more` has further fields. Return the errors of its ways."""
         company = self._company()
-        people = filter(None, map(company.seat, company.approvers_of(handle)))
+        people = self._reached(company.approvers_of(handle))
         payload = {"kind": kind, "handle": handle, "to": list(map(_person, people)), "text": text}
         return await self._notify(company, {**payload, **(more or {})})
 
@@ -51,12 +60,15 @@ class NotifyHook:
     ) -> list[str]:
         """Send a question on an item, in the form that scripts know from a run's question."""
         company = self._company()
+        to = self._reached(people)
+        if not to and is_agent(company, handle):
+            to = self._reached(company.approvers_of(handle))
         payload = {
             "kind": "question",
             "handle": handle,
             "run_id": key,
             "conversation": f"{TRACKER}:{key}",
-            "to": [_person(seat) for seat in map(company.seat, people) if seat is not None],
+            "to": list(map(_person, to)),
             "text": text,
             "tool": "",
             "arguments": "",
@@ -64,6 +76,9 @@ class NotifyHook:
             "expires_at": None,
         }
         return await self._notify(company, payload)
+
+    def _reached(self, handles: Sequence[str]) -> list[Seat]:
+        return list(filter(None, map(self._company().seat, self._disabled.without(handles))))
 
     async def _notify(self, company: Company, payload: dict[str, Any]) -> list[str]:
         payload = {**payload, "text": wording.fitted(payload["text"])}
@@ -99,9 +114,14 @@ class Notifier(NotifyHook):
     """Also posts in conversations and chats, which needs a running node."""
 
     def __init__(
-        self, company: Callable[[], Company], folder: Path, poster: Poster, dashboard: str = ""
+        self,
+        company: Callable[[], Company],
+        folder: Path,
+        poster: Poster,
+        dashboard: str = "",
+        disabled: DisabledSeats | None = None,
     ) -> None:
-        super().__init__(company, folder, dashboard)
+        super().__init__(company, folder, dashboard, disabled)
         self._poster = poster
 
     async def send(self, run: Run, request: Request) -> list[str]:
@@ -113,7 +133,7 @@ class Notifier(NotifyHook):
             "" if receipt.posted else f"the post failed: {receipt.reason}"
             for receipt in await self._post(run, partial(wording.notice, run, request), key, run.of)
         ]
-        people = [seat for handle in run.of if (seat := company.seat(handle)) is not None]
+        people = self._reached(run.of)
         return results + await self._notify(company, _payload(run, request, people))
 
     async def tell(self, person: str, change: Change, delivery: Delivery) -> list[str]:
@@ -122,21 +142,22 @@ class Notifier(NotifyHook):
         sender = delivery.sender
         text = change.text
         errors = []
-        if self._poster.chat_with(sender, person):
+        to = self._reached([person])
+        if to and self._poster.chat_with(sender, person):
             key = f"{delivery.position} {change.conversation}"
             receipt = await self._poster.direct(sender, person, text, key=key)
             errors.append("" if receipt.posted else f"the post failed: {receipt.reason}")
-        if delivery.is_question:
+        if delivery.is_question or not to:  # a disabled person's question goes to the approvers
             if change.to[person] == "asked":  # one notice names all approvers
                 people = [one for one, reason in change.to.items() if reason != FOLLOWED]
                 key = change.conversation.partition(":")[2]
                 errors += await self.question(sender, key, people, text)
-        elif (seat := company.seat(person)) is not None:
+        else:
             payload = {
                 "kind": "change",
                 "handle": sender,
                 "conversation": change.conversation,
-                "to": [_person(seat)],
+                "to": list(map(_person, to)),
                 "text": text,
                 "subject": change.subject,
                 "reason": change.to[person],
@@ -159,6 +180,7 @@ class Notifier(NotifyHook):
 
         The tracker sends people no mail, so a post there does not replace the chat."""
         poster = self._poster
+        people = self._disabled.without(people)
         conversation = run.origin.conversation_identity
         receipts = []
         if poster.can_post(run.handle, conversation):

@@ -21,7 +21,7 @@ class Answering(ItemQuestions):
     async def find(self, handle: str, key: str) -> int | None:
         try:
             item = await read_item(self._host.state_logs, key)
-            people = await people_to_ask(self._host, handle, key)
+            people = {*await people_to_ask(self._host, handle, key), *self._host.disabled.known}
         except LogRefusal as error:
             raise refused(error) from None
         questions = () if item is None else item.questions

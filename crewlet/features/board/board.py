@@ -149,7 +149,7 @@ class Board:
     async def _ask_about_goal(self, rules: Rules, event: Event) -> str:
         """Return why the event starts no turn, or ''. The person's answer wakes the seat."""
         key, seat = rules.item.key, rules.item.seat
-        if not (people := self._host.company().approvers_of(seat)):
+        if not (people := self._host.approvers_to_ask(seat)):
             return ""
         why = f"{key} is a part of {rules.goal_to_ask_about}, which was dropped"
         text = f"{why}. Should {seat} still do it? Answer yes, or else drop {key}."

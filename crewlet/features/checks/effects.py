@@ -63,7 +63,7 @@ async def carry_out(host: Host, row: Landing, effect: Effect, fence: Fence | Non
             await requests.wake(host, row, verdict, text, advice)
         case AskForHelp():
             assert row.check is not None
-            person = next(iter(host.company().approvers_of(row.seat)), None)
+            person = next(iter(host.approvers_to_ask(row.seat)), None)
             text = sentences.for_person(row.check, row.seat)
             for key in row.keys:
                 await items.ask(key, person, text, _op_id(row, key, text))

@@ -34,8 +34,9 @@ async def hints_on(
 ) -> tuple[list[Hint], Record]:
     """`approvers` are their names where the hint is read. Raises as the methods of `Holds`."""
     record = await Holds(host, row.seat, exact=False).record(key)
-    names = host.company().approvers_of(row.seat) if approvers is None else approvers
-    return hints(row, await thread_of(host, row, record), names), record
+    if approvers is None:
+        approvers = host.disabled.without(host.company().approvers_of(row.seat))
+    return hints(row, await thread_of(host, row, record), approvers), record
 
 
 async def end_of_reply(host: Host, handle: str, item: Detail) -> str:

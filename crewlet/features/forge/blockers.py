@@ -13,7 +13,7 @@ async def ask_if_dropped(host: Host, seat: str, key: str, unblocking: Event) -> 
     board = Board(host)
     item = await board.item(key)
     dropped = [one.key for one in item.blocked_by if one.state == "dropped"] if item else []
-    person = next(iter(host.company().approvers_of(seat)), None)
+    person = next(iter(host.approvers_to_ask(seat)), None)
     writer = ItemWriter(host.state_logs, seat, unblocking.id, outsider=False)
     if not dropped or person is None:
         await writer.close_question(key, "No answer is needed now: its blockers are done.")

@@ -91,7 +91,7 @@ class Board:
         if await self._newest_with(reference):
             return
         company = self._host.company()
-        person = next(iter(company.approvers_of(seat)), None)
+        person = next(iter(self._host.approvers_to_ask(seat)), None)
         new = CreateItem(
             title=title[:MAX_TITLE],
             body=f"{why}\n\n{remedy} Then close this item.",

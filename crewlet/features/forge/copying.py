@@ -132,14 +132,14 @@ class Copying:
 
     async def _answers_for(self, text: str) -> set[str]:
         """Return those whose questions from the agent this comment answers."""
-        if self._is_edit:
+        if self._is_edit or self._people.is_disabled(sender_of(self._one)):
             return set()
         handed_by = (await self._links.of_item(self._item.id)).handed_by
         is_for_another = {name.casefold() for name in mentions(text)} - self._names
         if sender_of(self._one) == handed_by:
             return set() if is_for_another else {one.ask for one in self._item.questions}
         if self._by.name in self._approvers and not is_for_another:
-            return {self._by.name, self._people.author(handed_by).name}
+            return {self._by.name, self._people.author(handed_by).name, *self._host.disabled.known}
         return {self._by.name}
 
     async def _later_requests(self) -> list[Run]:

@@ -68,7 +68,8 @@ class Hints:
 
     def _approvers(self, row: Landing) -> list[str]:
         company = self._host.company()
-        seats = filter(None, map(company.seat, company.approvers_of(row.seat)))
+        handles = self._host.disabled.without(company.approvers_of(row.seat))
+        seats = filter(None, map(company.seat, handles))
         return [one.account(f"{self._forge.address.vendor}_login") or one.handle for one in seats]
 
 

@@ -55,7 +55,7 @@ class Intake:
         self._links = forges.links
         self._board = Board(host)
         self._company = host.company()
-        self._people = People(self._company, forge)
+        self._people = People(self._company, forge, host.disabled)
         self._seats = seats_by_place(self._company)[place_of(forge.address)]
         self._poller = RepositoryPoller(
             forge.api,
@@ -88,6 +88,7 @@ class Intake:
     async def _take(self, one: Delivery) -> None:
         key = await self._links.key_of(self._address, number_of(one))
         item = await self._board.item(key)
+        await self._host.disabled.confirm()
         try:
             match one.event, one.payload["action"]:
                 case "issues", "labeled" | "assigned" | "reopened":
@@ -110,7 +111,7 @@ class Intake:
             return
         if not await self._is_writers(one):
             is_taken = item is not None and item.state in OPEN_STATES
-            if not is_taken and await self._people.standing(sender_of(one)) == "unknown":
+            if not is_taken and await self._needs_role(sender_of(one)):
                 await missing_roles.say_not_taken(self._forge, one)
             return
         if item is None:
@@ -243,6 +244,7 @@ class Intake:
         if link.is_strangers or link.wording == issues.wording_of(listed):
             return
         issue = await self._forge.issue(number)  # the list may be older than the link
+        await self._host.disabled.confirm()
         if await self._people.standing(_author(issue)) != "writer":
             return
         wording = issues.wording_of(issue)
@@ -303,12 +305,15 @@ class Intake:
         )
 
     async def _is_writers(self, one: Delivery) -> bool:
-        standing = await self._people.standing(sender_of(one))
-        if standing == "unknown":
+        if await self._needs_role(sender_of(one)):
             await missing_roles.ask_for_role(
                 self._forge, self._board, self._company, self._seats[0], one
             )
-        return standing == "writer"
+        return await self._people.standing(sender_of(one)) == "writer"
+
+    async def _needs_role(self, login: str) -> bool:
+        is_unknown = await self._people.standing(login) == "unknown"
+        return is_unknown and not self._people.is_disabled(login)
 
     def _op_id(self, one: Delivery) -> str:
         """The event of a comment on a line gets a new time when that is changed, but no new id."""

@@ -6,6 +6,7 @@ from typing import Literal, TypeAlias
 
 from crewlet.company import Company, Seat
 from crewlet.features.forge.client import Forge
+from crewlet.inbound.disabled import DisabledSeats
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 
 Standing: TypeAlias = Literal["writer", "agent", "stranger", "unknown"]
@@ -14,24 +15,35 @@ Standing: TypeAlias = Literal["writer", "agent", "stranger", "unknown"]
 class People:
     """For one read of the forge, so that a right that was taken away counts at once."""
 
-    def __init__(self, company: Company, forge: Forge) -> None:
+    def __init__(
+        self, company: Company, forge: Forge, disabled: DisabledSeats | None = None
+    ) -> None:
+        self._disabled = disabled or DisabledSeats()
         self._company = company
         self._forge = forge
         self._vendor = forge.address.vendor
         self._known: dict[str, Standing] = {}
 
     def seat(self, login: str) -> Seat | None:
+        """A disabled person's account has none."""
+        return None if self.is_disabled(login) else self._in_file(login)
+
+    def is_disabled(self, login: str) -> bool:
+        seat = self._in_file(login)
+        return seat is not None and seat.handle in self._disabled.known
+
+    def _in_file(self, login: str) -> Seat | None:
         return self._company.by_contact(f"{self._vendor}_login", login)
 
     async def standing(self, login: str) -> Standing:
         """Raises PostFailed."""
-        if login not in self._known:
-            self._known[login] = await self._standing(login)
-        return self._known[login]
-
-    async def _standing(self, login: str) -> Standing:
         if seat := self.seat(login):
             return "agent" if seat.is_agent else "writer"
+        if login not in self._known:
+            self._known[login] = await self._without_role(login)
+        return self._known[login]
+
+    async def _without_role(self, login: str) -> Standing:
         if not login or login.endswith("[bot]"):
             return "stranger"
         if (may_push := await self._forge.may_push(login)) is None:

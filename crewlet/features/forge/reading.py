@@ -44,8 +44,10 @@ async def read(
 ) -> Seen:
     """With `exact`, it includes each confirmed write to the items, which are read last."""
     jobs = await forge.jobs(found.head)
-    people = People(host.company(), forge)
+    people = People(host.company(), forge, host.disabled)
     listed = await forge.all_reviews(found.number)
+    if listed:
+        await host.disabled.confirm(exact=exact)
     verdicts = forge.verdicts_in(listed)
     reviews = await _reviews(people, verdicts)
     past_approvals = await _past_approvals(people, row, listed, verdicts)
@@ -106,13 +108,14 @@ async def read(
 
 
 async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, ...]:
-    """Of a person who may be a writer, or may not push, only a request for changes counts."""
+    """Of a person who is disabled, may be a writer or may not push, only an objection counts."""
     counting = []
     for one in reviews:
         if one.approves and await people.has_only_a_role(one.by):
             continue
         standing = await people.standing(one.by)
-        if standing in ("writer", "agent") or (standing == "unknown" and not one.approves):
+        may_object = standing == "unknown" or people.is_disabled(one.by)
+        if standing in ("writer", "agent") or (may_object and not one.approves):
             text = end_of_log(one.text, LOG_CHARS)
             person = people.author(one.by).name
             counting.append(replace(one, text=text, is_agents=standing == "agent", person=person))
@@ -128,12 +131,19 @@ async def _past_approvals(
     for one in listed:
         review = review_of(one)
         has_ended = is_dismissed(one) or review.by not in approving
-        was_approval = has_ended and one.get("state") in ("APPROVED", "DISMISSED")
+        may_be_approval = one.get("state") in ("APPROVED", "DISMISSED")
         if review.id in pull_of(row).used_reviews or (
-            was_approval and await people.standing(review.by) == "writer"
+            may_be_approval and await _counts_no_more(people, review.by, has_ended=has_ended)
         ):
             found.append(review)
     return tuple(found)
+
+
+async def _counts_no_more(people: People, login: str, *, has_ended: bool) -> bool:
+    """Disabling ends an approval for good, unless the account may push."""
+    if people.is_disabled(login):
+        return has_ended or await people.standing(login) != "writer"
+    return has_ended and await people.standing(login) == "writer"
 
 
 async def _approvals(people: People, reviews: Sequence[Review]) -> int:

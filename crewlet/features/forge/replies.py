@@ -68,7 +68,8 @@ async def _post(forges: Forges, forge: Forge, change: Entry, known: Freshness) -
     is_private = not (link.replies_to or verdict)  # the item's talk has been only in the tracker
     if is_private or any(_is_description(comment, row) for row in rows):
         return
-    asked = forges.host.company().seat(comment.ask) if comment.ask else None
+    is_reached = comment.ask and comment.ask not in forges.host.disabled.known
+    asked = forges.host.company().seat(comment.ask) if is_reached else None
     login = asked.account(f"{forge.address.vendor}_login") if asked and not asked.is_agent else ""
     text = _text_of(comment, words, verdict, login)
     hints = Hints(forges, forge)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from itertools import filterfalse
 
 from msgspec import Struct
 
@@ -12,6 +13,7 @@ from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.snapshot import head_of, pull_of
 from crewlet.features.forge.client import unless_refused
 from crewlet.features.forge.description import Subject
+from crewlet.features.forge.people import People
 from crewlet.features.forge.visit import Visit
 
 
@@ -61,6 +63,8 @@ async def request_review(visit: Visit, seen: Seen, subjects: Sequence[Subject]) 
         if made is not None:
             await visit.apply(Requested(None))
         return
+    people = People(visit.host.company(), visit.forge, visit.host.disabled)
+    wanted = Wanted(tuple(filterfalse(people.is_disabled, wanted.logins)), wanted.each)
     after = max((one.id for one in seen.reviews if one.by in wanted.logins), default=0)
     if made and (made.commit, made.after, made.tried) == (row.head, after, wanted.logins):
         return

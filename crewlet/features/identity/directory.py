@@ -52,18 +52,11 @@ class Directory:
         cache[by, value] = found.person
         return found.person
 
-    async def all(self) -> list[Person]:
-        from crewlet.features.identity import arguments, domain
+    async def all(self, *, fresh: bool = False) -> list[Person]:
+        from crewlet.features.identity import verbs
 
-        access = self._access("rest", "identity")
-        people: list[Person] = []
-        after: str | None = ""
         with _cannot_tell():
-            while after is not None:
-                page = (await access.read(domain.LIST, arguments.ListPeople(after=after))).value
-                people += page.people
-                after = page.next
-        return people
+            return await verbs.all_people(self._access("operator" if fresh else "rest", "identity"))
 
     async def sign_in(self, visitor: Visitor) -> Person:
         from crewlet.features.identity import arguments, domain, rules

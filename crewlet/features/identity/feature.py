@@ -8,6 +8,7 @@ from crewlet.features.domains.parts import DomainParts
 from crewlet.features.domains.register import StateLog, log_spec
 from crewlet.features.feature import Host, Parts, with_log
 from crewlet.features.identity.directory import STREAM, Directory
+from crewlet.features.identity.disabled_watch import DisabledWatch
 
 
 def _parts() -> DomainParts:
@@ -28,4 +29,7 @@ LOG: Final = StateLog(
 
 @with_log(LOG)
 async def setup(host: Host) -> Parts:
-    return Parts(people=Directory(host.state_logs, host.company, host))
+    directory = Directory(host.state_logs, host.company, host)
+    watch = DisabledWatch(host, directory)
+    host.closers.push_async_callback(watch.stop)
+    return Parts(people=directory, follow=(watch.follow,))

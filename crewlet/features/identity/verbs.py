@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Final
 
 from msgspec.structs import replace
 
 from actors.admin import Caller
 from crewlet.features.domains.parts import Access, DomainParts, Run, read_verb
-from crewlet.features.identity import domain
-from crewlet.features.identity.arguments import AddPerson, Adopt, Find, PeoplePage
+from crewlet.features.identity import domain, leaving
+from crewlet.features.identity.arguments import AddPerson, Adopt, Find, ListPeople, PeoplePage
 from crewlet.features.operation import KNOWN, SHOWN, Operation
 from crewlet.features.people import Person, Role, is_admin
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Command, Question, Rejected
-from crewlet.storage.statelog.refusals import WriteRefused
+from crewlet.storage.statelog.refusals import LogRefusal, WriteRefused
 
 ADOPTED_AT_ONCE: Final = 50
 """So many people fit into a record, with the longest handles and addresses."""
@@ -40,6 +42,16 @@ async def adopt_seats(access: Access) -> None:
         some = Adopt(people=tuple(people[start:end]), last=end >= len(people))
         if (await access.write(domain.ADOPT, some)).outcome in ("unknown", "pending"):
             raise WriteRefused("behind", "the people of the human seats are not applied yet")
+
+
+async def all_people(access: Access) -> list[Person]:
+    people: list[Person] = []
+    after: str | None = ""
+    while after is not None:
+        page = (await access.read(domain.LIST, ListPeople(after=after))).value
+        people += page.people
+        after = page.next
+    return people
 
 
 def _check_seat(access: Access, handle: object) -> None:
@@ -71,9 +83,26 @@ def _shown_to(caller: Caller | None, value: object) -> object:
 def _write(about: str, route: str, command: Command[Any]) -> Operation[Run]:
     async def write(access: Access, args: Any) -> Written:
         _check_seat(access, getattr(args, "seat", None))
+        if command in (domain.CHANGE, domain.REMOVE):
+            return await _write_and_warn(access, command, args)
         return await access.write(command, args)
 
     return Operation(command.args, write, route=route, about=about, role="admin")
+
+
+async def _write_and_warn(access: Access, command: Command[Any], args: Any) -> Written:
+    """A read that fails must not keep an admin from ending a person's access."""
+    exact = dataclasses.replace(access, surface="operator")
+    before = None
+    with suppress(LogRefusal):
+        before = (await exact.read(domain.FIND, Find(by="login", value=args.login))).value.person
+    written = await access.write(command, args)
+    if before is None or written.outcome == "unknown":
+        return written
+    with suppress(LogRefusal):
+        if found := list(leaving.warnings(before, await all_people(exact), access.company)):
+            return replace(written, result={**written.result, "warnings": found})
+    return written
 
 
 VERBS: Final[Mapping[str, Operation[Run]]] = {

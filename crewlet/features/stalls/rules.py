@@ -18,6 +18,7 @@ from crewlet.display_names import word
 from crewlet.features.domains.seats import is_agent, is_agent_or_program
 from crewlet.features.stalls.seats import SeatState
 from crewlet.features.tracker.progress import OpenItem
+from crewlet.inbound.disabled import whom_to_ask
 from crewlet.sources.native import TRACKER
 
 BUSY: Final = ("working", "slot", "retry")
@@ -49,6 +50,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     pending: Mapping[str, Wait]
     merging: Mapping[str, str] = {}
     mergeable: Mapping[tuple[str, str], str] = {}
+    disabled: Set[str] = frozenset()
 
 
 class Chase(Struct, frozen=True):
@@ -100,7 +102,9 @@ def chases(items: Sequence[OpenItem], facts: Facts) -> list[Chase]:
     """Return at most one for each seat, so that a backlog does not wake it all at once."""
     found: dict[str, Chase] = {}
     for progress in items:
-        if is_overdue(progress, facts) and (chase := next_chase(progress, facts.company)):
+        if is_overdue(progress, facts) and (
+            chase := next_chase(progress, facts.company, facts.disabled)
+        ):
             found.setdefault(progress.item.assignee or "", chase)
     return list(found.values())
 
@@ -120,11 +124,13 @@ def may_stall(progress: OpenItem, company: Company, now: datetime) -> bool:
     return 0 < company.approvals.stalled_after_s <= (now - progress.active).total_seconds()
 
 
-def next_chase(progress: OpenItem, company: Company) -> Chase | None:
+def next_chase(
+    progress: OpenItem, company: Company, disabled: Set[str] = frozenset()
+) -> Chase | None:
     """None once both steps are used, or if there is no person to ask."""
     start = _counted_from(progress, company)
     made = sum(at > start for at in progress.chases)
-    approvers = company.approvers_of(progress.item.assignee or "")
+    approvers = whom_to_ask(company.approvers_of(progress.item.assignee or ""), disabled)
     if made == 0:
         return Chase(progress, start)
     return Chase(progress, start, approvers[0]) if made == 1 and approvers else None

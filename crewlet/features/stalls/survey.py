@@ -85,6 +85,7 @@ async def facts_about(host: Host, items: Sequence[OpenItem], letters: int = FAIL
         pending=_of_landings(landings, with_mail) | pending,
         merging={key: row.seat for row in landings if row.is_under_way for key in row.keys},
         mergeable=_mergeable(landings, company, now),
+        disabled=host.disabled.known,
     )
 
 

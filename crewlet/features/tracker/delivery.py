@@ -5,7 +5,7 @@ Nodes of every release must store the same wakes, so newer rules apply when a wa
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Set
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -41,6 +41,7 @@ def amended(
     tables: Tables,
     company: Company,
     has_model: Callable[[str], bool],
+    disabled: Set[str] = frozenset(),
 ) -> Delivery:
     history = tables.all(
         "SELECT item, field, old, new FROM history WHERE position = ?", (packed(row.position),)
@@ -49,11 +50,13 @@ def amended(
     if STOPPED in fields:
         return replace(delivery, changes=())
     changes = [
-        _with_taker(change, company, row.by.seat) if wake.lead_of else change
+        _with_taker(change, company, row.by.seat, disabled) if wake.lead_of else change
         for change, wake in zip(delivery.changes, row.wakes, strict=True)
     ]
     if fields and "purged" not in fields:
-        record = _Record(tables, company, has_model, row, by_id(tables, history[0][0]), fields)
+        record = _Record(
+            tables, company, has_model, row, by_id(tables, history[0][0]), fields, disabled
+        )
         own, *unblocked = changes
         changes = [record.about_item(own), *record.with_parent(unblocked)]
     return replace(delivery, changes=tuple(changes))
@@ -69,13 +72,14 @@ class _Record:
     row: StoredWakes
     item: Item
     fields: Mapping[str, tuple[str, str]]
+    disabled: Set[str]
 
     def about_item(self, change: Change) -> Change:
         quiet = self._planners(change)
         to = {one: why for one, why in change.to.items() if why != FOLLOWED or one not in quiet}
         change = replace(change, to=to)
         if "created" in self.fields or "assignee" in self.fields:
-            change = _with_taker(change, self.company, self.row.by.seat)
+            change = _with_taker(change, self.company, self.row.by.seat, self.disabled)
         return self._with_comment(change) if "comment" in self.fields else change
 
     def _with_comment(self, change: Change) -> Change:
@@ -145,14 +149,14 @@ class _Record:
         return is_agent_or_program(self.company, handle, self.has_model(handle))
 
 
-def _with_taker(change: Change, company: Company, author: str) -> Change:
+def _with_taker(change: Change, company: Company, author: str, disabled: Set[str]) -> Change:
     """Followers do not take a free item, so it needs a taker also if it has some."""
     is_free = not change.metadata["assignee"] and change.metadata["state"] in OPEN_STATES
     if not is_free or set(change.to.values()) - {FOLLOWED}:
         return change
     if any(route.covers(NAME, change.event_type) and not route.where for route in company.routes):
         return change  # the company file says who sorts new work
-    taker = taker_of(company, str(change.metadata["project"]))
+    taker = taker_of(company, str(change.metadata["project"]), disabled)
     if taker in ("", author):
         return change
     return replace(change, to={**change.to, taker: UNCLAIMED})

@@ -56,7 +56,7 @@ async def setup(host: Host) -> Parts:
     def amend(delivery: Delivery, row: StoredWakes, tables: Tables) -> Delivery:
         from crewlet.features.tracker.delivery import amended  # only with a `project`
 
-        return amended(delivery, row, tables, host.company(), host.has_model)
+        return amended(delivery, row, tables, host.company(), host.has_model, host.disabled.known)
 
     host.use(WakeSingleton).amend_with(TRACKER, amend)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 
 from crewlet.features.feature import Host
+from crewlet.inbound.disabled import whom_to_ask
 
 
 class Requesters(ABC):
@@ -18,4 +19,5 @@ class Requesters(ABC):
 async def people_to_ask(host: Host, handle: str, key: str) -> tuple[str, ...]:
     """Return the person who handed it over, and then the approvers. Raises CrewletError."""
     first = [await one.of(handle, key) for one in host.provided() if isinstance(one, Requesters)]
-    return tuple(dict.fromkeys(filter(None, [*first, *host.company().approvers_of(handle)])))
+    people = dict.fromkeys(filter(None, [*first, *host.company().approvers_of(handle)]))
+    return whom_to_ask(tuple(people), host.disabled.known)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 
 from crewlet.company import Company
 from crewlet.features.domains.seats import is_agent_or_program
+from crewlet.inbound.disabled import whom_to_ask
 from crewlet.sources.native import (
     ASK_PERSON,
     BY_MACHINE,
@@ -78,7 +79,7 @@ def _lead(source: str, wake: Wake, company: Company) -> Mapping[str, str]:
     return {area.lead: UNCLAIMED} if area is not None and area.lead else {}
 
 
-def taker_of(company: Company, project: str) -> str:
+def taker_of(company: Company, project: str, disabled: Set[str] = frozenset()) -> str:
     """Return who gets an item without an assignee: the lead, the top agent, a person, or ''.
 
     Handlers without a model get only the wakes that their code was written for."""
@@ -94,4 +95,5 @@ def taker_of(company: Company, project: str) -> str:
     if len(tops) == 1 and is_agent_or_program(company, tops[0]):
         return tops[0]
     models = (one for one in (*tops, *agents) if is_agent_or_program(company, one))
-    return next((person for one in models for person in company.approvers_of(one)), "")
+    people = (whom_to_ask(company.approvers_of(one), disabled) for one in models)
+    return next((some[0] for some in people if some), "")

@@ -127,9 +127,9 @@ def _way_for(row: Landing, post: Post, approvers: Sequence[str]) -> tuple[str, s
     names = _listed(approvers)
     if row.pull is not None and row.pull.needs_review:
         return "A comment cannot replace that review.", BY_REVIEW
-    if post.is_approver and not (post.position or post.is_approval):
+    if post.is_approver and names and not (post.position or post.is_approval):
         return f"{names} may approve, but not by a review if they may not push.", BY_COMMENT
-    if post.is_approver:
+    if post.is_approver and names:
         return f"{names} may approve.", BY_COMMENT
     who = f"Only {names} may comment `approve`." if names else "No comment can approve."
     if row.has_pull and not head_of(row).waiver:  # a review waives no CI

@@ -72,6 +72,11 @@ function InviteForm({ open, onClose }) {
   <//>`;
 }
 
+/** A notice with warnings stays until it is dismissed. */
+function confirmed(text, { warnings = [] }) {
+  notify([text, ...warnings].join(" "), warnings.length > 0 ? "bad" : "good");
+}
+
 function PersonForm({ person, people, write, onClose }) {
   const taken = new Set(people.map(({ seat }) => seat));
   const humans = [...roster.use().values()].filter(({ kind }) => kind === "human");
@@ -82,8 +87,8 @@ function PersonForm({ person, people, write, onClose }) {
     const edited = Object.entries({ role, seat, email }).filter(([key, to]) => to !== person[key]);
     if (Boolean(active) !== (person.state === "active")) edited.push(["disabled", !active]);
     if (unlink) edited.push(["unlink", true]);
-    await write("PATCH", pathOf(person.login), Object.fromEntries(edited));
-    notify(`Saved ${person.login}.`);
+    const reply = await write("PATCH", pathOf(person.login), Object.fromEntries(edited));
+    confirmed(`Saved ${person.login}.`, reply);
   }
   return html`<${Confirm} title="Edit ${person.login}" label="Save" run=${run} onClose=${onClose}>
     <${SelectField} label="Role" name="role" options=${ROLES} initial=${person.role} />
@@ -99,8 +104,8 @@ function PersonForm({ person, people, write, onClose }) {
 
 function Ending({ person: { login }, removes, write, onClose }) {
   async function run() {
-    await (removes ? write("DELETE", pathOf(login)) : write("POST", "/iam/end-all", { login }));
-    notify(removes ? `Removed ${login}.` : `Logged ${login} out everywhere.`);
+    if (removes) confirmed(`Removed ${login}.`, await write("DELETE", pathOf(login)));
+    else confirmed(`Logged ${login} out everywhere.`, await write("POST", "/iam/end-all", { login }));
   }
   return html`<${Confirm} title=${removes ? `Remove ${login}` : `Log ${login} out everywhere`}
     label=${removes ? "Remove" : "Log out"} danger run=${run} onClose=${onClose}>

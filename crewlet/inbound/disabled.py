@@ -1,0 +1,56 @@
+"""The human seats whose person is disabled. Their accounts count as accounts without a role."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Sequence, Set
+from typing import Final
+
+from crewlet.errors import StoreUnavailable
+
+SENDER_DISABLED: Final = "sender_disabled"
+"""In a notification's metadata: on arrival, the sender's person was disabled."""
+
+READ_S: Final = 2.0
+"""Slack waits 3 s for the answer to a delivery."""
+
+
+class DisabledSeats:
+    """What a node last knew of them. There are none while it has no source."""
+
+    def __init__(self) -> None:
+        self._source: Callable[[bool], Awaitable[frozenset[str]]] | None = None
+        self._known: frozenset[str] | None = None
+
+    def read_from(self, source: Callable[[bool], Awaitable[frozenset[str]]] | None) -> None:
+        """`source` takes `exact`, and raises StoreUnavailable."""
+        self._source = source
+
+    @property
+    def known(self) -> frozenset[str]:
+        """Good for choosing whom to tell. Call `confirm` before it decides on a right."""
+        return self._known if self._source and self._known else frozenset()
+
+    def without(self, handles: Iterable[str]) -> tuple[str, ...]:
+        return tuple(one for one in handles if one not in self.known)
+
+    async def refresh(self, *, exact: bool) -> bool:
+        """Return False if the people cannot be read. `exact` includes each confirmed change."""
+        if self._source is None:
+            return True
+        try:
+            async with asyncio.timeout(READ_S):
+                self._known = await self._source(exact)
+        except (StoreUnavailable, TimeoutError):
+            return False
+        return True
+
+    async def confirm(self, *, exact: bool = True) -> None:
+        """Refresh if possible. Raises StoreUnavailable if the node has never known the people."""
+        if not await self.refresh(exact=exact) and self._known is None:
+            raise StoreUnavailable("this node cannot tell yet which people are disabled")
+
+
+def whom_to_ask(people: Sequence[str], disabled: Set[str]) -> tuple[str, ...]:
+    """Leave out the disabled. If all are, the question stays theirs, so that the work waits."""
+    return tuple(one for one in people if one not in disabled) or tuple(people)
