@@ -11,6 +11,7 @@ from msgspec import Struct, inspect
 
 from actors.admin import Caller
 from crewlet.company import Company
+from crewlet.features.domains.seats import NAMESAKE, is_agent_or_program
 from crewlet.features.people import is_admin, is_local
 from crewlet.sources.generic_rule import ANYBODY
 from crewlet.storage.statelog.domain import Rejected
@@ -84,6 +85,8 @@ def author_of(company: Company, caller: Caller) -> Author:
         guest = not (caller.seat or is_admin(caller))
         by = Author(name=caller.person or caller.user, role=OPERATOR, seat=caller.seat, guest=guest)
         by = msgspec.structs.replace(by, machine=not (is_local(caller) or caller.person))
+    if (is_local(caller) or caller.person) and is_agent_or_program(company, by.name):
+        by = msgspec.structs.replace(by, name=NAMESAKE + by.name)
     return msgspec.structs.replace(by, assistant=caller.transport == "mcp")
 
 

@@ -13,6 +13,10 @@ MAX_LISTED: Final = 60
 ME: Final = "me"
 """Names the caller's own seat, unless a seat has this handle."""
 
+NAMESAKE: Final = "user:"
+"""Precedes the name of a user who is named like an agent. The bare name is the agent's own token,
+whose writes do not wake it."""
+
 
 def known_handle(company: Company, name: str, by: Author) -> str | None:
     """Return the handle of the seat with this handle or role name."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence, Set
 
 from crewlet.company import Company
-from crewlet.features.domains.seats import is_agent_or_program
+from crewlet.features.domains.seats import NAMESAKE, is_agent_or_program
 from crewlet.inbound.disabled import whom_to_ask
 from crewlet.sources.native import (
     ASK_PERSON,
@@ -37,7 +37,7 @@ def delivery_of(
         )
         for wake in wakes
     )
-    sender = by.seat or f"{by.role}:{by.name}"
+    sender = by.seat or f"{by.role}:{by.name.removeprefix(NAMESAKE)}"
     return Delivery(
         position=str(position),
         sender=sender,

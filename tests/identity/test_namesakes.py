@@ -1,0 +1,43 @@
+"""A system user or a person who is named like an agent is not taken for that agent."""
+
+import asyncio
+
+import pytest
+
+from actors.admin import Caller
+from crewlet.company import parse_company
+from crewlet.features.domains.calls import author_of
+from crewlet.features.tracker.commands import ADD_COMMENT, CREATE, AddComment, CreateItem
+from tests.board.team import COMPANY, in_team
+
+pytestmark = pytest.mark.certifies(2047)
+
+ROUTE = "routes: [{event: tracker/item.created, to: ops, where: {sender: 'operator:dev'}}]\n"
+SYSTEM_USER = Caller(user="dev", uid=1000, pid=1)
+PERSON = Caller(user="dev", uid=-1, pid=0, person="dev", role="admin")
+TOKEN = Caller(user="dev", uid=-1, pid=0, role="operator")
+
+
+@pytest.mark.parametrize(
+    ("caller", "more", "turns"),
+    [(SYSTEM_USER, "", 2), (PERSON, "iam: true", 2), (TOKEN, "", 0)],
+    ids=["system user", "person", "the agent's token"],
+)
+def test_a_namesake_wakes_the_agent_and_matches_its_route(caller, more, turns):
+    async def test(team):
+        by = author_of(team.company, caller)
+        logs = team.first.node.state_logs
+        await logs.write(CREATE, CreateItem(title="A", project="ENG", assignee="dev"), by=by)
+        await asyncio.sleep(10)
+        assert team.asked("ops")
+        first = len(team.asked("dev"))
+        await logs.write(ADD_COMMENT, AddComment(key="ENG-1", text="In blue"), by=by)
+        await asyncio.sleep(10)
+        assert bool(first) + (len(team.asked("dev")) > first) == turns
+
+    in_team(test, company=COMPANY + ROUTE + more)
+
+
+def test_code_that_runs_under_its_seats_name_does_not_wake_itself():
+    company = parse_company("name: A\nroles: [{name: Dev, handler: {command: [cat]}}]")
+    assert author_of(company, SYSTEM_USER).name == "dev"
