@@ -62,6 +62,8 @@ SHOWN_LINES: Final = 10
 _TURN: Final = "turn of {}"
 _CHECK: Final = "check of {}"
 
+# For a service's user, whose shell refuses every command, agent programs choose another.
+_IN_USERS_SHELL: Final = 'case $SHELL in */nologin | */false) SHELL=;; esac; "${SHELL:-sh}" -c "$1"'
 _COMMIT: Final = "git commit-tree $(git write-tree) <<END\nTest\nEND"
 """Models write messages as here-documents, for which a shell needs a temporary file."""
 
@@ -269,7 +271,7 @@ class _Probe:
         handle = turn.seat.handle
         with TemporaryDirectory(prefix="crewlet-turn-", ignore_cleanup_errors=True) as home:
             shell = Shell(turn, workspace.path, Path(home), workspace.cache)
-            ended = await shell.run('"${SHELL:-sh}" -c "$1"', _COMMIT, timeout_s=WAIT_S)
+            ended = await shell.run(_IN_USERS_SHELL, _COMMIT, timeout_s=WAIT_S)
             if ended.code != 0:
                 said = last_words(output_of(ended), SHOWN_CHARS)
                 why = f"a shell cannot commit in the sandbox: {said}"
