@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -58,7 +59,7 @@ Nodes = list[dict[str, Any]]
 def apply(file: Path, dry_run: bool, wait: bool, within_s: float, data: Path, out: Output) -> int:
     """Make a changed company file take effect.
 
-    FILE is company.yaml by default.
+    FILE is company.yaml by default, and `-` is standard input.
     """
     request = {"text": _read(file), "name": str(file)}
     (answer,) = ask(data, "revision.try" if dry_run else "apply", request)
@@ -73,6 +74,8 @@ def apply(file: Path, dry_run: bool, wait: bool, within_s: float, data: Path, ou
 
 def _read(file: Path) -> str:
     try:
+        if str(file) == "-":
+            return sys.stdin.buffer.read().decode("utf-8-sig")
         return file.read_text(encoding="utf-8-sig")
     except OSError as error:
         raise Failed(f"{file} can't be read: {error.strerror or error}", USAGE) from None
@@ -109,7 +112,9 @@ def _print(out: Output, row: Mapping[str, Any]) -> None:
         return
     for warning in row.get("file_warnings", ()):
         click.echo(visible(warning), err=True)
-    apart = ("nodes", "file_warnings")
+    if "restart_warning" in row:
+        click.echo(visible(row["restart_warning"]), err=True)
+    apart = ("nodes", "file_warnings", "restart_warning")
     filled = {key: row[key] for key in row if row[key] not in ([], "") and key not in apart}
     sink.write_text(pairs(filled))
     sink.write_text("".join(_lines(row.get("nodes", ()))))

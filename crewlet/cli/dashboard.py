@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 import click
 
+from crewlet.cli.exits import Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output
@@ -67,15 +69,27 @@ def invite(
     `crewlet token revoke`.
     """
     args = given_only({"person": person, "role": role, "name": name, "email": email})
-    _print_link(ask(data, "invite", args), out)
+    adds_seat = name and role != "viewer"
+    told = _warn_of_restart(data) if adds_seat and out.format == "table" else ""
+    _print_link(ask(data, "invite", args), out, told)
 
 
-def _print_link(rows: Iterable[bytes], out: Output) -> None:
+def _warn_of_restart(data: Path) -> str:
+    with suppress(Failed):  # the invitation gets the error that matters
+        (chart,) = map(json.loads, ask(data, "company.show"))
+        if warning := chart.get("restart_warning"):
+            click.echo(warning, err=True)
+            return str(warning)
+    return ""
+
+
+def _print_link(rows: Iterable[bytes], out: Output, told: str = "") -> None:
     for row in rows:
         if out.format == "table":
             link = json.loads(row)
             click.echo(link["url"])
             for warning in link.get("warnings", ()):
-                click.echo(warning, err=True)
+                if warning != told:
+                    click.echo(warning, err=True)
         else:
             out.one(row)

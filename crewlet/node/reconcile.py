@@ -13,6 +13,7 @@ from typing import Final
 
 import structlog
 from msgspec import structs
+from msgspec.structs import replace
 
 from actors.failpoints import reached
 from actors.ports import BrokerError
@@ -29,6 +30,7 @@ from crewlet.company.load import CompanyFile, read_company
 from crewlet.company.problems import FileRefused, Problem, Report
 from crewlet.errors import ConfigError, NodeRefused, StoreUnavailable
 from crewlet.events import Event, types
+from crewlet.features.team.company_file import is_writable
 from crewlet.node.core import NodeCore
 from crewlet.node.fleet import FleetService
 from crewlet.node.mailboxes import ensure_mailboxes, first_mailboxes
@@ -41,6 +43,7 @@ from crewlet.node.revisions.revision import Revision, digest_of, revision_of
 from crewlet.node.revisions.roster import Roster
 from crewlet.node.revisions.start import at_start
 from crewlet.node.revisions.store import Active, Revisions
+from crewlet.node.revisions.undoing import undoes, undone_notice
 from crewlet.node.seat_handlers import SeatHandlers
 from crewlet.turns.steps import NO_HANDLER
 
@@ -140,7 +143,7 @@ class RevisionReconciler:
             past = [each.digest for each in await self.revisions.all()]
         match at_start(own, last, past, alone=alone, forced=forced):
             case "apply":
-                return await self._activate_file(own, active)
+                return await self._activate_file(own, active, forced=forced)
             case "active" if last is not None:
                 self._start_with_active(last)
             case "file" if last is not None:
@@ -156,7 +159,7 @@ class RevisionReconciler:
             on_retry=lambda error: log.info("revision_not_read_yet", error=str(error)),
         )
 
-    async def _activate_file(self, own: Company, active: Active | None) -> bool:
+    async def _activate_file(self, own: Company, active: Active | None, *, forced: bool) -> bool:
         """Make the node's file the active revision. Return False if another write came first."""
         last = None if active is None else active.revision
         if last is not None:
@@ -164,6 +167,8 @@ class RevisionReconciler:
         now = self._clock.now()
         by = self._node_id
         revision = revision_of(own, after=last, by=by, at=now)
+        if last is not None and last.by != by and not forced:
+            revision = replace(revision, undoes=await self._undoes(own))
         try:
             await self.revisions.activate(revision, active)
         except Conflict:
@@ -175,7 +180,15 @@ class RevisionReconciler:
             parts = {"revision": (str(revision.number),), **listed(change)}
             self.changes = [f"{key:<12} {', '.join(each)}" for key, each in parts.items() if each]
             log.info("file_applied", revision=revision.number, before=last.number)
+        if revision.undoes:
+            log.warning("changes_undone", detail=undone_notice(revision.number - 1))
         return True
+
+    async def _undoes(self, own: Company) -> bool:
+        file = self._current.file
+        is_read_only = file is not None and not is_writable(file)
+        kept = await self.revisions.all()
+        return undoes(own.source_text, kept, self._node_id, is_read_only=is_read_only)
 
     async def check_upgraded(self, company: Company) -> None:
         """Raise NodeRefused if an older node could not run the company, or enforce its rules."""
@@ -283,7 +296,7 @@ class RevisionReconciler:
         rewinds = self._rewinds
         company = self._current.company
         if active is None and company.source_text:
-            if not await self._activate_file(company, None):
+            if not await self._activate_file(company, None, forced=False):
                 self._nudged.set()  # another node came first, perhaps with another revision
                 return
             self._runtime().company_changed(self._current.facts())

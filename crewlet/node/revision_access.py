@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from pathlib import Path
 from typing import Final
 
@@ -28,6 +29,10 @@ class RevisionAccess:
 
     async def kept(self) -> list[Revision]:
         return await self._reconcile.revisions.all()
+
+    async def undone(self, since: datetime) -> int | None:
+        active = await self._reconcile.revisions.get(None)
+        return active.number - 1 if active and active.undoes and active.at >= since else None
 
     async def text_of(self, number: int | None) -> str:
         if (revision := await self._reconcile.revisions.get(number)) is None:

@@ -48,4 +48,4 @@ async def add(host: Host, new: Teammate, caller: Caller) -> list[str]:
     if hire is None:
         return []
     edited = await editor.edit(hire, caller.user)
-    return [NOT_IN_THE_FILE] if edited.saved == "download" else []
+    return [editor.restart_warning or NOT_IN_THE_FILE] if edited.saved == "download" else []

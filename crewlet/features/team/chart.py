@@ -75,6 +75,8 @@ class Chart(Struct, frozen=True, kw_only=True):
     seats: list[Member]
     editable: bool = False
     """Whether this caller may change the file."""
+    restart_warning: str = ""
+    """Tells a caller who may change the file that a restart would undo the change."""
 
 
 def chart_of(

@@ -19,9 +19,24 @@ def is_writable(path: Path) -> bool:
     return target.is_file() and all(os.access(one, os.W_OK) for one in (target, target.parent))
 
 
+def restart_warning(path: Path) -> str:
+    """For a change that does not reach the file with which a single node starts."""
+    return (
+        f"A restart will undo this change, because the node starts with {path}, and the change is "
+        "not written there. To keep it, make the same change in that file; "
+        "`crewlet revision show` prints the active text."
+    )
+
+
 def has_text(path: Path, text: str) -> bool:
     stored = read_source(path, Report(""))
     return stored is not None and stored.removeprefix(codecs.BOM_UTF8) == text.encode()
+
+
+def has_lines(path: Path, text: str) -> bool:
+    """Like `has_text`, with any line ends. `crewlet apply` sends a file with Unix's."""
+    stored = read_source(path, Report("")) if path.is_file() else None
+    return (stored or b"").removeprefix(codecs.BOM_UTF8).splitlines() == text.encode().splitlines()
 
 
 def replace_text(path: Path, old: str, new: str) -> None:

@@ -69,6 +69,12 @@ class Editor:
         path = self._revisions.file
         return path if path is not None and company_file.is_writable(path) else None
 
+    @property
+    def restart_warning(self) -> str:
+        """Empty unless a restart would undo each change."""
+        path = self._revisions.file
+        return company_file.restart_warning(path) if path and self.file is None else ""
+
     async def edit(self, edit: Edit, by: str) -> Edited:
         if bool(edit.changes) == (edit.revert_to is not None):
             raise Refused("bad_args", "give either `changes` or `revert_to`", exit=2)
@@ -90,6 +96,8 @@ class Editor:
                 if self._left_by is not None and (left := await self._left_by(seat.handle)):
                     warnings.append(left)
             diff = await asyncio.to_thread(diff_of, old.source_text, new.source_text)
+            if diff and self.restart_warning:
+                warnings.append(self.restart_warning)
             result = Edited(
                 revision=edit.revision,
                 changed=False,
@@ -107,6 +115,7 @@ class Editor:
                     await asyncio.to_thread(company_file.replace_text, file, *texts)
             except OSError as error:
                 note = f"the company file was not written: {error.strerror or error}"
+                note += "; a restart with the old file undoes the change"
                 return replace(result, saved="download", note=note)
             return result
 

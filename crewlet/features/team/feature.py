@@ -83,7 +83,8 @@ async def show(service: Service, args: Nothing, caller: Caller) -> Rows:
     may = is_local(caller) or includes(
         caller.role, "admin" if service.company().iam else "operator"
     )
-    yield replace(chart, editable=may and chart.revision > 0)
+    warning = service.editor.restart_warning if may else ""
+    yield replace(chart, editable=may and chart.revision > 0, restart_warning=warning)
 
 
 @VERBS.add(

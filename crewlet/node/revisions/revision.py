@@ -21,6 +21,7 @@ class Revision(Struct, frozen=True, kw_only=True):
     `source_text` keeps its `${NAME}` references; each node resolves them from its own environment.
     `company` is the company name. Agent ids derive from it, so it never changes.
     `yields_to_file` is false in revisions that release 0.1.0 stored: see `at_start`.
+    `undoes`: a start made it, from a file that lacks changes of the revision before.
     """
 
     number: int
@@ -30,6 +31,7 @@ class Revision(Struct, frozen=True, kw_only=True):
     at: datetime
     source_text: str
     yields_to_file: bool = False
+    undoes: bool = False
 
 
 def digest_of(text: str) -> str:

@@ -3,7 +3,7 @@
 import { refresh, request, session, useGet } from "../api.js";
 import { Badge, CheckField, Confirm, Dialog, Empty, Filters, IconButton } from "../components.js";
 import { Loaded, Page, Person, SelectField, Table, Tabs, TextField } from "../components.js";
-import { TextFilter, Time, notify } from "../components.js";
+import { Prose, TextFilter, Time, notify } from "../components.js";
 import { readRows, useReading, useWrite } from "../domains.js";
 import { html, useState } from "../lib.js";
 import { nameOf, roster } from "../roster.js";
@@ -57,6 +57,7 @@ async function invite(open, args) {
 }
 
 function InviteForm({ open, onClose }) {
+  const warning = useGet("/company").data?.rows[0].restart_warning;
   async function run({ name, login, role, email }) {
     await invite(open, { person: login.trim(), name, role, email });
     refresh();
@@ -69,6 +70,7 @@ function InviteForm({ open, onClose }) {
       hint="Operators and admins get a seat in the team." />
     <${TextField} label="E-mail address" name="email" inputmode="email"
       hint="Their first sign-in finds them by it. No mail is sent." />
+    ${warning && html`<p class="banner warn" role="status"><${Prose} text=${warning} /></p>`}
   <//>`;
 }
 

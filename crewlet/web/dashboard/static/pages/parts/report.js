@@ -54,6 +54,12 @@ function Notes({ report }) {
   return html`<div>${notes.filter(Boolean).map(line)}</div>`;
 }
 
+function Undone({ revision }) {
+  return html`<p class="banner warn" role="status"><${Prose} text=${
+    `A restart has undone changes of revision ${revision}, which the company file lacks. ` +
+    `\`crewlet revision show ${revision} | crewlet apply -\` brings them back.`} /></p>`;
+}
+
 /** `missing` has the reason for each part of the report that could not be read. */
 export function Missing({ missing = {}, except = {} }) {
   const banner = ([part, why]) =>
@@ -75,6 +81,7 @@ export function Report({ now, Group }) {
     ${group("Done in the last 24 hours", closed.filter((row) => row.state !== "dropped"))}
     ${group("Other merges", report?.merges.filter(isUnlisted).toReversed(), MergeLine)}
     ${group("Dropped", closed.filter((row) => row.state === "dropped"))}
+    ${report?.undone_revision && html`<${Undone} revision=${report.undone_revision} />`}
     <${Failure} error=${error} retry=${reload} />
     <${Missing} missing=${report?.coverage.missing} except=${now.missing} />
     ${report && html`<${Notes} report=${report} />`}`;
