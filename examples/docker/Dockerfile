@@ -9,7 +9,7 @@ COPY pyproject.toml setup.cfg constraints.txt README.md LICENSE ./
 COPY actors actors
 COPY crewlet crewlet
 RUN python -m venv /opt/crewlet \
-    && /opt/crewlet/bin/pip install --no-cache-dir -c constraints.txt ".[agents,otel]"
+    && /opt/crewlet/bin/pip install --no-cache-dir -c constraints.txt ".[agents,oidc,otel]"
 
 FROM python:3.11-slim
 
@@ -24,7 +24,7 @@ COPY --from=build /opt/crewlet /opt/crewlet
 RUN ln -s /opt/crewlet/bin/crewlet /usr/local/bin/crewlet
 
 RUN useradd --system --uid 1000 --create-home crewlet \
-    && install -d -m 0700 -o crewlet -g crewlet /var/lib/crewlet \
+    && install -d -m 0700 -o crewlet -g crewlet /var/lib/crewlet /srv/crewlet \
     && install -d -m 0755 /etc/crewlet
 USER crewlet
 WORKDIR /home/crewlet
@@ -35,4 +35,5 @@ EXPOSE 8400 18400
 STOPSIGNAL SIGTERM
 
 ENTRYPOINT ["tini", "--", "crewlet"]
+# For a fleet, whose nodes never write their file. README.md has the command of a single node.
 CMD ["up", "/etc/crewlet/company.yaml", "--node", "/etc/crewlet/node.yaml", "--data", "/var/lib/crewlet", "--quiet"]

@@ -19,9 +19,13 @@ ALL_FILES = "testpaths=tests/real/test_*.py"
 PYTEST = [sys.executable, "-m", "pytest", "--timeout=900", "-rs", "-o", ALL_FILES]
 
 
-def inside(uid, gid, *arguments):
+def bring_up_loopback():
     with socket.socket() as control:
         fcntl.ioctl(control, SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", IFF_UP))
+
+
+def inside(uid, gid, *arguments):
+    bring_up_loopback()
     env = {key: value for key, value in os.environ.items() if not key.lower().endswith("_proxy")}
     env["PATH"] = os.pathsep.join([str(FOLDER / "node/bin"), env["PATH"]])
     # `unshare -r` made the user root, which Gitea and Claude Code refuse.

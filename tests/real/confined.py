@@ -89,6 +89,12 @@ def refusals(unit):
             yield ERRNO | errno.EPERM, call, MASKED_EQUAL, NAMESPACES[name], NAMESPACES[name]
 
 
+def filter_calls(unit, allowed):
+    load(ALLOW, refusals(unit))
+    error = unit.get("SystemCallErrorNumber")
+    load(ERRNO | getattr(errno, error) if error else KILL, [(ALLOW, name) for name in allowed])
+
+
 def become(user, more=0):
     uid, gid = os.getuid(), os.getgid()
     assert libc.unshare(NAMESPACES["user"] | more) == 0, os.strerror(ctypes.get_errno())
@@ -105,9 +111,7 @@ def main(path, *command):
         if unit.get(setting) == "yes":
             subprocess.run(["mount", "--bind", covered, covered], check=True)
     become(USER)
-    load(ALLOW, refusals(unit))
-    error = unit.get("SystemCallErrorNumber")
-    load(ERRNO | getattr(errno, error) if error else KILL, [(ALLOW, name) for name in allowed])
+    filter_calls(unit, allowed)
     os.execvp(command[0], command)
 
 

@@ -64,6 +64,7 @@ def test_under_the_units_restrictions_a_seat_works_in_its_sandbox(worker, origin
         shutil.copy(EXAMPLES / "docker/node.yaml", tmp_path)
         files = SimpleNamespace(data=tmp_path / "data", log=tmp_path / "node.log")
         start = settings_of(UNIT)["ExecStart"].replace("/etc/crewlet", str(tmp_path))
+        start = start.replace("/srv/crewlet", str(tmp_path))
         words = shlex.split(start.replace("/var/lib/crewlet", str(files.data)))[1:]
         crewlet, env = [sys.executable, "-m", "crewlet"], os.environ | {"DEV_KEY": "key-of-dev"}
         with files.log.open("w") as log:

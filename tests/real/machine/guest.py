@@ -39,9 +39,11 @@ sed -i 's/merge: ask/merge: auto/' company.yaml
 # The steps of the guide to a server.
 INSTALL_EXAMPLE = f"""
 install -d /etc/crewlet
-sed 's,repo: ./app,repo: /srv/acme/app,' company.yaml > /etc/crewlet/company.yaml
+install -d -m 0700 /srv/crewlet
+sed 's,repo: ./app,repo: /srv/acme/app,' company.yaml > /srv/crewlet/company.yaml
 echo 'api: {{port: 8400}}' > /etc/crewlet/node.yaml
-install -m 0600 .env /etc/crewlet/secrets.env
+install -m 0600 .env /srv/crewlet
+chown -R crewlet: /srv/crewlet
 install -m 0644 {HERE}/crewlet.service /etc/systemd/system/
 mkdir /etc/systemd/system/crewlet.service.d
 printf '[Service]\\nReadWritePaths=/srv/acme/app\\n' > /etc/systemd/system/crewlet.service.d/a.conf

@@ -1,0 +1,1 @@
+"""A server that is set up by the guides, inside namespaces of its own."""
