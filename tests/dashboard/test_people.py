@@ -73,3 +73,28 @@ def test_an_admin_adds_invites_and_disables_a_person(browser, axe):
         for one in (tab, kim):
             one.check()
             one.close()
+
+
+@pytest.mark.certifies(2042, 2045, 2046)
+def test_the_pages_say_what_remains_and_what_a_restart_undoes(browser):
+    with site.running(COMPANY) as running:
+        file = running.data.parent / "company.yaml"
+        file.unlink()  # root could write a read-only one
+        tab = Tab(browser, running.cli("dashboard")["url"])
+        main, dialog = tab.go("/people"), tab.page.get_by_role("dialog")
+        main.get_by_role("button", name="Remove bob").click()
+        dialog.get_by_role("button", name="Remove").click()
+        tab.page.get_by_text("The seat bob still gets").wait_for()
+        main.get_by_role("button", name="Invite").click()
+        dialog.get_by_text("A restart will undo this change").wait_for()
+        tab.shot("people-warnings")
+        tab.close()
+
+        running.cli("invite", "kim", "--name", "Kim")
+        running.stop()
+        file.write_text(COMPANY)
+        running.start()
+        tab = Tab(browser, running.cli("dashboard")["url"])
+        tab.go("/").get_by_text("crewlet revision show 2 | crewlet apply -").wait_for()
+        tab.check()
+        tab.close()
