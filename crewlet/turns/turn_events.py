@@ -8,7 +8,8 @@ from typing import Final
 from msgspec import UNSET
 
 from actors.delivery import Ack, Nak
-from crewlet.events import Event, types
+from crewlet.broker.queue.decode import conversation_identity, event_of
+from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import (
     AgentTurnCompleted,
     AgentTurnStarted,
@@ -25,6 +26,7 @@ from crewlet.turns.attempt import (
 )
 from crewlet.turns.context import conversation_in
 from crewlet.turns.inquiry import Inquiry
+from crewlet.turns.pending import PendingTurn
 from crewlet.turns.running import RunningTurn
 from crewlet.turns.runs.events import ENDS
 
@@ -48,6 +50,22 @@ def started(attempt: Attempt, woken_by: str) -> Event:
         resumed=turn.turn_id == resumed_turn_id(attempt.work),
     )
     return Event.new(types.AGENT_TURN_STARTED, at=attempt.started, trace=attempt.trace, body=body)
+
+
+def broken(work: PendingTurn, turn_id: str, trace: Trace, reason: str, now: datetime) -> Event:
+    """The end of a turn after an internal error, which may have come before its start."""
+    body = AgentTurnCompleted(
+        turn_id=turn_id,
+        agent_id=work.seat.agent_id,
+        agent_role=work.seat.handle,
+        triggers=tuple(message.id for message in work.messages),
+        conversation_key=conversation_identity(event_of(work.messages[0])),
+        outcome=ABANDONED,
+        reason=reason,
+        failed=True,
+        summary=end_in_words(work.seat.handle, ABANDONED, reason),
+    )
+    return Event.new(types.AGENT_TURN_COMPLETED, at=now, trace=trace.child(), body=body)
 
 
 def stopped(attempt: Attempt, by: str, now: datetime, running: RunningTurn | None = None) -> Event:
