@@ -39,7 +39,7 @@ def start_of(turn: Turn, sender: str) -> Start | None:
     if event.type in (types.A2A_MESSAGE, *ENDS):
         return None
     if event.type == types.TASK_ASSIGNED and (name := event.metadata.get("schedule")):
-        return Start(f"schedule {name}", f"the schedule {name}")
+        return Start(f"schedule {name}", f"a task of the schedule {name}")
     conversation = turn.conversation.conversation_identity
     by = sender and f" from {_name(sender)}"
     where = conversation and f" in {_name(conversation)}"
