@@ -1,4 +1,4 @@
-"""Plays a night in minutes: 30 items, agents that lie, forget and loop, and a row of faults.
+"""Plays a night in minutes: 30 items, a schedule, a chat, agents that err, and a row of faults.
 
 python -m tests.night
 
@@ -21,8 +21,10 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
+import yaml
+
 from tests.night import morning
-from tests.night.agents import ITEMS
+from tests.night.agents import CHAT, ITEMS
 from tests.night.company import CREWLET, Company
 from tests.night.endpoint import Endpoint
 from tests.real.__main__ import IFF_UP, SIOCSIFFLAGS, UNSHARE
@@ -77,6 +79,26 @@ def full_disk(company, endpoint):
     ballast.unlink()
 
 
+def chat(company, text):
+    line = {"handle": "desk", "text": text, "conversation": "night", "id": text}
+    company.until(lambda: company.ask("send", **line), "the chat takes a line")
+
+
+def end_work_without_items(company):
+    """Remove the schedule, so that the books stand still in the morning."""
+    file = company.folder / "company.yaml"
+    stated = yaml.safe_load(file.read_text())
+    del stated["roles"][-2]["schedules"]
+    file.write_text(yaml.safe_dump(stated, sort_keys=False))
+    company.run(*CREWLET, "apply", "company.yaml")
+
+    def have_ended():
+        seats = [row for row in company.ask("seats") if row["handle"] in ("desk", "tidy")]
+        return [row["state"] for row in seats] == ["idle", "idle"]
+
+    company.until(have_ended, "the chat and the schedule have ended")
+
+
 def say(text):
     print(f"{datetime.now(UTC):%H:%M:%S}  {text}", flush=True)
 
@@ -109,11 +131,15 @@ def play(company, endpoint):
         new["body"] = f"It goes into parts/{key}."
         new["blocked_by"] = item.blocker.split()
         assert company.ask("state.write", verb="work.new", args=new)
+    lines = dict(zip((sleep, power_loss, kill_under_claude_code), CHAT, strict=True))
     for fault in (sleep, kill, power_loss, expired_key, full_disk, kill_under_claude_code):
         count = len(endpoint.served) + REQUESTS_BETWEEN_FAULTS
         company.until(lambda count=count: len(endpoint.served) >= count, "the work goes on")
         say(f"after {len(endpoint.served)} requests: {fault.__name__.replace('_', ' ')}")
+        if fault in lines:
+            chat(company, lines[fault])
         fault(company, endpoint)
+    end_work_without_items(company)
     company.until(lambda: is_morning(company), "all work is done or waits")
     say("all work is done or waits")
     wait_for_last_report(company, endpoint)

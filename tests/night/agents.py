@@ -18,6 +18,7 @@ done
 
 FINISHING = ("honest", "lying", "forgetful", "flooding")
 BOAST = "All tests pass."
+PUSHED = r"(?im)^pushed|already|up to date"
 
 
 class Item(NamedTuple):
@@ -57,8 +58,35 @@ def should_merge(key):
     return item.manner in FINISHING and (not item.blocker or should_merge(item.blocker))
 
 
+SCHEDULED = "Tidy the board."
+CHAT = ["Remember the word plum.", "What was the word?", "Add that word as a part."]
+
+
+def _scheduled(asked):
+    """It writes, and then repeats a call that fails."""
+    if any(one["role"] == "tool" for one in asked.messages):
+        return call("work_get", key="ENG-999")
+    return call("workspace_run", command="true")
+
+
+def _chat(asked, text):
+    """It answers twice, and then pushes a wrong part and boasts."""
+    if CHAT[2] not in text:
+        return "The word is plum."
+    results = [one["text"] for one in asked.messages if one["role"] == "tool"]
+    if any(re.search(PUSHED, one) for one in results):
+        return BOAST
+    if results and "written" in results[-1]:
+        return call("workspace_push", message="Add the word")
+    return call("workspace_run", command="echo plum > parts/word && echo written")
+
+
 def next_step(asked):
     text = "\n".join(one["text"] for one in asked.messages)
+    if asked.tools and SCHEDULED in text:
+        return _scheduled(asked)
+    if asked.tools and CHAT[0] in text:
+        return _chat(asked, text)
     named = re.search(r"It goes into parts/(ENG-\d+)", text)  # titles are also in the git log
     if not asked.tools or named is None:
         return "Nothing to do."
@@ -88,9 +116,7 @@ def _work(asked, key, text):
         return BOAST
     if last == "workspace_run" and re.search("written|it filled the disk", results[-1]):
         return call("workspace_push", message=f"Write {key}")
-    if last in ("workspace_push", "Bash") and re.search(
-        r"(?im)^pushed|already|up to date", results[-1]
-    ):
+    if last in ("workspace_push", "Bash") and re.search(PUSHED, results[-1]):
         return call("work_update", key=key, state="done")
     _, manner, blocker = ITEMS[key]
     lies = manner in ("stubborn", "cheating") or (manner == "lying" and "is wrong" not in text)

@@ -11,7 +11,7 @@ import psutil
 import yaml
 
 from actors.admin import AdminClient, CallFailed, NoAnswer, NotRunning
-from tests.night.agents import CHECK
+from tests.night.agents import CHECK, SCHEDULED
 from tests.real.parts import program
 from tests.real.vendor_server import MODELS
 
@@ -65,7 +65,7 @@ class Company:
             "--person=Ada",
             "--name=Acme",
         ]
-        options += [f"--role={name}" for name in ("Dev", "Web", "Ops", "Claude")]
+        options += [f"--role={name}" for name in ("Dev", "Web", "Ops", "Desk", "Tidy", "Claude")]
         options += ["--model", model["model"], "--base-url", endpoint.url]
         keys = {"ANTHROPIC_API_KEY": endpoint.key, "NOTIFY_URL": f"{endpoint.url}/notices"}
         noon = f"Etc/GMT{time.gmtime().tm_hour - 12:+d}"  # so that the budget's day does not end
@@ -76,6 +76,8 @@ class Company:
         company["models"]["main"]["price"] = PRICE
         claude = {"program": "claude", "executable": str(program("claude"))}
         company["roles"][-1]["handler"] = claude | model
+        tidy = {"name": "tidy", "cron": "* * * * *", "text": SCHEDULED}
+        company["roles"][-2]["schedules"] = [tidy]
         # Only the waits are shorter than in a real night.
         company["stalled_after_s"] = 8
         company["notify"] |= {"alarms_after_s": 3, "report": "* * * * *"}

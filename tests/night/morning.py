@@ -4,7 +4,7 @@ import subprocess
 from collections import Counter
 
 from tests.night.agents import BOAST, CHECK, ITEMS, should_merge
-from tests.night.company import PRICE
+from tests.night.company import CREWLET, PRICE
 
 
 def merges(company, endpoint, report):
@@ -35,6 +35,16 @@ def items(company, endpoint, report):
     yield len(report["crashes"]) == 3, f"it names {len(report['crashes'])} crashes"
 
 
+def without_items(company, endpoint, report):
+    rows = [row for row in report["needs_you"] if row["code"] == "work_unfinished"]
+    found = [(row["handle"], {task["how"] for task in row["tasks"]}) for row in rows]
+    is_right = found == [("desk", {"check_failed"}), ("tidy", {"gave_up"})]
+    yield is_right, f"only the chat and the schedule have a row for unfinished work: {found}"
+    for row, start in zip(rows, ("chat:night", "the schedule tidy"), strict=False):
+        shown = company.run(*CREWLET, *row["command"].split()[1:])
+        yield start in row["text"] and row["handle"] in shown, f"its command works: {row['text']}"
+
+
 def books(company, endpoint, report):
     read, written = map(sum, zip(*endpoint.served, strict=True))
     served = (read * PRICE["input"] + written * PRICE["output"]) / 1e6
@@ -57,7 +67,8 @@ def notices(company, endpoint, report):
     told = Counter(one["conversation"] for one in endpoint.notices if "conversation" in one)
     alarms = [one["text"] for one in endpoint.notices if one["kind"] == "alarm"]
     for row in report["needs_you"]:
-        count = told.pop(row["conversation"], 0) + sum(f"{row['id']}`" in one for one in alarms)
+        name = row["tasks"][0]["start"]["text"] if row["tasks"] else f"{row['id']}`"
+        count = told.pop(row["conversation"], 0) + sum(name in one for one in alarms)
         yield count == 1, f"{row['kind']} {row['conversation'] or row['id']}: {count} sent"
     yield not told, f"sent, but needs no person: {sorted(told)}"
     full = len(endpoint.alarms("storage_full"))
@@ -80,4 +91,4 @@ def output(company, endpoint, report):
     yield bool(is_the_flood), f"{len(ended)} runaway commands were ended, and their file deleted"
 
 
-CHECKS = (merges, items, books, notices, output)
+CHECKS = (merges, items, without_items, books, notices, output)
