@@ -1,6 +1,7 @@
 """A message is acked only after its turn is recorded, and a reply is sent only after that too."""
 
 from asyncio import sleep
+from itertools import takewhile
 from types import SimpleNamespace as Fields
 
 import pytest
@@ -40,7 +41,7 @@ class Desk:
         self.results = {"hold": Fields(wait_s=9.0)}
         self.blame = "provider"
         self.is_scheduled = self.is_follower = False
-        self.state = Fields(guard="", work="", verdict="")
+        self.state = Fields(guard="", work="", verdict="", session=None)
 
     def acts(self, **names):
         return Fields(**{method: self._act(name) for method, name in names.items()})
@@ -70,6 +71,7 @@ class Desk:
             turns=Fields(running=lambda *args: None),
             outages=outages,
             inquiries=None,
+            hooks=Fields(ended=[self._act("ended")]),
         )
 
     async def settle(self, outcome, sender="", **delivery):
@@ -77,6 +79,7 @@ class Desk:
         messages = (replace(message, delivery=replace(message.delivery, **delivery)),)
         partition = Partition("", messages, Fields(fence=FENCE))
         work = Fields(seat=ACME.seat("dev"), handler=self, messages=messages, partition=partition)
+        work.has_model = False
         place = Fields(conversation_identity="chat:C1")
         turn = Fields(turn_id="t1", events=[Fields(sender=sender)], conversation=place)
         context = Fields(state=self.state, inquiries=None)
@@ -96,7 +99,7 @@ def desk(monkeypatch):
         "TurnSuspender": lambda _: desk.acts(suspend="suspend"),
         "is_scheduled": lambda _: desk.is_scheduled,
         "joined_by_router": lambda *_: desk.is_follower,
-        "turn_events": Fields(stopped=lambda *_: None),
+        "turn_events": Fields(stopped=lambda *_: None, broken=lambda *_: None),
     }.items():
         monkeypatch.setattr(settler, name, double)
     return desk
@@ -181,6 +184,27 @@ async def test_a_failure_that_no_sender_sees_is_published(desk, outcome, guard, 
     desk.state.guard, desk.is_scheduled = guard, True
     await desk.settle(outcome)
     assert desk.done[act].args[2:] == (named, "x")
+
+
+@pytest.mark.parametrize(
+    ("outcome", "has_log", "is_seen"),
+    [
+        (Ack(), False, False),
+        (Ack(), True, True),
+        (Stopped("ada"), True, False),
+        (Abandon("x"), False, True),
+        (RuntimeError("a bug"), False, True),
+        (Nak("x"), True, False),
+        (Nak("x", retry=False), False, True),
+    ],
+)
+@virtual
+async def test_hooks_see_an_ending_before_its_record(desk, outcome, has_log, is_seen):
+    desk.state.session = object() if has_log else None
+    settled = await desk.settle(outcome)
+    assert ("ended" in takewhile(lambda act: act != "record", desk.done)) == is_seen
+    desk.errors["ended"] = [KeyError("a bug of the hook")]
+    assert await desk.settle(outcome) == settled
 
 
 @pytest.mark.parametrize(("opened", "name"), [(Ack(), "suspend"), (Defer("no store"), "defer")])

@@ -1,4 +1,4 @@
-"""Faults of `answers: post`: a post that is made twice, and a handler that runs twice."""
+"""Faults of `answers: post`: a post or a turn that is repeated, and a failure that stays silent."""
 
 from __future__ import annotations
 
@@ -6,15 +6,27 @@ from datetime import timedelta
 from typing import Any
 
 from crewlet.agents.log_state import LogState
-from crewlet.features.outbound import api, connection, github_apps, spans
-from crewlet.features.outbound.answers import PostingTurn
+from crewlet.features.outbound import (
+    answers,
+    api,
+    connection,
+    github_apps,
+    place,
+    spans,
+    unanswered,
+)
 from crewlet.features.outbound.post_tool import PostTool
+from crewlet.features.report import endings
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("outbound")
 
 ANSWERS = "tests/outbound/test_answers.py::test_"
 APPS = "tests/outbound/test_github_apps.py::test_"
+ENDINGS = "tests/report/test_endings.py::test_a_bad_ending_reaches_a_person"
+UNANSWERED = (
+    "tests/outbound/test_unanswered.py::test_the_notice_goes_where_the_answer_would_have_gone"
+)
 LOST = "tests/outbound/test_answers.py::test_a_lost_response_leaves_one_post[github]"
 
 
@@ -22,7 +34,7 @@ LOST = "tests/outbound/test_answers.py::test_a_lost_response_leaves_one_post[git
 def a_post_is_repeated_without_a_search(patch: Patches) -> None:
     """After an unknown outcome the answer is posted again without a search for its marker."""
 
-    async def nothing(tool: PostTool, opened: Any) -> tuple[()]:
+    async def nothing(tool: PostTool, opened: Any, at: Any) -> tuple[()]:
         return ()
 
     patch.set(PostTool, "_search", nothing)
@@ -32,10 +44,10 @@ def a_post_is_repeated_without_a_search(patch: Patches) -> None:
 def a_logged_answer_is_ignored(patch: Patches) -> None:
     """The handler runs again after a failed post, although its answer is in the log."""
 
-    async def empty(posting: PostingTurn) -> LogState:
+    async def empty(*arguments: Any) -> LogState:
         return LogState()
 
-    patch.set(PostingTurn, "_read_log", empty)
+    patch.set(answers, "read_log", empty)
 
 
 @TIER.fault(f"{ANSWERS}the_posts_of_a_long_answer_arrive_in_order_and_once[slack]", lines=(375,))
@@ -65,3 +77,21 @@ def an_apps_token_is_never_renewed(patch: Patches) -> None:
 def a_product_is_posted_in_italics(patch: Patches) -> None:
     """`24*60*60` is posted as `24_60_60`."""
     patch.set(spans, "_is_in_word", lambda *_: False)
+
+
+@TIER.fault(f"{ENDINGS}[repeated_error-slack-SR]", lines=(1962,))
+def a_thread_without_an_answer_is_not_told(patch: Patches) -> None:
+    """A mention whose turn is given up gets no word."""
+    patch.set(unanswered, "asks", lambda event, from_agent: False)
+
+
+@TIER.fault(f"{ENDINGS}[repeated_error-schedule-R]", lines=(1960,))
+def an_abandoned_task_has_no_row(patch: Patches) -> None:
+    """A schedule's turn that is given up reaches no person."""
+    patch.set(endings, "how_badly", lambda ending, **facts: None)
+
+
+@TIER.fault(f"{UNANSWERED}[command-first]", lines=(1962,))
+def a_command_has_no_place_for_posts(patch: Patches) -> None:
+    """The sender of a slash command in a channel hears nothing."""
+    patch.set(place, "_asker", lambda events: "")
