@@ -13,7 +13,7 @@ from typing import Final
 import structlog
 
 from crewlet.agents.dialogue import remark
-from crewlet.agents.history import Mark, hint, mark_of, user_message
+from crewlet.agents.history import Mark, mark_of, user_message
 from crewlet.agents.kept import MAX_BYTES, gap_in
 from crewlet.agents.log_state import EXPOSED, LogState, shortened
 from crewlet.agents.rows import Note, Row, Said
@@ -59,7 +59,7 @@ async def rows_before(
         return await _item_again(turn, state, text, threads)
     if not any(event.type == types.EXTERNAL_NOTIFICATION for event in turn.events):
         is_chat = turn.conversation.conversation_identity and turn.work_item is None
-        return [Said(message=hint(NO_PAST))] if is_first and is_chat else []
+        return [_missing(NO_PAST, stays=True)] if is_first and is_chat else []
     description = next((one.description for one in turn.events[::-1] if one.description), "")
     thread: Thread | None = Thread()
     missing = ""
@@ -77,9 +77,11 @@ async def rows_before(
     rows = _as_data(parts, Mark(background=True))
     if thread.last:
         rows.append(Note(key=READ_UP_TO, text=" ".join([*marks, thread.last][-KEPT_MARKS:])))
-    if missing:
-        rows.append(Said(message=user_message(missing, Mark(kind="hint", stays=is_first))))
-    return rows
+    return [*rows, _missing(missing, stays=is_first)] if missing else rows
+
+
+def _missing(text: str, *, stays: bool) -> Said:
+    return Said(message=user_message(text, Mark(kind="hint", stays=stays)))
 
 
 def _may_lack_comments(turn: Turn, state: LogState) -> bool:
@@ -98,7 +100,7 @@ async def _item_again(
 ) -> list[Row]:
     """The description and the comments of others that the log lacks."""
     if (thread := await _read(turn, threads)) is None:
-        return [Said(message=hint(NOT_READ))]
+        return [_missing(NOT_READ, stays=False)]
     known = _plain(" ".join([text, *_inputs(state)]))
     refused = _refused_text(state)
     posts = [

@@ -14,6 +14,9 @@ MAX_BYTES: Final = 64_000
 SHORT_BYTES: Final = 1200
 """A long message first gets this much, so that one document displaces no short correction."""
 
+LEAST_BYTES: Final = 400
+"""A shorter cut would be little more than its fence."""
+
 CONVERSATION: Final = "conversation"
 """The name under which `read_more` serves all that is still stored."""
 
@@ -35,7 +38,7 @@ def kept_of(said: Sequence[Message], room: int, since: datetime | None = None) -
     }
     outgrown = next((mark.room for mark in marks if mark.room), 0)
     if sum(map(bytes_of, recent.values())) > room:
-        outgrown = room
+        outgrown = max(room, 1)
     chosen = _chosen(recent, room) if outgrown else recent
     return _with_notice(said, chosen, gap_notice(outgrown))
 
@@ -60,7 +63,9 @@ class _Room:
 
     def take(self, index: int, max_bytes: float | None = None, *, spare: float = 0) -> bool:
         """Take a message, or more of it, if `spare` bytes stay free. `max_bytes` cuts it."""
-        message = self._said[index] if max_bytes is None else cut_to(self._said[index], max_bytes)
+        message = self._said[index]
+        if max_bytes is not None:
+            message = cut_to(message, max(max_bytes, LEAST_BYTES))
         more = bytes_of(message) - self.bytes_taken(index)
         if more <= 0:
             return True

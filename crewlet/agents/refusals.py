@@ -41,7 +41,7 @@ def suspect_turns(turns: Sequence[TurnSummary]) -> int:
     """How many of the latest turns are left out, because refusals have followed each other.
 
     From the second on, those turns are. From the fourth refusal of content on, the cause is likely
-    in an older text, so 1, 4, 16 and then all turns before them go too. An unexplained refusal may
+    in an older text, so 1, 4 and then 16 turns before them go too. An unexplained refusal may
     be the server's fault, and never costs a turn that was answered."""
     kinds = (turn.refused for turn in reversed(turns))
     in_a_row = list(takewhile(lambda kind: kind not in ("", "too_long"), kinds))
