@@ -225,7 +225,7 @@ class Compactor:
         text = "\n\n".join(filter(None, [summary, self._log.writes_text()]))
         # A summary expires with the oldest text that it may repeat.
         start = self._log.state.start
-        dates = [start and start.at, *(mark_of(one).said_at for one in old)]
+        dates = [start.at if start else None, *(mark_of(one).said_at for one in old)]
         said_at = min(filter(None, dates), default=None)
         mark = Mark(kind="summary", progress=progress, said_at=said_at)
         await self._replace(cut, [user_message(text, mark), *pinned], before, summarised=True)
