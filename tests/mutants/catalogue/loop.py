@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from crewlet.agents import calls, compaction, folding, history, loop
+from crewlet.agents import background, calls, compaction, dialogue, folding, history, kept, loop
 from crewlet.agents.log import ConversationLog
 from crewlet.agents.session import _Request
 from crewlet.features.domains import tools
@@ -108,3 +108,50 @@ def a_small_context_is_the_messages_fault(patch: Patches) -> None:
 def a_placeholder_erases(patch: Patches) -> None:
     """A model that fills unused arguments with null erases an item's fields."""
     patch.set(tools, "without_placeholders", lambda arguments, required, *, writes: arguments)
+
+
+LATER = "tests/memory/test_later_turns.py::test_"
+
+
+@TIER.fault(f"{LATER}a_correction_during_a_turn_stays_an_order", lines=(1900,))
+def a_fold_drops_the_notes(patch: Patches) -> None:
+    """Two turns after a correction, the agent follows the first task again."""
+
+    def without_notes(messages: Any) -> Any:
+        return [one for one in dialogue.said_in(messages) if history.mark_of(one).kind != "note"]
+
+    patch.set(folding, "said_in", without_notes)
+
+
+@TIER.fault(f"{LATER}a_strangers_remembered_text_stays_fenced", lines=(1901,))
+def remembered_text_loses_its_fence(patch: Patches) -> None:
+    """A stranger's comment becomes an order by waiting."""
+
+    def trusted(messages: Any) -> Any:
+        return [history.remarked(one, trusted=True) for one in dialogue.said_in(messages)]
+
+    patch.set(folding, "said_in", trusted)
+
+
+@TIER.fault(f"{LATER}compaction_keeps_the_task_and_its_correction[failed]", lines=(1902,))
+def compaction_keeps_only_the_last_message(patch: Patches) -> None:
+    """After a failed summary, only "Go on" is left."""
+    patch.set(compaction, "kept_of", lambda said, room: said[-1:])
+
+
+@TIER.fault(f"{LATER}a_seat_without_tools_reads_on_in_a_gap", lines=(1903,))
+def a_gap_is_not_named(patch: Patches) -> None:
+    """The model takes a part of the conversation for all of it."""
+    patch.set(kept, "GAP", "")
+
+
+@TIER.fault(f"{LATER}an_item_of_forty_days_is_read_again", lines=(1904,))
+def an_item_is_read_only_once(patch: Patches) -> None:
+    """An old item loses its description."""
+    patch.set(background, "_may_lack_comments", lambda turn, state: False)
+
+
+@TIER.fault(f"{LATER}a_declined_comment_during_a_turn_is_not_read_again", lines=(1905,))
+def a_thread_brings_a_declined_text_back(patch: Patches) -> None:
+    """One comment fails each later turn of its item."""
+    patch.set(background, "_refused_text", lambda state: "")
