@@ -22,6 +22,7 @@ from benchmarks.report import Report
 from benchmarks.rounds import in_turns
 from benchmarks.task_company import running
 from benchmarks.task_counts import NAME, merge_item, new_workspace
+from benchmarks.task_projects import sh
 from crewlet import logs
 from crewlet.features.checks import closed
 
@@ -38,8 +39,23 @@ def measure_nights(report: Report, folder: Path, nights: int, items: int) -> Non
         with _node(folder / "young") as young:
             _night([young, aged], items)
             second_s, last_s = _night([young, aged], items)
+            print("task: a night without what expires in a week", file=sys.stderr)
+            for name, node in {"young": young, "aged": aged}.items():
+                _delete_expiring(folder / name)
+                _work(node, items=2)  # their fetches prune the node's clone
+            young_s, aged_s = _night([young, aged], items)
     report.add(NAME, "CPU of an item in the second night", "s", second_s)
     report.add(NAME, "in the last night", "s", last_s, last_s / second_s)
+    report.add(NAME, "without merged branches and their records", "s", aged_s, aged_s / young_s)
+
+
+def _delete_expiring(folder: Path) -> None:
+    """Delete the merged branches and the records of freed checkouts, as a node does in a week."""
+    orders = "git for-each-ref --format='delete %(refname)' refs/heads/crewlet"
+    sh(folder / "app", f"{orders} | git update-ref --stdin")
+    for record in folder.glob("data/workspaces/seats/*/*.json"):
+        if not record.with_suffix("").exists():
+            record.unlink()
 
 
 def _night(nodes: Sequence[Connection], items: int) -> list[float]:
