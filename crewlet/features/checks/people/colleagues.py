@@ -14,14 +14,22 @@ from crewlet.turns.inquiry import reply_id
 
 
 async def unsettled(host: Host, row: Landing) -> list[Channel]:
-    """Return the questions that are open, or whose reply the agent lacked at its last answer."""
-    asked = await _asked(host, row.seat, row.source)
-    return [one for one in asked if await _is_unsettled(host, row, one)]
+    """Return the questions that are open, or else those whose reply the agent has not had.
+
+    The closed channels of a week may be many, and each can cost a read."""
+    channels = await _channels_of(host, row.seat)
+    for states in (("open", "answered"), ("closed",)):
+        group = (one for one in channels if one.state in states)
+        asked = [one for one in group if await _is_about(host, one, row.source)]
+        if found := [one for one in asked if await _is_unsettled(host, row, one)]:
+            return found
+    return []
 
 
 async def checkouts_of_task(host: Host, seat: str, task: str) -> set[str]:
     """Return the conversations that name them. Up to 0.7.0, each reply got a checkout."""
-    asked = await _asked(host, seat, Source(conversation=task))
+    source = Source(conversation=task)
+    asked = [one for one in await _channels_of(host, seat) if await _is_about(host, one, source)]
     return {task, *(log_of_event(reply_id(one.id)) for one in asked)}
 
 
@@ -38,9 +46,9 @@ def came_during(channel: Channel, source: Source) -> bool:
     return (channel.reply.at if channel.reply else channel.opened_at) > source.began
 
 
-async def _asked(host: Host, seat: str, source: Source) -> list[Channel]:
+async def _channels_of(host: Host, seat: str) -> list[Channel]:
     channels = (stored.channel for stored in await ChannelStore(host.store).all())
-    return [one for one in channels if one.asker == seat and await _is_about(host, one, source)]
+    return [one for one in channels if one.asker == seat]
 
 
 async def _is_about(host: Host, channel: Channel, source: Source) -> bool:
