@@ -16,6 +16,7 @@ class Team(Shop):
     def __init__(self, folder, vendor, forge, account, keys, env):
         self.forge = forge
         top = {"stalled_after_s": keys.pop("stalled_after_s", None)}
+        colleagues = keys.pop("colleagues", [])
         (forge.checkout.parent / "check.sh").write_text(CHECK.format(hold=folder / "hold"))
         forge.status(forge.push("main", "cp ../check.sh .; echo hello > hello.txt"), "success")
         forge.add_label("crewlet")
@@ -23,7 +24,7 @@ class Team(Shop):
         workspace |= {"check": "sh check.sh", "merge": "auto", **keys}
         ada = {"name": "Ada", "kind": "human", "contact": {f"{forge.vendor}_login": "ada"}}
         dev = {"name": "Dev", "memory": False, "workspace": workspace}
-        roles = [ada, dev]
+        roles = [ada, dev, *colleagues]
         if reviewer := keys.get("reviewer"):
             roles.append({**dev, "name": reviewer.title()})
         route = {"event": f"{forge.vendor}/issues.labeled", "where": {"label": "crewlet"}}

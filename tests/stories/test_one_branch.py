@@ -215,7 +215,6 @@ def test_a_branch_whose_request_has_expired_is_named_with_the_command_that_merge
     with embedded(SEATS, approvals={"expire_s": 1}) as shop:
         shop.call("send", handle="dev", text=relay.job(push("a")))
         (row,) = shop.wait(lambda: named(shop))
-        print(report := shop.text("report"))
-        assert branches(shop)[0] in report
+        assert branches(shop)[0] in shop.text("report")
         shop.text(*row["command"].split()[1:])
         assert shop.wait(lambda: on_main(shop)) == {"a"} and named(shop) == []
