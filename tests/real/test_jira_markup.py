@@ -57,6 +57,7 @@ def test_prose_and_code_are_shown_as_written_in_each_place():
         for place, frame in zip(PLACES, around, strict=True)
         for source, shown in written.items()
     }
+    wanted[PLACES[-1].format("{code}")] = "a       b\n{code}  c"
     assert dict(zip(wanted, map(text_of, documents(wanted)), strict=True)) == wanted
 
 

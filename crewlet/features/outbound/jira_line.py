@@ -115,7 +115,8 @@ def _link(address: str, label: str) -> str:
 def _code(text: str, marks: tuple[str, ...]) -> _Piece:
     """Only a block shows a backslash before a symbol so that people can copy the command."""
     if _BACKSLASH.search(text) and not _ACTS_IF_CUT.search(text):
-        return _Piece(f"{{noformat}}{text}{{noformat}}")
+        gap = " " if text.endswith("\\") else ""  # it must not look like an escape of the macro
+        return _Piece(f"{{noformat}}{text}{gap}{{noformat}}")
     text = _BACKSLASH.sub(rf"\g<0>{ZERO_WIDTH_SPACE}", text)
     piece = _within(marks, _with_backslashes(text).replace("}", "\\}"))
     return _Piece(piece.text, (*piece.marks, _CODE))
