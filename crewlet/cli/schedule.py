@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import click
 
-from crewlet.cli import sink
+from crewlet.cli import stdout
 from crewlet.cli.node_client import ask
 from crewlet.cli.output import Output, note
 from crewlet.cli.remote_command import DONE, Args, RemoteCommand, group
@@ -29,7 +29,7 @@ class _Listing(RemoteCommand):
             return
         schedules = [json.loads(row) for row in rows]
         for one in schedules:
-            sink.write_text(visible_lines("".join(_results(one))))
+            stdout.write_text(visible_lines("".join(_results(one))))
         if not all(one.get("results_complete", True) for one in schedules):
             note("some results could not be read, so they may be missing or out of date")
 
