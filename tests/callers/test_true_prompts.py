@@ -14,6 +14,8 @@ from crewlet.features.tracker.results import CommentView
 from crewlet.testing import Step
 from tests.callers.office import COMPANY, Office, ask
 from tests.callers.test_answers import PERSON, say_yes
+from tests.checks.embedded import embedded
+from tests.checks.shop import PUSH, call, claim, run
 
 pytestmark = pytest.mark.certifies(1986)
 
@@ -74,6 +76,39 @@ def test_a_model_is_told_that_the_end_of_an_item_without_a_parent_will_not_wake_
     steps = [Step("work_create", item), Step("work_create", item | {"parent": "ENG-1"})]
     office = Office(WITH_ITEMS, lead=[*steps, "Filed."])
     office.play(story)
+
+
+def test_a_model_is_told_that_an_item_for_itself_starts_no_turn():
+    async def story():
+        await office.request(conversation="c")
+        await asyncio.sleep(10)
+        free, blocked = office.requests[-1].results
+        assert "Do it in this turn" in free and "this turn" not in blocked
+        assert len(office.requests) == 3
+
+    item = {"title": "Fix it", "assignee": "lead"}
+    steps = [Step("work_create", item), Step("work_create", item | {"blocked_by": ["ENG-1"]})]
+    office = Office(WITH_ITEMS, lead=[*steps, "Filed."])
+    office.play(story)
+
+
+@pytest.mark.real
+@pytest.mark.parametrize("is_changed", [True, False])
+def test_a_goal_reads_the_words_about_the_merged_commit(is_changed):
+    seats = {"lead": {"repo": "none"}, "dev": {"check": "sh check.sh", "merge": "auto"}}
+    with embedded(seats, answers=None) as shop:
+        goal = shop.file("lead", "Planned.")
+        shop.after(goal)
+        part = shop.file("dev", run("echo , > a"), PUSH, "Commas.", "Commas.", parent=goal)
+        shop.after(part)
+        shop.plans[part] = [run("echo ';' > a"), PUSH] * is_changed + [claim(), "Last words."]
+        comment = call("work_comment", key=part, text="Finish it")
+        shop.call("send", handle="lead", text=shop.task(comment, "Said."))
+        shop.after(goal, 2)
+        told = shop.requests[goal][-1]
+        assert "Last words." in told
+        assert shop.branch(part)["head"][:7] in told
+        assert ("Commas." in told) is not is_changed
 
 
 @pytest.mark.certifies(1987)

@@ -9,6 +9,7 @@ from typing import Final
 
 from crewlet.features.board import wording
 from crewlet.features.board.board import Board
+from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 from crewlet.features.stalls.seats import states_of
 from crewlet.features.tracker.queries import Show
@@ -24,7 +25,7 @@ MAX_RESULTS: Final = 20
 
 
 async def results(host: Host, key: str, closed: Sequence[str]) -> str:
-    """Raises LogRefusal, and Rejected if the parent was purged."""
+    """Raises LogRefusal, StoreUnavailable, and Rejected if the parent was purged."""
     board = Board(host)
     children = (await board.detail(key)).children
     workers = {one.assignee for one in children if one.assignee and one.key in closed}
@@ -35,7 +36,8 @@ async def results(host: Host, key: str, closed: Sequence[str]) -> str:
     for part in dict.fromkeys(closed[-MAX_RESULTS:]):
         with suppress(Rejected):  # it was purged
             answer = await host.state_logs.read(SHOW, Show(key=part), surface="seat")
-            texts.append(wording.result_of(answer.value))
+            landings = await LandingStore(host.store).of_item(answer.value.id)
+            texts.append(wording.result_of(answer.value, landings))
     return "\n\n".join([*texts, wording.parts_of(await board.detail(key))])
 
 

@@ -10,10 +10,12 @@ from msgspec.structs import replace
 from crewlet.agents.prompt import fenced
 from crewlet.features.board.rules import Rules, sentence_of
 from crewlet.features.checks.machine.hint import NOT_YET, without_hint
+from crewlet.features.checks.machine.row import Landing
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.results import CommentView, Detail
 from crewlet.features.tracker.schema import time_text
 from crewlet.features.tracker.standing import Act
+from crewlet.wording import with_work
 
 MAX_CHARS: Final = 8000
 MAX_COMMENTS: Final = 10
@@ -68,8 +70,10 @@ def recap(rules: Rules, item: Detail, shown: str) -> str:
     return "\n\n".join(parts)
 
 
-def result_of(part: Detail) -> str:
-    """What the assignee wrote in its last turn, and the comments since, such as the node's."""
+def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
+    """What the assignee wrote in its last turn, and the comments since, such as the node's.
+
+    If that turn's answer was not posted, only its landing has the answer and the verdict."""
     turns = [one.turn for one in part.comments if one.by == part.assignee and one.turn]
     first = next((one.number for one in part.comments if one.turn in turns[-1:]), 0)
     last = [one for one in part.comments if one.number >= first]
@@ -77,8 +81,21 @@ def result_of(part: Detail) -> str:
     said = [one for one in last if one.turn or one.by != part.assignee or not turns]
     # What would have merged the part is out of date, now that it is closed.
     said = [replace(one, text=without_hint(one.text)) for one in said if not _is_hint(one)]
+    own = next((row for row in landings if row.seat == part.assignee), None)
+    unposted = []
+    if own is not None and not own.source.posts and own.check is not None:
+        said = [one for one in said if not _is_about_older_commit(one, own)]
+        answer = _quoted(with_work(own.answer, own.check.text))
+        unposted = [f"The last answer of {own.seat} on {part.key} was not posted:\n{answer}"]
     texts = [f"On {part.key}, {one.by} wrote:\n{_quotation(one)}" for one in said[-MAX_RESULT:]]
-    return "\n\n".join(texts) or f"{part.key} has no comment with a result."
+    return "\n\n".join(texts + unposted) or f"{part.key} has no comment with a result."
+
+
+def _is_about_older_commit(comment: CommentView, row: Landing) -> bool:
+    """A comment has no field for its commit. The node's line above a posted answer names it."""
+    is_earlier = comment.by == row.seat and comment.turn != row.source.origin.turn_id
+    is_answer = comment.text.startswith("`")
+    return is_earlier and is_answer and bool(row.work.files) and row.head[:7] not in comment.text
 
 
 def _is_hint(comment: CommentView) -> bool:
