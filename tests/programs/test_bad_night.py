@@ -49,9 +49,16 @@ def test_only_a_whole_response_or_a_call_is_progress(report, made, has_called, p
 )
 def test_a_prompt_is_read_only_if_the_session_has_it(name, progress, told, is_read, unfinished):
     before = ProgramSession(id="a", told=told, refused=True)
-    after = before.after_prompt((1, 2), progress, PRESETS[name])
+    after = before.after_prompt((1, 2), progress, FAILED, PRESETS[name])
     assert (after.read, after.told) == (((1, 2), told) if is_read else (None, {}))
     assert (after.unfinished, after.refused) == (unfinished, False)
+
+
+def test_gemini_keeps_a_failed_run_unless_it_may_have_been_cancelled():
+    keeps = PRESETS["gemini"].keeps_failed_run
+    assert keeps(Report(status=429))
+    assert not keeps(Report(status=400, at_limit=True))
+    assert not keeps(Report(status=429, gave_up=True))
 
 
 @pytest.mark.parametrize(

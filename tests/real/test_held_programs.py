@@ -102,7 +102,7 @@ async def test_a_hold_in_the_middle_of_the_work_repeats_no_prompt(start, seat, n
         step = call("board__comments", text="a paid step")
         held = await night.request_after_hold(7, after_the_step, steps=[step])
     assert copies(held, "the first answer", "Mend the parser", "Your goal: Fix bugs") == [1, 1, 1]
-    assert name == "gemini" or copies(held, "a paid step") == [1]
+    assert copies(held, "a paid step") == [1]
 
 
 @pytest.mark.parametrize("name", ["claude"])

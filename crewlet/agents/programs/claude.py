@@ -147,5 +147,5 @@ CLAUDE: Final = Preset(
     transcript=lambda session_id: f".claude/projects/*/*{session_id}.jsonl",
     instruction_files=("CLAUDE.md", ".claude/CLAUDE.md", "AGENTS.md"),
     session_usage=True,
-    keeps_failed_run=True,
+    keeps_failed_run=lambda report: True,
 )

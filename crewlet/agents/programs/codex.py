@@ -161,5 +161,5 @@ CODEX: Final = Preset(
     started_session=_started_session,
     own_instructions=("AGENTS.override.md", "AGENTS.md"),
     session_usage=True,
-    keeps_failed_run=True,
+    keeps_failed_run=lambda report: True,
 )

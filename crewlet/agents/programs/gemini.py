@@ -127,6 +127,11 @@ def _report(stdout: str, stderr: str) -> Report | None:
     )
 
 
+def _keeps_failed_run(report: Report) -> bool:
+    """It keeps a run that the vendor's error has ended, and removes one that was cancelled."""
+    return bool(report.status) and not (report.at_limit or report.gave_up)
+
+
 GEMINI: Final = Preset(
     api=providers.GEMINI,
     url_variable="GOOGLE_GEMINI_BASE_URL",
@@ -141,4 +146,5 @@ GEMINI: Final = Preset(
     transcript=lambda session_id: f".gemini/tmp/*/chats/session-*{session_id[:8]}.json*",
     instruction_files=("AGENTS.md",),
     own_instructions=("GEMINI.md",),
+    keeps_failed_run=_keeps_failed_run,
 )

@@ -98,7 +98,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     - `instruction_files`: the repository's files that are quoted to the program. It reads
       `own_instructions` by itself, and is told the names of all others.
     - `session_usage`: tokens are reported for the whole session. Cost always is.
-    - `keeps_failed_run`: its session keeps the prompt and the steps of a run that has failed.
+    - `keeps_failed_run`: whether its session still has the prompt and the steps of a failed run.
     """
 
     api: Api | None
@@ -121,7 +121,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     own_instructions: Sequence[str] = ()
     session_usage: bool = False
     plan_variable: str = ""
-    keeps_failed_run: bool = False
+    keeps_failed_run: Callable[[Report], bool] = lambda report: False
 
 
 def total_usage(usages: Iterable[Usage]) -> Usage:

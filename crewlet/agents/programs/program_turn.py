@@ -234,7 +234,8 @@ class ProgramTurn:
                 await structs.replace(earlier, refused=True).save(session.log)
             return result
         read = session.log.start, len(session.log.messages)
-        current = result.session.after_prompt(read, result.progress, self._launcher.preset)
+        preset = self._launcher.preset
+        current = result.session.after_prompt(read, result.progress, result.report, preset)
         await current.save(session.log)
         return structs.replace(result, session=current)
 

@@ -84,10 +84,10 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
         return structs.replace(self, told=told, input_tokens=sizes[-1])
 
     def after_prompt(
-        self, read: tuple[int, int], progress: Progress, preset: Preset
+        self, read: tuple[int, int], progress: Progress, report: Report, preset: Preset
     ) -> ProgramSession:
         """Note a prompt as `read` if the session is sure to have it. Otherwise it is sent again."""
-        is_kept = progress == "working" and preset.keeps_failed_run and bool(self.told)
+        is_kept = progress == "working" and preset.keeps_failed_run(report) and bool(self.told)
         if progress == "finished" or is_kept:
             return structs.replace(self, read=read, unfinished=is_kept, refused=False)
         return structs.replace(self, told={}, unfinished=False, refused=False)
