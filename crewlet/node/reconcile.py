@@ -25,12 +25,12 @@ from crewlet.agents.handlers.check_file import warn_of_commands, warn_of_missing
 from crewlet.broker.coordination.store import Conflict
 from crewlet.broker.port import Subscription
 from crewlet.company import Company, parse_company
+from crewlet.company.company_file import is_writable
 from crewlet.company.environment import VARIABLE
 from crewlet.company.load import CompanyFile, read_company
 from crewlet.company.problems import FileRefused, Problem, Report
 from crewlet.errors import ConfigError, NodeRefused, StoreUnavailable
 from crewlet.events import Event, types
-from crewlet.features.team.company_file import is_writable
 from crewlet.node.core import NodeCore
 from crewlet.node.fleet import FleetService
 from crewlet.node.mailboxes import ensure_mailboxes, first_mailboxes

@@ -44,10 +44,8 @@ async def read(
 ) -> Seen:
     """With `exact`, it includes each confirmed write to the items, which are read last."""
     jobs = await forge.jobs(found.head)
-    people = People(host.company(), forge, host.disabled)
     listed = await forge.all_reviews(found.number)
-    if listed:
-        await host.disabled.confirm(exact=exact)
+    people = await _people(host, forge, exact=exact and bool(listed))
     verdicts = forge.verdicts_in(listed)
     reviews = await _reviews(people, verdicts)
     past_approvals = await _past_approvals(people, row, listed, verdicts)
@@ -105,6 +103,11 @@ async def read(
     )
     seen = await ordering.dated(seen, row, Links(host.store), forge.api.skew)
     return ordering.without_uncopied(seen, names) if exact else seen
+
+
+async def _people(host: Host, forge: Forge, *, exact: bool) -> People:
+    await host.disabled.confirm(exact=exact)
+    return People(host.company(), forge, host.disabled)
 
 
 async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, ...]:

@@ -13,10 +13,9 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from actors.admin import Refused
-from crewlet.company import Company
+from crewlet.company import Company, company_file
 from crewlet.errors import ConfigError
 from crewlet.features.feature import Revisions
-from crewlet.features.team import company_file
 from crewlet.features.team.changes import IN_THE_FILE, Change, changed
 from crewlet.features.team.levels import Variables
 from crewlet.features.team.rewrite import NotRewritten

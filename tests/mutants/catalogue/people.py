@@ -47,7 +47,7 @@ def disabling_is_not_followed(patch: Patches) -> None:
 )
 def edited_file_undoes_in_silence(patch: Patches) -> None:
     """Any edit of a read-only file hides that it lacks a change."""
-    patch.set(undoing, "_lacks", lambda *lines: False)
+    patch.set(undoing, "_lacks", lambda file, before, after, active: False)
 
 
 @TIER.fault(
