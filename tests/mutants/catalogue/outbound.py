@@ -76,7 +76,7 @@ def an_apps_token_is_never_renewed(patch: Patches) -> None:
 )
 def a_product_is_posted_in_italics(patch: Patches) -> None:
     """`24*60*60` is posted as `24_60_60`."""
-    patch.set(spans, "_is_in_word", lambda *_: False)
+    patch.set(spans, "_is_in_word", lambda spans, mark, outwards: False)
 
 
 @TIER.fault(f"{ENDINGS}[repeated_error-slack-SR]", lines=(1962,))
