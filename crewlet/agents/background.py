@@ -24,6 +24,7 @@ from crewlet.turns.contract.turn import Turn
 
 READ_S: Final = 10.0
 MAX_POST_CHARS: Final = 4000
+SHORT_POST_CHARS: Final = 200
 MAX_THREAD_CHARS: Final = 16_000
 
 READ_UP_TO: Final = "read_up_to"
@@ -101,15 +102,8 @@ async def _item_again(
     """The description and the comments of others that the log lacks."""
     if (thread := await _read(turn, threads)) is None:
         return [_missing(NOT_READ, stays=False)]
-    known = _plain(" ".join([text, *_inputs(state)]))
-    refused = _refused_text(state)
-    posts = [
-        post
-        for post in thread.posts
-        if post.by != turn.seat.handle
-        and _plain(post.text) not in known
-        and _plain(post.text)[:KNOWN_BY_CHARS] not in refused
-    ]
+    others = [post for post in thread.posts if post.by != turn.seat.handle]
+    posts = _lacking(others, _plain(" ".join([text, *_inputs(state)])), _refused_text(state))
     gap = gap_in(state.messages)
     # In a small context, more would cost a summary in each turn.
     room = gap.room if gap and gap.room else MAX_BYTES
@@ -117,6 +111,20 @@ async def _item_again(
     if posts:
         parts.append(thread_text(posts, min(MAX_THREAD_CHARS, room // 4)))
     return _as_data(parts, Mark(background=True, renewed=gap is not None))
+
+
+def _lacking(posts: Sequence[Post], known: str, refused: str) -> list[Post]:
+    """A short post may be in the log by chance. After one that is lacking it is shown anyway,
+    because it may take that one back."""
+    lacking: list[Post] = []
+    for post in posts:
+        text = _plain(post.text)
+        is_doubtful = bool(lacking) and len(text) <= SHORT_POST_CHARS
+        words = f" {text} "
+        was_refused = words[:KNOWN_BY_CHARS] in f" {refused} "
+        if (is_doubtful or words not in f" {known} ") and not was_refused:
+            lacking.append(post)
+    return lacking
 
 
 def _about(state: LogState, text: str, description: str) -> list[str]:

@@ -69,6 +69,8 @@ def said_in_turn(state: LogState) -> list[Message]:
     if (start := state.start) is None:
         return []
     _, last = _parted(state, start)
+    if not refusals.may_be_old_text(state.earlier):
+        last = _lasting(last)
     last = _lasting(refusals.without_refused(last, state.refused))
     if last and state.answer is None:
         last.append(remark(UNFINISHED))

@@ -9,6 +9,7 @@ from crewlet.agents.dialogue import as_text
 from crewlet.agents.folding import UNFINISHED, said_in_turn
 from crewlet.agents.log_state import LogState
 from crewlet.agents.log_store import Numbered
+from crewlet.agents.refusals import OF_CONTENT
 from crewlet.agents.rows import Message, Replaced, Start
 from crewlet.agents.transcripts.listing import turns_back
 from crewlet.agents.transcripts.service import Transcripts
@@ -16,7 +17,7 @@ from crewlet.agents.transcripts.service import Transcripts
 MAX_TURNS: Final = 1000
 MAX_CHARS: Final = 4_000_000
 
-ALL: Final = "All turns that are still stored, oldest first:"
+ALL: Final = "The stored turns of this conversation, without any that it took over, oldest first:"
 LATEST: Final = "Earlier turns are left out. The latest ones, oldest first:"
 
 
@@ -41,6 +42,6 @@ def _said(rows: Numbered) -> list[Message]:
     for position, row in rows:
         if not isinstance(row, Replaced):
             state.apply(position, Start(at=row.at) if isinstance(row, Start) else row)
-    if state.refused == "too_long":
-        state.refused = ""  # in pages it fits
+    if state.refused not in OF_CONTENT:
+        state.refused = ""  # its size was the only known fault, and pages are short
     return said_in_turn(state)

@@ -37,6 +37,11 @@ def without_refused(turn: Sequence[Message], kind: str) -> list[Message]:
     return [*turn[:accepted], *(cut_to(one, SHORT_BYTES) for one in new)]
 
 
+def may_be_old_text(turns: Sequence[TurnSummary]) -> bool:
+    """Whether a refusal after these turns also casts doubt on what was only read again."""
+    return suspect_turns(turns) >= TOLERATED - 1
+
+
 def suspect_turns(turns: Sequence[TurnSummary]) -> int:
     """How many of the latest turns are left out, because refusals have followed each other.
 
@@ -63,7 +68,10 @@ def without_suspects(said: Sequence[Message], turns: Sequence[TurnSummary]) -> l
         is_suspect = (is_late or count == len(turns)) and mark.kind != "hint"
         (suspects if is_suspect else rest).append(one)
     if suspects:
-        rest += [gap_notice(), _notice(suspects)]
+        notice = _notice(suspects)
+        if turns[-1].refused not in OF_CONTENT:  # after a server's fault, an item is read again
+            notice = remarked(notice, refused="")
+        rest += [gap_notice(), notice]
     notices = [index for index, one in enumerate(rest) if mark_of(one).refused]
     for index in notices[:-KEPT_TEXTS]:
         rest[index] = remarked(rest[index], refused="")

@@ -184,3 +184,11 @@ async def test_remembered_insiders_give_an_outsider_no_tool(seat):
         await session.log.end(None)
     assert "text of a" in str(session.log.messages) and session.exposed
     assert "text of c" not in session.log.state.trusted_text()
+
+
+def test_unexplained_refusals_bar_no_text_from_being_read_again():
+    state = LogState()
+    for n in range(3):
+        turn(state, NOW + n * HOUR, "The task", Note(key=REFUSED, text="rejected"))
+    marks = list(map(mark_of, state.messages))
+    assert any(mark.gap for mark in marks) and not any(mark.refused for mark in marks)

@@ -241,3 +241,28 @@ def test_a_message_beyond_the_context_fails_no_later_turn():
         assert len(talk.vendor.refused) == refused
 
     play(test, context=8000)
+
+
+@pytest.mark.certifies(1904)
+def test_a_comment_that_repeats_the_description_is_still_the_last_word():
+    async def test(talk):
+        await talk.file("Use commas")
+        await talk.write("work.set", key="ENG-1", assignee="ada")
+        for text in ("Use semicolons", "Use commas", *(f"Wish {n}." for n in range(10))):
+            await talk.comment(text)
+        await talk.write("work.set", key="ENG-1", assignee="dev")
+        assert "Use commas" in talk.last.partition("Use semicolons")[2].partition("Wish 0")[0]
+
+    play(test, project=True)
+
+
+@pytest.mark.certifies(1904, 1905)
+def test_a_declined_comment_does_not_bar_what_was_read_again_beside_it():
+    async def test(talk):
+        await talk.file("Export it")
+        for text in ("Ping", FILTERED):
+            await talk.pause(20 * DAY_S)
+            await talk.comment(text)
+        assert "Export it" in await talk.later(talk.comment)
+
+    play(test, project=True)

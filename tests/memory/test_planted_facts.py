@@ -24,7 +24,7 @@ class Play:
         self.random = random.Random(seed)
         self.sizes = self.random.choice([[0, 100], [0, 1500], [1500, 1800]])
         self.facts, self.crashes = {}, []
-        self.bytes = 0
+        self.bytes = self.paused_s = 0
 
     def text(self, by):
         fact = f"fact-{len(self.facts)}."
@@ -80,7 +80,11 @@ class Play:
         await asyncio.sleep(8 * LOOK_S)
 
     async def hand_off(self):
-        await self.talk.pause(self.random.choice([0, 2 * HOUR_S, 3 * DAY_S]))
+        seconds = self.random.choice([0, 2 * HOUR_S, 3 * DAY_S])
+        self.paused_s += seconds
+        # The next node has no copy of the tracker, so that log must not be old enough for a trim.
+        is_too_late = self.place == "comment" and self.paused_s > 6.5 * DAY_S
+        await self.talk.pause(0 if is_too_late else seconds)
 
     def reached(self, step):
         if step in self.crashes:
