@@ -123,4 +123,4 @@ def queued_question_expires(patch: Patches) -> None:
 )
 def chat_hides_a_colleagues_request(patch: Patches) -> None:
     """A chat finds only the requests of its own seat."""
-    patch.set(awaited, "request_id", str)
+    patch.set(awaited, "request_id", lambda channel_id: channel_id)
