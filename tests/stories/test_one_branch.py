@@ -161,7 +161,7 @@ def asked_by_comment(shop, relay, *own):
 
 @pytest.mark.certifies(1944)
 def test_done_over_a_colleagues_branch_is_refused_and_a_hand_over_merges_it(relay):
-    with embedded(SEATS) as shop:
+    with embedded(SEATS, answers=None) as shop:
         assert "assign it to dev" in relay.read_in(asked_by_comment(shop, relay))
         assert "only the branch of the item's assignee" in shop.branch("ENG-1")["check"]["text"]
         shop.call("seat.pause", handle="dev")
@@ -174,7 +174,7 @@ def test_done_over_a_colleagues_branch_is_refused_and_a_hand_over_merges_it(rela
 
 @pytest.mark.certifies(1944, 1945)
 def test_an_assignee_with_its_own_branch_is_refused_too_and_the_other_is_named(relay):
-    with embedded(SEATS | {"lead": AUTO | {"repo": "dev"}}) as shop:
+    with embedded(SEATS | {"lead": AUTO | {"repo": "dev"}}, answers=None) as shop:
         assert "set it to review" in relay.read_in(asked_by_comment(shop, relay, push("b")))
         review = relay.job(update("ENG-1", state="review"))
         shop.write("work.comment", key="ENG-1", text=f"Please go on with {review}")
