@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from crewlet.display_names import WORDS, word
 from crewlet.events import types
 from crewlet.features.alarms.alarm import CODES
+from crewlet.features.report import branches, endings
 from crewlet.node.seats import outage_condition
 from crewlet.remedies import remedies_in
 from crewlet.turns import attempt
@@ -27,7 +28,9 @@ def test_every_outcome_and_hold_has_words():
     assert WORDS["cause"].keys() == HELD.keys() <= WORDS["state"].keys()
 
 
-@pytest.mark.parametrize(("kind", "names"), [("event", types.DECLARED), ("alarm", CODES)])
+@pytest.mark.parametrize(
+    ("kind", "names"), [("event", types.DECLARED), ("alarm", (*CODES, branches.CODE, endings.CODE))]
+)
 def test_the_table_has_only_names_that_exist_and_no_word_is_a_wire_name(kind, names):
     assert WORDS[kind].keys() <= set(names)
     assert [name for name in names if not re.fullmatch("[a-z ]+", word(kind, name))] == []
