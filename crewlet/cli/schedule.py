@@ -17,6 +17,7 @@ from crewlet.cli.remote_command import DONE, Args, RemoteCommand, group
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible_lines
 from crewlet.display_names import word
+from crewlet.wording import argument
 
 
 class _Listing(RemoteCommand):
@@ -38,7 +39,7 @@ def _results(row: Mapping[str, Any]) -> Iterator[str]:
     for one in row.get("results", ()):  # an older node has none
         outcome = word("outcome", one["outcome"])
         yield f"\n{row['name']} at {one['label']}, {one['seat']}: {outcome}\n"
-        for line in (one["reason"], one["work"], f"crewlet turn show {one['turn_id']}"):
+        for line in (one["reason"], one["work"], f"crewlet turn show {argument(one['turn_id'])}"):
             if line:
                 yield textwrap.indent(f"{line}\n", "  ")
         for line in one["answer"].splitlines():

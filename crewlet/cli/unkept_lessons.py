@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
 from crewlet.cli.exits import Failed
+from crewlet.wording import argument
 
 Ask: TypeAlias = Callable[[str, Mapping[str, object]], Iterator[bytes]]
 
@@ -49,7 +50,7 @@ def lesson_notice(verb: str, args: Mapping[str, Any], ask: Ask) -> str:
 
 
 def _remedy(args: Mapping[str, Any]) -> str:
-    return f'run `crewlet lesson add {args.get("handle") or "HANDLE"} "TEXT"`'
+    return f'run `crewlet lesson add {argument(str(args.get("handle") or "HANDLE"))} "TEXT"`'
 
 
 def _no_pupil(args: Mapping[str, Any], message: str, ask: Ask) -> str:

@@ -48,7 +48,7 @@ def need_of(row: Landing, *, has_seat: bool) -> Need | None:
     if has_seat and row.keys:
         key = argument(row.keys[0])
         why = f"{row.keys[0]} was finished without it"
-        command = f"crewlet work show {key}"
+        command = f"crewlet work show {argument(key)}"
     elif has_seat and row.state == "declined":
         why = "its request has expired"
         command = f"crewlet approve {argument(row.request)}"

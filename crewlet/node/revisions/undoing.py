@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 
 from crewlet.node.revisions.revision import Revision
+from crewlet.wording import argument
 
 
 def undoes(text: str, kept: Sequence[Revision], node_id: str, *, is_read_only: bool) -> bool:
@@ -45,6 +46,7 @@ def _lines(text: str) -> Counter[str]:
 def undone_notice(lost: int) -> str:
     return (
         f"the company file lacks changes of revision {lost}, so this start has undone them; "
-        f"`crewlet revision diff` shows them, and `crewlet revision show {lost} | crewlet apply -` "
+        f"`crewlet revision diff` shows them, and "
+        f"`crewlet revision show {argument(lost)} | crewlet apply -` "
         "brings that revision back"
     )
