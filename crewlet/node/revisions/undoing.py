@@ -47,6 +47,6 @@ def undone_notice(lost: int) -> str:
     return (
         f"the company file lacks changes of revision {lost}, so this start has undone them; "
         f"`crewlet revision diff` shows them, and "
-        f"`crewlet revision show {argument(lost)} | crewlet apply -` "
+        f"`crewlet revision show {argument(str(lost))} | crewlet apply -` "
         "brings that revision back"
     )
