@@ -150,3 +150,23 @@ def test_a_model_reads_the_facts_of_each_message_in_a_digest():
         assert "lint!" in fenced and "types!" in fenced
 
     attend(test, COMPANY + "routes: [{event: github/check_run.completed, to: dev}]")
+
+
+@pytest.mark.certifies(1920)
+@pytest.mark.slow
+def test_the_checks_of_a_large_matrix_do_not_fill_the_context():
+    async def test(school):
+        await school.ask("seat.pause", handle="dev")
+        for number in range(20):
+            output = {"title": f"job {number}!", "summary": "x" * 900, "text": "y" * 900}
+            run = {"name": f"job {number}", "pull_requests": [{"number": 7}], "output": output}
+            headers = {"x-github-event": "check_run", "x-github-delivery": str(number)}
+            await school.hear(("github", headers, REPO | {"action": "completed", "check_run": run}))
+        await school.ask("seat.resume", handle="dev")
+        await asyncio.sleep(10)
+        (request,) = map(text_of, school.main.seen)
+        assert len(request) < 25_000
+        assert all(f"job {number}!" in request for number in range(20))
+        assert (request.count("more characters]"), request.count("y" * 900)) == (19, 1)
+
+    attend(test, COMPANY + "routes: [{event: github/check_run.completed, to: dev}]")
