@@ -94,7 +94,7 @@ class _Facts:
                 value = fields.first(fields.text(value, one) for one in _NAMES) or value
             if not self._is_news(prefix, key, value):
                 continue
-            if _PRIVATE.search(key):
+            if _PRIVATE.search(key) or _is_for_staff(value):
                 self._missing.append(prefix + key)
             elif isinstance(value, dict | list):
                 self._unread.append((prefix + key, value))
@@ -112,6 +112,11 @@ class _Facts:
         if not prefix and self._found.metadata.get(key) == value:
             return False
         return not (isinstance(value, str) and _API_ADDRESS.match(value))
+
+
+def _is_for_staff(value: object) -> bool:
+    """GitLab's internal note, or Jira's entry for one role. The answer would have more readers."""
+    return bool(fields.flag(value, "internal") or fields.obj(value, "visibility"))
 
 
 def _text(value: object) -> str:

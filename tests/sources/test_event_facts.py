@@ -170,3 +170,14 @@ def test_the_checks_of_a_large_matrix_do_not_fill_the_context():
         assert (request.count("more characters]"), request.count("y" * 900)) == (19, 1)
 
     attend(test, COMPANY + "routes: [{event: github/check_run.completed, to: dev}]")
+
+
+@pytest.mark.certifies(1921)
+def test_what_only_staff_may_read_is_only_named():
+    note = {"note": "For staff", "internal": True}
+    assert facts(read("gitlab", {"object_kind": "emoji", "note": note})) == "left out: note"
+    public = note | {"internal": False, "visibility": "public"}
+    assert "For staff" in facts(read("gitlab", {"object_kind": "emoji", "note": public}))
+    worklog = {"comment": "For staff", "visibility": {"type": "role", "value": "Admins"}}
+    found = read("jira", {"webhookEvent": "worklog_created", "worklog": worklog})
+    assert facts(found) == "left out: worklog"
