@@ -46,8 +46,8 @@ def need_of(row: Landing, *, has_seat: bool) -> Need | None:
     command = f"crewlet turn show {argument(turn_id)}"
     fix = "merge the branch with git, or delete it"
     if has_seat and row.keys:
-        key = argument(row.keys[0])
-        why = f"{row.keys[0]} was finished without it"
+        key = row.keys[0]
+        why = f"{key} was finished without it"
         command = f"crewlet work show {argument(key)}"
     elif has_seat and row.state == "declined":
         why = "its request has expired"
