@@ -4,12 +4,15 @@ tests/real has the same cases with the real programs.
 """
 
 import json
+import os
 import re
+import sys
 
 import pytest
 
 from actors.system import run_virtual
 from crewlet.agents.gateway.model import unescaped
+from crewlet.agents.programs import rewind as rewinding
 from crewlet.agents.programs.failures import outcome_for_error, refusal_in
 from crewlet.agents.programs.handler import PRESETS
 from crewlet.agents.programs.instructions import instructions_text
@@ -87,6 +90,45 @@ def test_nothing_behind_a_link_is_taken_back(tmp_path):
     (home / "sessions").symlink_to(tmp_path)
     rewind(home, "sessions/*", {})
     assert outside.read_text() == "a person's"
+
+
+@pytest.mark.parametrize(("linked", "name"), [("in", "old"), ("in", "new"), ("in/old", "old")])
+def test_a_link_that_appears_during_a_rewind_is_not_followed(tmp_path, monkeypatch, linked, name):
+    (home := tmp_path / "home").joinpath("in").mkdir(parents=True)
+    (home / "in/old").touch()
+    ends = ends_of(home, "in/*")
+    (home / "in/new").touch()
+    (tmp_path / "in").mkdir()
+    for one in ("old", "new"):
+        (tmp_path / "in" / one).write_text("a person's")
+    listing = rewinding._files
+
+    def linked_afterwards(*args):
+        files = listing(*args)
+        (home / linked).rename(home / "moved")
+        (home / linked).symlink_to(tmp_path / linked)
+        return files
+
+    monkeypatch.setattr(rewinding, "_files", linked_afterwards)
+    rewind(home, "in/*", ends)
+    assert (tmp_path / "in" / name).read_text() == "a person's"
+
+
+@pytest.mark.skipif(sys.platform == "darwin", reason="its file names are always UTF-8")
+@pytest.mark.parametrize("names", [[os.fsdecode(b"\xff")], list(map(str, range(101)))])
+def test_files_that_a_start_cannot_store_are_not_taken_back(tmp_path, names):
+    for name in names:
+        (tmp_path / name).touch()
+    assert ends_of(tmp_path, "*") is None
+
+
+def test_an_unreadable_session_does_not_prevent_a_start(tmp_path, monkeypatch):
+    def denied(*args):
+        raise PermissionError  # no mode keeps root out
+
+    (tmp_path / "a").touch()
+    monkeypatch.setattr(rewinding, "_end", denied)
+    assert ends_of(tmp_path, "*") is None
 
 
 SAID = {"type": "message", "role": "assistant", "content": "I will run the tests now."}

@@ -8,13 +8,15 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final, TypeAlias
 
 import structlog
 
 TAIL_BYTES: Final = 4096
+MAX_FILES: Final = 100
 
 Ends: TypeAlias = Mapping[str, tuple[int, str]]
 """By its path below the home folder, each file's size and the digest of its last bytes."""
@@ -22,10 +24,16 @@ Ends: TypeAlias = Mapping[str, tuple[int, str]]
 log = structlog.get_logger(__name__)
 
 
-def ends_of(home: Path, pattern: str) -> Ends:
-    """Raises OSError."""
-    files = _files(home, pattern)
-    return {name: _end(path, path.stat().st_size) for name, path in files.items()}
+def ends_of(home: Path, pattern: str) -> Ends | None:
+    """None if the files cannot be read or stored. What a program has left must not stop a start."""
+    try:
+        sizes = _files(home, pattern)
+        if len(sizes) > MAX_FILES or not all(map(str.isprintable, sizes)):
+            raise OSError(f"the session has over {MAX_FILES} files, or one with an unusual name")
+        return {name: _end(home, name, size) for name, size in sizes.items()}
+    except OSError as error:
+        log.warning("program_session_not_rewound", home=str(home), error=str(error))
+        return None
 
 
 def rewind(home: Path, pattern: str, ends: Ends) -> None:
@@ -36,26 +44,42 @@ def rewind(home: Path, pattern: str, ends: Ends) -> None:
     try:
         files = _files(home, pattern)
         for name, end in ends.items():
-            if name not in files or _end(files[name], end[0]) != end:
+            if name not in files or _end(home, name, end[0]) != end:
                 log.warning("program_session_not_rewound", home=str(home), changed=name)
                 return
-        for name, path in files.items():
+        for name in files:
+            path = Path(name)
             if name in ends:
-                os.truncate(path, ends[name][0])
+                with _opened(home, path, os.O_WRONLY) as file:
+                    os.ftruncate(file, ends[name][0])
             else:
-                path.unlink()
+                with _opened(home, path.parent) as folder:
+                    os.unlink(path.name, dir_fd=folder)
     except OSError as error:
         log.warning("program_session_not_rewound", home=str(home), error=str(error))
 
 
-def _files(home: Path, pattern: str) -> dict[str, Path]:
-    """The program may have left links, which could lead out of its home: follow none."""
+def _files(home: Path, pattern: str) -> dict[str, int]:
+    """Their sizes. The program may have left links, which could lead out of its home."""
     home = home.resolve()
     plain = (path for path in home.glob(pattern) if path.is_file() and path.resolve() == path)
-    return {str(path.relative_to(home)): path for path in plain}
+    return {str(path.relative_to(home)): path.stat().st_size for path in plain}
 
 
-def _end(path: Path, size: int) -> tuple[int, str]:
-    with path.open("rb") as file:
-        start = file.seek(max(0, size - TAIL_BYTES))
-        return size, hashlib.sha256(file.read(size - start)).hexdigest()
+def _end(home: Path, name: str, size: int) -> tuple[int, str]:
+    start = max(0, size - TAIL_BYTES)
+    with _opened(home, Path(name)) as file:
+        return size, hashlib.sha256(os.pread(file, size - start, start)).hexdigest()
+
+
+@contextmanager
+def _opened(home: Path, below: Path, access: int = os.O_RDONLY) -> Iterator[int]:
+    """Follow no link: a process that has outlived the program could add one at any time."""
+    with ExitStack() as stack:
+        opened = os.open(home, os.O_RDONLY)
+        stack.callback(os.close, opened)
+        for depth, part in enumerate(below.parts, 1):
+            flags = access if depth == len(below.parts) else os.O_RDONLY
+            opened = os.open(part, flags | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=opened)
+            stack.callback(os.close, opened)
+        yield opened
