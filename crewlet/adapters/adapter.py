@@ -86,7 +86,10 @@ class Adapter(ABC):
             return None
         if ending := error if isinstance(error, NoAnswer) else self.ending_of(error):
             return await _give_up(run, ending)
-        if not run.meter.has_failed or (found := classified(error)).cause == "unknown":
+        if not run.meter.has_failed:
+            return None
+        if (found := classified(error)).cause == "unknown":
+            await run.session.log.refused(found.kind)
             return None
         if found.kind == "declined":
             return await _give_up(run, NoAnswer("declined", found.reason))

@@ -172,6 +172,11 @@ def test_a_vendors_final_refusal_is_told_from_other_errors(error, outcome, refus
     assert refusal_in(report) == refusal
 
 
+def test_an_unexplained_error_is_a_refusal_only_if_the_vendor_has_sent_it():
+    assert refusal_in(Report(error="odd", status=400)) == "rejected"
+    assert refusal_in(Report(error="odd", status=400, at_limit=True)) is None
+
+
 @pytest.mark.certifies(2002)
 @pytest.mark.parametrize("text", ["@dev", "a@b.org @@", r"\@a \\@b", '@"a b"', "\ufdd0\\@a"])
 def test_the_gateway_restores_what_was_escaped_for_gemini(text):

@@ -80,6 +80,25 @@ def test_a_declined_turn_is_not_tried_again_and_its_session_is_dropped(company):
     assert [after(run, "--resume") for run in acme.runs] == [None, None]
 
 
+def test_a_task_outlasts_a_refusal_that_follows_a_call(company):
+    flagged = {"is_error": True, "result": "API Error: see https://www.anthropic.com/legal/aup"}
+    step = {"calls": [["read_more", {}]], "result": flagged}
+    acme, _ = converse(company(step, board=READS), 2)
+    assert after(acme.runs[-1], "--resume") is None
+    assert "message 1" in acme.runs[-1]["stdin"]
+
+
+def test_a_message_that_is_rejected_without_a_cause_is_not_repeated_whole(company):
+    async def main():
+        async with company(ODD, board=READS, retry={"attempts": 1}) as acme:
+            for number, text in enumerate(["plum " * 600, "hello"], 1):
+                await acme.comment(7, text)
+                await acme.ended(number)
+        return acme.runs[-1]["stdin"]
+
+    assert 0 < asyncio.run(main()).count("plum") < 300
+
+
 @pytest.mark.certifies(580)
 @pytest.mark.parametrize(
     ("plan", "outcome", "runs"),

@@ -177,6 +177,19 @@ def test_an_answer_that_the_provider_has_filtered_is_final(make):
     asyncio.run(main())
 
 
+def test_a_message_that_is_rejected_without_a_cause_is_not_repeated_whole():
+    def choose(asked):
+        return Failure(400, "odd") if str(asked.messages).count("plum") > 300 else "Hello."
+
+    async def main():
+        company = FREE + "retry: {attempts: 1}\n"
+        async with shop(base.with_pydantic_ai, choose, company=company) as (co, _):
+            await failure(co, "plum " * 600)
+            assert await co.request("support", "hi", conversation="kim") == "Hello."
+
+    asyncio.run(main())
+
+
 def limited_by_middleware(url):
     from langchain.agents import create_agent
     from langchain.agents.middleware import ModelCallLimitMiddleware

@@ -76,11 +76,15 @@ def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
     return Nak(reason, retry=error.kind != "too_long")
 
 
-def refusal_in(report: Report) -> Literal["declined", "too_long"] | None:
-    """Why the vendor would refuse the same text again, if it would."""
+def refusal_in(report: Report) -> Literal["declined", "too_long", "rejected"] | None:
+    """Why the vendor may refuse the same text again, if it has refused a request."""
+    if report.at_limit or not report.error:
+        return None
     match _classified(report).kind:
-        case "declined" | "too_long" as kind if not report.at_limit:
+        case "declined" | "too_long" as kind:
             return kind
+        case "rejected" if report.status:
+            return "rejected"
     return None
 
 

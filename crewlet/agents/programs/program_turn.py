@@ -295,7 +295,10 @@ class ProgramTurn:
 
 async def _keep_out_refused(session: AgentSession, result: Result) -> None:
     """A text that the vendor has refused would fail the conversation's later turns too."""
-    if isinstance(result, Reported) and (refusal := refusal_in(result.report)):
-        await session.log.refused(refusal)
-        if result.progress != "unanswered":  # the session has kept the text
-            await session.log.set_note(NOTE, "")
+    if not isinstance(result, Reported) or not (refusal := refusal_in(result.report)):
+        return
+    # After a call, the filter has already accepted the mail. What it has declined is unknown.
+    is_unknown = refusal == "declined" and result.progress == "working"
+    await session.log.refused("rejected" if is_unknown else refusal)
+    if refusal != "rejected" and result.progress != "unanswered":  # the session has kept the text
+        await session.log.set_note(NOTE, "")
