@@ -101,6 +101,27 @@ def test_a_claim_waits_for_a_question_of_an_earlier_turn(relay):
         assert on_main(shop) == {"a"}
 
 
+@pytest.mark.certifies(1941)
+@pytest.mark.parametrize("conversation", ["", "c"])
+def test_a_claim_after_a_reply_that_the_provider_refused_needs_a_yes(relay, conversation):
+    with embedded(SEATS) as shop:
+        shop.call("seat.pause", handle="lead")
+        task = relay.job(push("a"), relay.then("qa", says=REFUSAL), relay.then("lead", FINISH))
+        shop.call("send", handle="dev", text=task, conversation=conversation)
+        ended(shop, 3)
+        shop.call("seat.resume", handle="lead")
+        ended(shop, 5)
+        assert on_main(shop) == set()
+        (offer,) = offers(shop)
+        assert "the reply of qa" in offer["check"]
+        decide(shop, offer)
+        shop.wait(lambda: shop.call("events", type="work_checked")[-1]["verdict"] == "merged")
+        later = relay.job(push("b"), FINISH)
+        shop.call("send", handle="dev", text=later, conversation=conversation)
+        ended(shop, 6)
+        assert on_main(shop) == {"a", "b"}
+
+
 @pytest.mark.certifies(1942)
 def test_a_second_reply_opens_no_second_request_for_a_call(relay):
     with embedded(SEATS | {"dev": AUTO | {"approve": ["push"]}}) as shop:

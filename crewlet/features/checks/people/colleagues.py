@@ -5,6 +5,7 @@ The functions raise StoreUnavailable.
 
 from __future__ import annotations
 
+from crewlet.agents.log_state import LogState
 from crewlet.agents.origins import log_of_event, saved_origin
 from crewlet.features.a2a.channel import Channel
 from crewlet.features.a2a.store import ChannelStore
@@ -24,6 +25,20 @@ async def unsettled(host: Host, row: Landing) -> list[Channel]:
         if found := [one for one in asked if await _is_unsettled(host, row, one)]:
             return found
     return []
+
+
+async def missed(host: Host, row: Landing, log: LogState) -> Channel | None:
+    """Return a question whose reply got a turn since the row's last, which was then given up.
+
+    The model may never have read that reply: a text that the provider refuses is withheld."""
+    later = (turn for turn in log.earlier if turn.at > row.source.began)
+    ids = {id for turn in later for id in turn.event_ids if not log.was_answered(id)}
+    ids.difference_update(log.event_ids)
+    for channel in await _channels_of(host, row.seat) if ids else ():
+        reply = reply_id(channel.id)
+        if reply in ids and await host.ledger.has(row.seat, reply):  # else it is tried again
+            return channel
+    return None
 
 
 async def checkouts_of_task(host: Host, seat: str, task: str) -> set[str]:
