@@ -158,6 +158,19 @@ def test_work_that_a_colleague_asks_for_on_an_item_needs_a_yes(relay, closer):
 
 
 @pytest.mark.certifies(1943)
+def test_what_a_third_seat_adds_after_a_send_back_needs_a_yes(relay):
+    with embedded(SEATS | {"qa": AUTO | {"repo": "dev"}}) as shop:
+        file(shop, "lead", relay.job(ask("dev", relay.job(push("a"), says=relay.job(DONE)))))
+        ended(shop, 3)
+        back = relay.job(ask("qa", relay.job(push("b"), FINISH)))
+        decide(shop, *offers(shop), back)
+        ended(shop, 6)
+        assert on_main(shop) == set()
+        assert {offer["handle"] for offer in offers(shop)} == {"dev", "qa"}
+        assert "workspace_finish" not in relay.requests[back][0].tools
+
+
+@pytest.mark.certifies(1943)
 def test_such_work_goes_back_after_the_end_of_the_item_and_still_needs_a_yes(relay):
     with embedded(SEATS) as shop:
         help = relay.job(push("a"), relay.then("qa", push("b"), says=relay.job(DONE)))

@@ -8,9 +8,11 @@ from __future__ import annotations
 from crewlet.agents.log_state import LogState
 from crewlet.agents.origins import log_of_event, saved_origin
 from crewlet.features.a2a.channel import Channel
+from crewlet.features.a2a.events import request_id
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.checks.machine.row import Landing, Source
 from crewlet.features.feature import Host
+from crewlet.sources.native import TRACKER
 from crewlet.turns.inquiry import reply_id
 
 
@@ -46,6 +48,18 @@ async def checkouts_of_task(host: Host, seat: str, task: str) -> set[str]:
     source = Source(conversation=task)
     asked = [one for one in await _channels_of(host, seat) if await _is_about(host, one, source)]
     return {task, *(log_of_event(reply_id(one.id)) for one in asked)}
+
+
+async def is_for_item(host: Host, task: str) -> bool:
+    """Whether the task is a question that goes back to an item, also through other seats."""
+    channels = (stored.channel for stored in await ChannelStore(host.store).all())
+    questions = {log_of_event(request_id(one.id)): one for one in channels}
+    while question := questions.pop(task, None):
+        if question.work_item is not None:
+            return question.work_item.backend == TRACKER
+        origin = await saved_origin(host.store, question.asker, question.id)
+        task = origin.conversation if origin else ""
+    return False
 
 
 async def continues(host: Host, seat: str, cause: str, source: Source) -> bool:

@@ -5,16 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from crewlet.agents.origins import origin_of
 from crewlet.agents.turn_workspace import spec_of
 from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.verdict import NO_ITEM
+from crewlet.features.checks.people.colleagues import is_for_item
 from crewlet.features.checks.turn.claims import can_mend, has_checkout, note_claim
 from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import item_of
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import conversation_in
 from crewlet.turns.contract.tool import Tool, ToolResult
-from crewlet.turns.contract.turn import Turn
+from crewlet.turns.contract.turn import Turn, state_of
 
 FINISH: Final = Tool(
     name=sentences.FINISH,
@@ -32,7 +34,18 @@ FINISH: Final = Tool(
 def is_asked_on_item(turn: Turn) -> bool:
     """Whether the turn works on a colleague's question about an item. Only a yes merges that."""
     is_on_item = turn.work_item is not None and turn.work_item.backend == TRACKER
-    return is_on_item and bool(turn.delegation_chain) and not conversation_in(turn)
+    return _was_asked(turn) and (is_on_item or state_of(turn).helps_on_item)
+
+
+async def note_help(host: Host, turn: Turn) -> None:
+    """Help that is sent back has lost its item, as have its questions. Raises StoreUnavailable."""
+    if turn.work_item is None and _was_asked(turn) and can_mend(host.company(), turn.seat.handle):
+        task = (await origin_of(host.store, turn)).conversation
+        state_of(turn).helps_on_item = await is_for_item(host, task)
+
+
+def _was_asked(turn: Turn) -> bool:
+    return bool(turn.delegation_chain) and not conversation_in(turn)
 
 
 class Finishing:
