@@ -21,6 +21,7 @@ pytestmark = pytest.mark.certifies(1927)
         ("send", "remember: " + "x" * 501, "over 500"),
         ("send", "remember: this:\n```\nx\n```", "incomplete"),
         ("send", "remember: this.\n```\nx\n```", "kept without the code block"),
+        ("send", "remember:\n\ntabs", "no words"),
         ("send", "remember: tabs", ""),
         ("run.answer", "no: I remember that", ""),
         ("lesson.add", "remember: tabs", ""),

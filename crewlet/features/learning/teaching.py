@@ -89,7 +89,9 @@ def paragraphs_in(said: str) -> Iterator[Paragraph]:
             fault = f"a message teaches only its first {MAX_LINES}"
         elif len(text) > MAX_TEXT:
             fault = f"it has over {MAX_TEXT} characters"
-        elif end < 0 or not text or text[-1] in ":\uff1a":
+        elif not text:
+            fault = "no words of yours follow it in its paragraph"
+        elif end < 0 or text[-1] in ":\uff1a":
             fault = "it is incomplete without a code block or quotation, and those do not count"
         yield Paragraph(found["to"], text, fault, end >= 0 and bool(_BLOCK.match(said, end)))
 
