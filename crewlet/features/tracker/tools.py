@@ -39,9 +39,9 @@ class Get(OneItem, kw_only=True):
 
 class Find(ListItems, kw_only=True):
     order: Annotated[
-        Literal["priority", "newest", "changed"] | None,
-        Meta(description="Default: `changed` (latest first) for closed items, else `priority`."),
-    ] = None  # type: ignore[assignment]
+        Literal["auto", "priority", "newest", "changed"],
+        Meta(description="`auto` is `changed` (latest first) for closed items, else `priority`."),
+    ] = "auto"  # type: ignore[assignment]
 
 
 class WholeText(Struct, frozen=True):
@@ -52,9 +52,10 @@ class WholeText(Struct, frozen=True):
 
 async def find(access: Access, args: Find) -> Answer[Any]:
     """Closed items pile up, and a model often reads only the first page."""
-    is_closed = args.state in ("closed", "done", "dropped")
-    order = args.order or ("changed" if is_closed else "priority")
-    return await operations.list_items(access, replace(args, order=order))
+    if args.order == "auto":
+        is_closed = args.state in ("closed", "done", "dropped")
+        args = replace(args, order="changed" if is_closed else "priority")
+    return await operations.list_items(access, args)
 
 
 async def get(access: Access, args: Get) -> Answer[Any]:
