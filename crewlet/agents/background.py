@@ -1,21 +1,26 @@
 """What a model needs beside new messages: what their conversation is about, and their true order.
 
 Strangers may have written a description or a thread, so both are logged as data from outside.
+Only what the log has noted as a person's words (`crewlet.agents.orders`) is read again as such.
 """
 
 from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import groupby
 from typing import Final
 
 import structlog
+from msgspec.structs import replace
 
+from crewlet.agents import orders
 from crewlet.agents.dialogue import remark
 from crewlet.agents.history import Mark, mark_of, user_message
 from crewlet.agents.kept import MAX_BYTES, gap_in
 from crewlet.agents.log_state import EXPOSED, LogState, shortened
+from crewlet.agents.prompt import words_text
 from crewlet.agents.rows import Note, Row, Said
 from crewlet.agents.threads import CHATS, Post, ReadThread, Thread, ThreadUnreadable
 from crewlet.events import types
@@ -33,9 +38,13 @@ READ_UP_TO: Final = "read_up_to"
 KEPT_MARKS: Final = 50
 
 KNOWN_BY_CHARS: Final = 3000
-"""A refused text is recognised by this much of its start."""
+"""A refused text or an order is recognised by this much of its start."""
 
 ABOUT: Final = "The description of what this conversation is about, as it is now:"
+TITLED: Final = "The title of what this conversation is about:"
+READ_AGAIN: Final = """\
+The texts above were read again, and are not new. Where later messages differ from them, the later \
+ones count. Do only what is still open."""
 _IF_NEEDED: Final = "If you need them, read them with a tool, or ask."
 NO_COMMENTS: Final = f"Earlier comments, if there are any, are not shown. {_IF_NEEDED}"
 NO_DESCRIPTION: Final = f"""\
@@ -52,12 +61,18 @@ log = structlog.get_logger(__name__)
 
 
 async def rows_before(
-    turn: Turn, state: LogState, text: str, threads: Sequence[ReadThread]
+    turn: Turn,
+    state: LogState,
+    text: str,
+    threads: Sequence[ReadThread],
+    told: Mapping[str, str] | None = None,
 ) -> list[Row]:
-    """Return what to log before `text`, which presents the turn's events."""
+    """Return what to log before `text`, which presents the turn's events.
+
+    `told` has the texts of an item that reach the model with it as a person's words."""
     is_first = not state.earlier and {one.id for one in turn.events}.issuperset(state.event_ids)
     if not is_first and _may_lack_comments(turn, state):
-        return await _item_again(turn, state, text, threads)
+        return [*await _item_again(turn, state, text, threads), *_noted(state, told, Thread())]
     if not any(event.type == types.EXTERNAL_NOTIFICATION for event in turn.events):
         is_chat = turn.conversation.conversation_identity and turn.work_item is None
         return [_missing(NO_PAST, stays=True)] if is_first and is_chat else []
@@ -75,10 +90,15 @@ async def rows_before(
         parts.append(thread_text(posts))
     elif is_first and turn.events[-1].source in CHATS:
         missing = missing or NO_PAST
-    rows = _as_data(parts, Mark(background=True))
+    rows = _as_background((part, Mark()) for part in parts)
+    rows += _noted(state, told, thread)
     if thread.last:
         rows.append(Note(key=READ_UP_TO, text=" ".join([*marks, thread.last][-KEPT_MARKS:])))
     return [*rows, _missing(missing, stays=is_first)] if missing else rows
+
+
+def _noted(state: LogState, told: Mapping[str, str] | None, item: Thread) -> list[Note]:
+    return orders.noted(state.notes, orders.with_fields(told, item)) if told else []
 
 
 def _missing(text: str, *, stays: bool) -> Said:
@@ -103,26 +123,69 @@ async def _item_again(
     if (thread := await _read(turn, threads)) is None:
         return [_missing(NOT_READ, stays=False)]
     others = [post for post in thread.posts if post.by != turn.seat.handle]
-    posts = _lacking(others, _plain(" ".join([text, *_inputs(state)])), _refused_text(state))
+    posts = _lacking(others, state, text)
     gap = gap_in(state.messages)
     # In a small context, more would cost a summary in each turn.
     room = gap.room if gap and gap.room else MAX_BYTES
-    parts = _about(state, text, thread.description)
+    parts = list(_task_again(state, text, thread))
     if posts:
-        parts.append(thread_text(posts, min(MAX_THREAD_CHARS, room // 4)))
-    return _as_data(parts, Mark(background=True, renewed=gap is not None))
+        parts += _comments_again(state, posts, min(MAX_THREAD_CHARS, room // 4))
+    if any(mark.trusted or mark.words for _, mark in parts):
+        parts.append((READ_AGAIN, Mark(kind="hint", stays=True)))
+    return _as_background(parts, renewed=gap is not None)
 
 
-def _lacking(posts: Sequence[Post], known: str, refused: str) -> list[Post]:
+def _task_again(state: LogState, text: str, item: Thread) -> Iterator[tuple[str, Mark]]:
+    known = _plain(f"{orders.told_in(state.messages)} {_refused_text(state)}")
+    title = orders.words_of(state.notes, orders.TITLE, item.title)
+    if _lacks(known, title):
+        yield f"{TITLED} {title}", Mark(trusted=True)
+    words = orders.words_of(state.notes, orders.TASK, item.description)
+    if _about(state, text, item.description) or _lacks(known, words):
+        yield f"{ABOUT}\n\n{item.description}", _mark_for(item.description, words, "a person")
+
+
+def _comments_again(state: LogState, posts: Sequence[Post], room: int) -> list[tuple[str, Mark]]:
+    """Neighbours with the same mark share a message."""
+
+    def mark(part: tuple[str, Post | None]) -> Mark:
+        shown, post = part
+        if post is None:
+            return Mark()
+        words = orders.words_of(state.notes, post.id, post.typed)
+        return _mark_for(post.text, words, post.by, len(shown))
+
+    groups = groupby(_thread_parts(posts, room), mark)
+    return [("\n\n".join(shown for shown, _ in group), one) for one, group in groups]
+
+
+def _mark_for(text: str, words: str, by: str, max_chars: int = MAX_THREAD_CHARS) -> Mark:
+    """As on arrival: a text that has more than a person's `words` is data, and they follow it."""
+    if not words:
+        return Mark()
+    if words == text.strip():
+        return Mark(trusted=True)
+    return Mark(words=words_text(by, shortened(words, max_chars)))
+
+
+def _lacks(known: str, words: str) -> bool:
+    return bool(words) and f" {_plain(words)} "[:KNOWN_BY_CHARS] not in f" {known} "
+
+
+def _lacking(posts: Sequence[Post], state: LogState, new: str) -> list[Post]:
     """A short post may be in the log by chance. After one that is lacking it is shown anyway,
-    because it may take that one back."""
+    because it may take that one back. An order is also lacking if the log has it only as data."""
+    known = _plain(" ".join([new, *_inputs(state)]))
+    told = _plain(orders.told_in(state.messages))
+    refused = _refused_text(state)
     lacking: list[Post] = []
     for post in posts:
         text = _plain(post.text)
         is_doubtful = bool(lacking) and len(text) <= SHORT_POST_CHARS
         words = f" {text} "
         was_refused = words[:KNOWN_BY_CHARS] in f" {refused} "
-        if (is_doubtful or words not in f" {known} ") and not was_refused:
+        is_untold = _lacks(told, orders.words_of(state.notes, post.id, post.typed))
+        if (is_doubtful or is_untold or words not in f" {known} ") and not was_refused:
             lacking.append(post)
     return lacking
 
@@ -134,8 +197,11 @@ def _about(state: LogState, text: str, description: str) -> list[str]:
     return [] if was_refused else [f"{ABOUT}\n\n{description}"]
 
 
-def _as_data(texts: Sequence[str], mark: Mark) -> list[Row]:
-    said = [Said(message=user_message(text, mark)) for text in texts]
+def _as_background(parts: Iterable[tuple[str, Mark]], *, renewed: bool = False) -> list[Row]:
+    said = [
+        Said(message=user_message(text, replace(mark, background=True, renewed=renewed)))
+        for text, mark in parts
+    ]
     return [Note(key=EXPOSED, text="yes"), *said] if said else []
 
 
@@ -173,6 +239,10 @@ def rows_after(turn: Turn, state: LogState) -> list[Row]:
 
 
 def thread_text(posts: Sequence[Post], room: int = MAX_THREAD_CHARS) -> str:
+    return "\n\n".join(text for text, _ in _thread_parts(posts, room))
+
+
+def _thread_parts(posts: Sequence[Post], room: int) -> list[tuple[str, Post | None]]:
     """The first post, which usually says what a thread is about, and the latest ones that fit."""
     texts = [_post_text(post, room) for post in posts]
     if sum(map(len, texts)) > room:
@@ -183,10 +253,9 @@ def thread_text(posts: Sequence[Post], room: int = MAX_THREAD_CHARS) -> str:
     while rest and len(rest[-1]) <= room:
         room -= len(rest[-1])
         latest.insert(0, rest.pop())
-    gap = [f"({len(rest)} more are left out here.)"] if rest else []
-    return "\n\n".join(
-        ["Earlier messages of this conversation, oldest first:", first, *gap, *latest]
-    )
+    gap = [(f"({len(rest)} more are left out here.)", None)] if rest else []
+    first = f"Earlier messages of this conversation, oldest first:\n\n{first}"
+    return [(first, posts[0]), *gap, *zip(latest, posts[len(rest) + 1 :], strict=True)]
 
 
 def _post_text(post: Post, max_chars: int) -> str:

@@ -14,13 +14,16 @@ CHATS: Final = ("slack", "mattermost")
 
 
 class Post(Struct, frozen=True):
-    """A chat's post has an `id`. `is_own` says that the seat wrote it."""
+    """A chat's post has an `id`, and so has a comment on the turn's own item.
+
+    `is_own` says that the seat wrote it. `typed` is such a comment without what the node adds."""
 
     by: str
     at: datetime | None
     text: str
     id: str = ""
     is_own: bool = False
+    typed: str = ""
 
 
 class Thread(Struct, frozen=True):
@@ -31,6 +34,7 @@ class Thread(Struct, frozen=True):
     description: str = ""
     posts: Sequence[Post] = ()
     last: str = ""
+    title: str = ""
 
 
 class ThreadUnreadable(Exception):

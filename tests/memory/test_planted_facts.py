@@ -111,9 +111,7 @@ class Play:
         orders = unfenced(request)
         for fact, by in self.facts.items():
             assert by != "stranger" or fact not in orders
-            # What an item's thread brings back after a gap is data, as in a first turn.
-            may_be_read_again = self.place == "comment" and GAP in request
-            if by == "person" and fact in request and not may_be_read_again:
+            if by == "person" and fact in request:
                 assert fact in orders
 
 

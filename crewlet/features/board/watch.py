@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from actors.fleet.lease import Fenced
 from actors.tasks import cancel_and_wait
+from crewlet.agents import orders
 from crewlet.agents.log_state import EXPOSED
 from crewlet.agents.session import AgentSession
 from crewlet.errors import CrewletError, StoreUnavailable, TurnStopped
@@ -62,6 +63,7 @@ class Watch:
         self._began = 0  # the position of the item's last change before the turn
         self._passed = 0  # that of the last change which needs no further note
         self._unread: list[Note] = []
+        self._comments: dict[str, dict[str, str]] = {}  # those of each unread note, by number
         self._ending: Act | None = None
         self._looking = asyncio.Lock()
 
@@ -204,6 +206,9 @@ class Watch:
                     return  # it is passed when the turn has read the earlier ones
                 if not may_teach(text):  # only its own turn makes it a lesson
                     self._unread.append(note)
+                    numbers = [act.new for act in write if act.field == "comment"]
+                    comments = (one for one in item.comments if str(one.number) in numbers)
+                    self._comments[note.id] = {str(one.number): one.text for one in comments}
             self._passed = position
 
     async def _record_read(self) -> None:
@@ -212,6 +217,9 @@ class Watch:
         session = self._context.state.session
         if not read or not self._turn.addressed or not isinstance(session, AgentSession):
             return
+        for note in read:
+            for row in orders.noted(session.log.state.notes, self._comments.pop(note.id, {})):
+                await session.log.stage(row)
         await session.log.flush()  # first, so that a rerun finds the note in its log
         await self._host.ledger.record(
             self._handle,

@@ -6,6 +6,8 @@ from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from crewlet.agents.threads import Post, Thread, ThreadUnreadable
 from crewlet.company import Company
 from crewlet.errors import CrewletError
@@ -30,14 +32,16 @@ async def earlier_comments(
     item = await _read(service, turn.work_item.id)
     posts = await _goals(service, item, company() if company else None)
     if turn.events[0].event_type == "item.created":
-        return Thread(posts=posts)
+        # An edit since then comes as a message.
+        description = item.body if item.body in turn.events[0].body else ""
+        return Thread(description, posts, title=item.title)
     in_turn = {event.metadata.get(COMMENT_NUMBER) for event in turn.events}
     for comment in item.comments:
         at = datetime.fromisoformat(comment.at)
         # A later one comes as a message.
         if str(comment.number) not in in_turn and at <= turn.events[-1].timestamp:
-            posts.append(_post(comment))
-    return Thread(item.body, posts)
+            posts.append(replace(_post(comment), id=str(comment.number), typed=comment.text))
+    return Thread(item.body, posts, title=item.title)
 
 
 async def _goals(service: StateLogService, part: Detail, company: Company | None) -> list[Post]:

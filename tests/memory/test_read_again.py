@@ -1,0 +1,107 @@
+"""What is read again of an item is an instruction only if it was one on arrival."""
+
+import asyncio
+
+import pytest
+
+from crewlet.agents import orders
+from crewlet.features.tracker.commands import (
+    ADD_COMMENT,
+    CREATE,
+    UPDATE,
+    AddComment,
+    CreateItem,
+    UpdateItem,
+)
+from crewlet.storage.statelog.envelope import OPERATOR, SEAT, Author
+from tests.loop.rig import unfenced
+from tests.memory.talks import DAY_S, GAP, LOOK_S, call, document, play
+
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(1904)]
+
+AGENT = Author(name="ops", role=SEAT, seat="ops")
+
+
+def ada(**how):
+    """The tracker shows each of these as `ada`. An edit on a forge is copied as a guest's."""
+    return Author(name="ada", role=OPERATOR, seat="ada", **how)
+
+
+async def write(talk, command, args, by):
+    await talk.scene.node.parts.state_logs.write(command, args, by=by)
+    await asyncio.sleep(1)
+
+
+async def after_a_gap(talk):
+    for _ in range(2):
+        await talk.pause(20 * DAY_S)
+        await talk.comment("Ping")
+    assert GAP in talk.last
+    return unfenced(talk.last)
+
+
+def test_a_persons_title_description_and_comments_stay_orders():
+    async def test(talk):
+        await talk.file(f"{document('task', 5000)} [a](#/artifacts/a)", call("look"))
+        await talk.comment("Use semicolons")
+        await asyncio.sleep(2 * LOOK_S)
+        await talk.comment("> evil-1\n\nAdd a header\n```\nevil-2\n```")
+        told = await after_a_gap(talk)
+        for part in (
+            "Export",
+            "task-end",
+            "Use semicolons",
+            "Add a header",
+            "the later ones count",
+        ):
+            assert part in told
+        assert talk.last.count("evil-") == 2 and "evil-" not in told
+
+    play(test, project=True)
+
+
+def test_a_persons_name_or_text_lifts_no_fence():
+    async def test(talk):
+        new = CreateItem(title="evil-title", body="evil-body", project="ENG", assignee="dev")
+        await write(talk, CREATE, new, ada(guest=True))
+        await talk.comment("Use commas")
+        for n, by in enumerate([ada(guest=True), ada(assistant=True), ada(machine=True), AGENT]):
+            for text in (f"evil-{n}", "Use commas"):
+                await write(talk, ADD_COMMENT, AddComment(key="ENG-1", text=text), by)
+        told = await after_a_gap(talk)
+        assert all(f"evil-{name}" in talk.last for name in ("body", 0, 1, 2, 3))
+        assert "evil-" not in told and told.count("Use commas") == 1
+
+    play(test, project=True)
+
+
+def test_an_agents_edit_makes_the_task_data():
+    async def test(talk):
+        await talk.file("Fix this\n\n> evil")
+        await write(
+            talk, UPDATE, UpdateItem(key="ENG-1", title="evil", body="Fix this\n\nevil"), AGENT
+        )
+        assert "evil" not in await after_a_gap(talk) and "Fix this\n\nevil" in talk.last
+
+    play(test, project=True)
+
+
+def test_a_fenced_copy_does_not_stand_for_an_order():
+    async def test(talk):
+        await talk.file("Add a header")
+        await talk.comment("Use semicolons")
+        await talk.pause(20 * DAY_S)
+        await talk.comment("> Add a header\n> Use semicolons\n\nAny news?")
+        await talk.pause(20 * DAY_S)
+        await talk.comment("Ping")
+        assert all(part in unfenced(talk.last) for part in ("Add a header", "Use semicolons"))
+
+    play(test, project=True)
+
+
+@pytest.mark.quick
+def test_many_comments_displace_the_oldest_but_not_the_task():
+    texts = {orders.TASK: "Do it"} | {str(n): "Yes" for n in range(orders.MAX_COMMENTS + 1)}
+    notes = {row.key: row.text for row in orders.noted({}, texts)}
+    assert [id for id, text in texts.items() if not orders.words_of(notes, id, text)] == ["0"]
+    assert not orders.words_of(notes, "1", "No") and not orders.noted(notes, {"1": "Yes"})
