@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from crewlet.agents import refusals
 from crewlet.agents.dialogue import own_answer, remark, said_in
-from crewlet.agents.history import Mark, mark_of, remarked, user_message
+from crewlet.agents.history import Mark, mark_of, progress_in, remarked, user_message
 from crewlet.agents.kept import MAX_BYTES, kept_of
 from crewlet.agents.log_state import (
     CACHED_FOR,
@@ -31,9 +31,10 @@ from crewlet.agents.log_state import (
     without_images,
     writes_text,
 )
-from crewlet.agents.rows import SYSTEM, Message, Start, TurnSummary
+from crewlet.agents.rows import SYSTEM, Message, Replaced, Start, TurnSummary
 
 LEFT_OUT: Final = "(arguments left out)"
+NO_SUMMARY: Final = "The summary of earlier work has expired."
 UNFINISHED: Final = "That turn did not finish. Go on with it only if a later message calls for it."
 
 
@@ -62,6 +63,24 @@ def next_start(
     listed = earlier[:-1] if is_whole else earlier
     writes = _writes([one for one in listed if one.at >= since], kept)
     return replace(row, previous=(*kept, *writes, *last), whole=len(earlier))
+
+
+def expiry(state: LogState, now: datetime, retention: timedelta) -> Replaced | None:
+    """Return the row that drops what has expired while a turn waited, if anything has."""
+    if (start := state.start) is None or state.end is not None or not state.event_ids:
+        return None
+    since = min(now - retention, start.at)
+    dates = (mark_of(one).said_at for one in state.messages)
+    ends = [count for count, at in enumerate(dates, 1) if at and at < since]
+    if not ends:
+        return None
+    old = state.messages[: max(state.turn_index, *ends)]
+    kept = kept_of(said_in(old), MAX_BYTES, since)
+    own = old[state.turn_index :]
+    if any(mark_of(one).kind == "summary" for one in own):  # it has expired with its oldest text
+        mark = Mark(kind="summary", progress=progress_in(own), said_at=start.at)
+        kept.insert(0, user_message(f"{NO_SUMMARY}\n{writes_text(state.writes.values())}", mark))
+    return Replaced(count=len(old), messages=tuple(kept))
 
 
 def said_in_turn(state: LogState) -> list[Message]:
