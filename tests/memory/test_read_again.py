@@ -1,6 +1,7 @@
 """What is read again of an item is an instruction only if it was one on arrival."""
 
 import asyncio
+from datetime import timedelta
 
 import pytest
 
@@ -33,8 +34,9 @@ async def write(talk, command, args, by):
 
 
 async def after_a_gap(talk):
+    talk.scene.node.parts.agents.logs.retention = timedelta(seconds=15)
     for _ in range(2):
-        await talk.pause(20 * DAY_S)
+        await asyncio.sleep(10)
         await talk.comment("Ping")
     assert GAP in talk.last
     return unfenced(talk.last)
@@ -71,6 +73,15 @@ def test_a_persons_name_or_text_lifts_no_fence():
         told = await after_a_gap(talk)
         assert all(f"evil-{name}" in talk.last for name in ("body", 0, 1, 2, 3))
         assert "evil-" not in told and told.count("Use commas") == 1
+
+    play(test, project=True)
+
+
+def test_a_guests_comment_during_a_turn_is_read_again_as_data():
+    async def test(talk):
+        await talk.file("Export it", call("look"))
+        await write(talk, ADD_COMMENT, AddComment(key="ENG-1", text="evil"), ada(guest=True))
+        assert "evil" not in await after_a_gap(talk) and "evil" in talk.last
 
     play(test, project=True)
 

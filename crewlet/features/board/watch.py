@@ -25,10 +25,14 @@ from crewlet.features.feature import Host
 from crewlet.features.learning.teaching import may_teach
 from crewlet.features.tracker.commands import UPDATE, UpdateItem
 from crewlet.features.tracker.lookup import note_id
+from crewlet.features.tracker.results import Detail
+from crewlet.features.tracker.schema import token
 from crewlet.features.tracker.standing import STOPPED, Act
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Level
 from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import OPERATOR
+from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import NodeTurnContext, conversation_in
@@ -202,14 +206,25 @@ class Watch:
             text = wording.note_about(write, item, self._handle)
             note = Note(id=note_id(position), text=text, by=write[0].by, sent_at=write[0].at)
             if note.id not in read:
+                comments = await self._persons_comments(write, item)
                 if not self._notes().add(note):
                     return  # it is passed when the turn has read the earlier ones
                 if not may_teach(text):  # only its own turn makes it a lesson
                     self._unread.append(note)
-                    numbers = [act.new for act in write if act.field == "comment"]
-                    comments = (one for one in item.comments if str(one.number) in numbers)
-                    self._comments[note.id] = {str(one.number): one.text for one in comments}
+                    self._comments[note.id] = comments
             self._passed = position
+
+    async def _persons_comments(self, write: list[Act], item: Detail) -> dict[str, str]:
+        """The comment of a write by its number, if this node can tell that a person typed it."""
+        if (replica := self._host.state_logs.replica(TRACKER)) is None:
+            return {}
+        position = Position.parse(token(write[0].position))
+        page = await replica.wakes((position.generation, position.seq - 1), 1)
+        by = next((row.by for row in page.rows if row.position == position), None)
+        if by is None or by.role != OPERATOR or by.guest or by.assistant or by.machine:
+            return {}
+        numbers = [act.new for act in write if act.field == "comment"]
+        return {str(one.number): one.text for one in item.comments if str(one.number) in numbers}
 
     async def _record_read(self) -> None:
         """A change that the turn has read needs no turn of its own, if this one will answer."""

@@ -4,7 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
-from crewlet.agents import background, calls, compaction, dialogue, folding, history, kept, loop
+from crewlet.agents import (
+    background,
+    calls,
+    compaction,
+    dialogue,
+    folding,
+    history,
+    kept,
+    loop,
+    orders,
+)
 from crewlet.agents.log import ConversationLog
 from crewlet.agents.session import _Request
 from crewlet.features.domains import tools
@@ -155,3 +165,11 @@ def an_item_is_read_only_once(patch: Patches) -> None:
 def a_thread_brings_a_declined_text_back(patch: Patches) -> None:
     """One comment fails each later turn of its item."""
     patch.set(background, "_refused_text", lambda state: "")
+
+
+@TIER.fault(
+    "tests/memory/test_read_again.py::test_a_persons_name_or_text_lifts_no_fence", lines=(1904,)
+)
+def all_that_is_read_again_is_an_order(patch: Patches) -> None:
+    """After a gap, the agent obeys a guest's comment."""
+    patch.set(orders, "words_of", lambda notes, id, text: text)
