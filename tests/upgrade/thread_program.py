@@ -24,7 +24,7 @@ async def main():
     state = LogState()
     for position, row in enumerate(msgspec.json.decode(sys.stdin.read(), type=list[Row])):
         state.apply(position, row)
-    event = SimpleNamespace(type="external_notification", source="slack", description="")
+    event = SimpleNamespace(id="e", type="external_notification", source="slack", description="")
     turn = SimpleNamespace(events=[event], work_item=None)
     print(msgspec.json.encode(await rows_before(turn, state, "", [read_thread])).decode())
 
