@@ -73,7 +73,8 @@ class Company(Talk):
             ours = [one for one in events if one.value("agent_role", str, "") == "dev"]
             return ours[count - 1 :]
 
-        return (await until(turn, within_s))[0]
+        # Each look reads all earlier turns.
+        return (await until(turn, within_s, poll_s=min(0.02 * count, 1)))[0]
 
     async def held(self, within_s=60):
         """Wait until dev is held, and return what `crewlet why` says."""
@@ -87,10 +88,10 @@ class Company(Talk):
         return [(one["cost_usd"], one["input_tokens"]) for one in spends]
 
 
-async def until(found, within_s=60):
+async def until(found, within_s=60, poll_s=0.02):
     async with asyncio.timeout(within_s):
         while not (value := await found()):
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(poll_s)
     return value
 
 
