@@ -12,6 +12,9 @@ Kind: TypeAlias = Literal["blocked", "declined", "limit"]
 
 CUT: Final = "the model's answer was cut off at its length limit; raise the agent's `max_tokens`"
 
+LABEL_TOKENS: Final = 5
+"""A limit up to this leaves no room for a sentence, so its purpose is to cut."""
+
 _CUT: Final = ("length", "max_tokens")
 _DECLINED: Final = ("content_filter", "refusal", "safety")
 
@@ -29,14 +32,22 @@ def is_whole(finish_reason: str | None) -> bool:
     return finish_reason not in (*_CUT, *_DECLINED)
 
 
-def check_answer(output: object, finish_reason: str | None, *, may_be_empty: bool) -> None:
-    """Raise NoAnswer for a last answer that a framework has let pass although it is none."""
-    if finish_reason in _CUT:
+def check_answer(
+    output: object, finish_reason: str | None, *, may_be_empty: bool, limit: int | None = None
+) -> None:
+    """Raise NoAnswer for a last answer that a framework has let pass although it is none.
+
+    `limit` is the request's `max_tokens`."""
+    if finish_reason in _CUT and not _is_label(output, limit):
         raise NoAnswer("limit", CUT)
     if finish_reason in _DECLINED:
         raise NoAnswer("declined", f"the model declined to answer: {finish_reason}")
     if isinstance(output, str) and not output.strip() and not may_be_empty:
         raise NoAnswer("limit", "the model said nothing")
+
+
+def _is_label(output: object, limit: int | None) -> bool:
+    return limit is not None and limit <= LABEL_TOKENS and len(str(output).split()) == 1
 
 
 def by_class(error: Exception, kinds: Mapping[str, Kind | None]) -> NoAnswer | None:

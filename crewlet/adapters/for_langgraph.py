@@ -73,8 +73,9 @@ class LangGraph(Adapter):
                         await _log(run, one)
                         answer = answer if isinstance(one, lc.HumanMessage) else str(one.text)
                 run.raise_if_halted()
-        if state.get("structured_response") is None and answer in reporter.finish_reasons:
-            check_answer(answer, reporter.finish_reasons[answer], may_be_empty=run.may_be_silent)
+        if state.get("structured_response") is None and answer in reporter.finishes:
+            reason, limit = reporter.finishes[answer]
+            check_answer(answer, reason, may_be_empty=run.may_be_silent, limit=limit)
         return state.get("structured_response", answer)
 
     def ending_of(self, error: Exception) -> NoAnswer | None:
@@ -102,8 +103,10 @@ class _Reporter(BaseCallbackHandler):
     def __init__(self, run: FrameworkRun) -> None:
         self._run = run
         self._loop = asyncio.get_running_loop()
-        self.finish_reasons: dict[str, str] = {}
-        """By the text of each answer without calls, which a graph may copy to a new message."""
+        self._limits: dict[object, int | None] = {}
+        self.finishes: dict[str, tuple[str, int | None]] = {}
+        """The finish reason and the limit of each answer without calls. The key is its text,
+        which a graph may copy to a new message."""
 
     def on_chat_model_start(
         self, serialized: Any, messages: Any, *, run_id: Any, metadata: Any = None, **more: Any
@@ -113,6 +116,7 @@ class _Reporter(BaseCallbackHandler):
         sent = [*((one.content, getattr(one, "tool_calls", "")) for one in messages[0]), params]
         model = about.get("ls_model_name") or ""
         limit = about.get("ls_max_tokens")
+        self._limits[run_id] = limit
         _from_thread(self._loop, self._run.before_request(run_id, model, sent, limit))
 
     def on_llm_end(self, response: Any, *, run_id: Any, **_: Any) -> None:
@@ -126,7 +130,7 @@ class _Reporter(BaseCallbackHandler):
         )
         calls = bool(getattr(answer, "tool_calls", ()))
         if answer is not None and not calls:
-            self.finish_reasons[str(answer.text)] = _finish_reason(answer)
+            self.finishes[str(answer.text)] = (_finish_reason(answer), self._limits.get(run_id))
         _from_thread(
             self._loop, self._run.meter.end(run_id, usage, calls=calls, written=_text_of(response))
         )

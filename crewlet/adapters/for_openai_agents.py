@@ -87,11 +87,14 @@ class OpenAiAgents(Adapter):
             reason = "a tool of the agent has `needs_approval`, which a seat cannot resume"
             raise SeatBlocked(reason, fix="put the tool on a tool server, under `approve`")
         await _log_results(run, result.to_input_list())
-        if reporter.finish_reason != "tool_calls":  # else the output is a tool's result
+        output = result.final_output
+        # A tool's result is whole, and so is an answer that the SDK could parse.
+        if reporter.finish_reason != "tool_calls" and isinstance(output, str):
+            may_be_empty = run.may_be_silent or reporter.has_hosted_call
             check_answer(
-                result.final_output, reporter.finish_reason, may_be_empty=run.may_be_silent
+                output, reporter.finish_reason, may_be_empty=may_be_empty, limit=reporter.limit
             )
-        return result.final_output
+        return output
 
     def ending_of(self, error: Exception) -> NoAnswer | None:
         # Only the text tells a provider's failure from an answer that the SDK cannot use.
@@ -126,6 +129,8 @@ class _Reporter(RunHooks[Any]):
         self._config = config
         self._acting: Any = None
         self.finish_reason = ""
+        self.limit: int | None = None
+        self.has_hosted_call = False
 
     async def on_agent_start(self, context: Any, agent: Any) -> None:
         self._acting = agent
@@ -141,9 +146,6 @@ class _Reporter(RunHooks[Any]):
             sent = own(data)
         return await sent if inspect.isawaitable(sent) else sent
 
-    def _limit(self, agent: Any) -> Any:
-        return agent.model_settings.resolve(self._config.model_settings).max_tokens
-
     async def on_llm_start(
         self, context: Any, agent: Any, system_prompt: str | None, input_items: list[Any]
     ) -> None:
@@ -151,7 +153,8 @@ class _Reporter(RunHooks[Any]):
         name = _model_name(self._config, agent)
         tools = [(one.description, one.params_json_schema) for one in _functions(agent)]
         sent = [system_prompt, *input_items, *tools]
-        await self._run.before_request(self, name, sent, self._limit(agent))
+        self.limit = agent.model_settings.resolve(self._config.model_settings).max_tokens
+        await self._run.before_request(self, name, sent, self.limit)
 
     async def on_llm_end(self, context: Any, agent: Any, response: Any) -> None:
         used = response.usage
@@ -166,12 +169,20 @@ class _Reporter(RunHooks[Any]):
         text = "".join(ItemHelpers.extract_text(one) or "" for one in output)
         written = text + "".join(call.arguments for call in calls)
         await self._run.meter.end(self, usage, calls=bool(calls), written=written)
-        # The SDK drops the finish reason of a chat completion. Some providers count reasoning
-        # beyond the limit, so a higher count proves nothing.
-        is_cut = used.output_tokens == self._limit(agent)
+        kinds = {one.type for one in output} - {"function_call"}
+        self.has_hosted_call |= any(kind.endswith("_call") for kind in kinds)
+        is_cut = _is_cut(response, self.limit)
         self.finish_reason = "tool_calls" if calls else "length" if is_cut else "stop"
         if is_whole(self.finish_reason):
             await self._run.answered(text, calls, response.to_input_items())
+
+
+def _is_cut(response: Any, limit: int | None) -> bool:
+    if response.response_id:  # only the Responses API gives one
+        return any(getattr(one, "status", "") == "incomplete" for one in response.output)
+    # The SDK drops the finish reason of a chat completion. Some providers count reasoning
+    # beyond the limit, so a higher count proves nothing.
+    return bool(response.usage.output_tokens == limit)
 
 
 def _functions(agent: Any) -> list[Any]:

@@ -65,7 +65,9 @@ class PydanticAi(Adapter):
             if (usage := reporter.usage) is not None:
                 run.meter.add_rest(run.meter.model, usage.input_tokens, usage.output_tokens)
         await _log_results(run, result.all_messages())
-        check_answer(result.output, result.response.finish_reason, may_be_empty=True)
+        check_answer(
+            result.output, result.response.finish_reason, may_be_empty=True, limit=reporter.limit
+        )
         return result.output
 
     def ending_of(self, error: Exception) -> NoAnswer | None:
@@ -76,6 +78,7 @@ class _Reporter(AbstractCapability[Any]):
     def __init__(self, run: FrameworkRun) -> None:
         self._run = run
         self.usage: Any = None
+        self.limit: int | None = None
 
     async def prepare_model_request(self, ctx: Any, request_context: Any) -> Any:
         self.usage = ctx.usage
@@ -84,7 +87,8 @@ class _Reporter(AbstractCapability[Any]):
         settings = {**(model.settings or {}), **(request_context.model_settings or {})}
         sent = [*(one.parts for one in request_context.messages)]
         sent.append(request_context.model_request_parameters)
-        await self._run.before_request(_KEY, model.model_name, sent, settings.get("max_tokens"))
+        self.limit = settings.get("max_tokens")
+        await self._run.before_request(_KEY, model.model_name, sent, self.limit)
         return request_context
 
     async def after_model_request(self, ctx: Any, *, request_context: Any, response: Any) -> Any:

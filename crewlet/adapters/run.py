@@ -41,6 +41,9 @@ INTERRUPTED: Final = (
 )
 NOT_YET: Final = "Not called yet: the turn waits."
 
+HANDOFF: Final = "transfer_to_"
+"""Frameworks begin the name of a handoff's tool with this."""
+
 
 class Waits(Exception):
     """A call waits for a person."""
@@ -75,7 +78,6 @@ class FrameworkRun:
         self.tools = [_fitted(tool) for tool in briefing.tools]
         self.meter = Meter(turn, phase)
         self.inner_calls = InnerCalls(session.log)
-        self.may_be_silent = briefing.posts
         self.halt: Exception | None = None
         self.calling = asyncio.Lock()
         self._framework = framework
@@ -89,6 +91,17 @@ class FrameworkRun:
         posted = prompt.POSTED_WITHOUT_TOOLS if self._briefing.posts else ""
         how = "\n".join(filter(None, (HOW, posted, instructions_of(self.tools))))
         return prompt.system_text(self.turn, "", (), how)
+
+    @property
+    def may_be_silent(self) -> bool:
+        """Tools may have done the work. Only those of the seat say whether they write."""
+        if self._briefing.posts or self.session.wrote:
+            return True
+        logged = self._log.messages[self._log.turn_index :]
+        failed = {one.get("tool_call_id") for one in logged if one.get(MARK, {}).get("failed")}
+        called = {call.name for one in logged for call in calls_of(one) if call.id not in failed}
+        own = (called | self.inner_calls.tools) - {READ_MORE.name, *self.session.tool_names}
+        return any(not name.startswith(HANDOFF) for name in own)
 
     async def resume(self) -> None:
         """Finish the calls that an earlier attempt left open. Raises Waits."""

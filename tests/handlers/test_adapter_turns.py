@@ -73,6 +73,14 @@ def test_what_counts_as_an_answer(output, finish, may_be_empty, kind):
     assert found == kind
 
 
+@pytest.mark.certifies(2024)
+@pytest.mark.parametrize(("output", "limit"), [("spam", 6), ("It is", 5), ("", 1)])
+def test_only_one_word_under_a_tiny_limit_may_be_cut(output, limit):
+    check_answer("spam", "length", may_be_empty=False, limit=5)
+    with pytest.raises(NoAnswer):
+        check_answer(output, "length", may_be_empty=True, limit=limit)
+
+
 @pytest.mark.certifies(2025)
 @pytest.mark.parametrize("same_turn", [True, False])
 def test_inner_calls_are_told_once_and_only_to_their_turn(same_turn):
