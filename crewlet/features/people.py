@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal, Protocol, TypeAlias, get_args
+from typing import Final, Literal, Protocol, TypeAlias, get_args, runtime_checkable
 
 from msgspec import Struct
 
@@ -73,6 +73,7 @@ class Teammate(Struct, frozen=True, kw_only=True):
     email: str = ""
 
 
+@runtime_checkable
 class People(Protocol):
     """The methods raise Refused with the exit code 1 if this node cannot tell."""
 

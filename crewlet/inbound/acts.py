@@ -38,6 +38,7 @@ class Act(Struct, frozen=True, kw_only=True):
     wrote, else empty: an edit or a deletion may show the words of another user.
     `operator` is the name of an operator without a seat who acted in the tracker or the pages.
     `failed_ci`: a push of `agent` has failed CI, which wakes that agent.
+    `namesake_of` is the agent whose handle is the login of `person`.
     """
 
     id: str
@@ -48,6 +49,7 @@ class Act(Struct, frozen=True, kw_only=True):
     said: str = ""
     operator: str = ""
     failed_ci: bool = False
+    namesake_of: str = ""
 
 
 def act_of(event: Event, company: Company, *, if_said: bool = False) -> Act | None:
@@ -103,6 +105,7 @@ def _native_act(found: Notification, seat: SeatLike | None) -> Act:
         is_talk=not (found.metadata.get("progress") is True or unblocked),
         said=_said(found),
         operator=found.sender.removeprefix("operator:") if has_no_seat else "",
+        namesake_of=str(found.metadata.get(native.NAMESAKE_OF, "")),
     )
 
 

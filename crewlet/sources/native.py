@@ -32,6 +32,10 @@ FROM_OUTSIDER: Final = "from_outsider"
 BY_MACHINE: Final = "by_machine"
 """In an event's metadata: a machine, an assistant or a guest wrote it, so it teaches nothing."""
 
+NAMESAKE_OF: Final = "namesake_of"
+"""In an event's metadata: the agent whose handle is the author's login. Such a login may be in
+that agent's hands, so its comment never merges that agent's work."""
+
 ASK_PERSON: Final = "tool:ask_person"
 """The author's name in the record of that tool's question. Readers see only the author's seat."""
 

@@ -114,6 +114,8 @@ class _Comment:
             return False
         if effect == "answer" or not (is_only or post.run_id):
             effect = "words"  # no other request has taken it, or it may mean two branches
+        if effect == "yes" and self._act.namesake_of == row.seat:
+            effect = "words"
         is_agents = self._host.is_agent_or_program(self._keeper.seat)
         if row.seat == self._keeper.seat:
             effect = await self._given(row) or await self._apply(row, post, effect, answers=answers)

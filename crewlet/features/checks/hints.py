@@ -7,6 +7,9 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final
 
+from msgspec.structs import replace
+
+from actors.admin import Refused
 from actors.delivery import MAX_BATCH
 from crewlet import topics
 from crewlet.broker.queue.decode import conversation_identity
@@ -20,6 +23,7 @@ from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.people.threads import Record, is_nodes, thread_of
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
+from crewlet.features.people import People
 from crewlet.features.tracker.queries import start_of
 from crewlet.features.tracker.results import Detail
 from crewlet.sources.native import TRACKER
@@ -34,9 +38,28 @@ async def hints_on(
 ) -> tuple[list[Hint], Record]:
     """`approvers` are their names where the hint is read. Raises as the methods of `Holds`."""
     record = await Holds(host, row.seat, exact=False).record(key)
+    thread = await thread_of(host, row, record)
     if approvers is None:
         approvers = host.disabled.without(host.company().approvers_of(row.seat))
-    return hints(row, await thread_of(host, row, record), approvers), record
+        if namesake := await _namesake_of(host, row.seat):
+            approvers = [one for one in approvers if one != namesake]
+            posts = (
+                replace(one, is_approver=False) if one.by == namesake and not one.place else one
+                for one in thread.posts
+            )
+            thread = replace(thread, posts=tuple(posts))
+    return hints(row, thread, approvers), record
+
+
+async def _namesake_of(host: Host, handle: str) -> str:
+    """Return the seat of the person with this login, whose comment on an item cannot approve."""
+    if not host.company().iam:
+        return ""
+    people = next((one for one in host.provided() if isinstance(one, People)), None)
+    with suppress(Refused):  # only the advice depends on it
+        if people and (person := await people.find("login", handle)):
+            return person.seat
+    return ""
 
 
 async def end_of_reply(host: Host, handle: str, item: Detail) -> str:

@@ -32,4 +32,4 @@ async def setup(host: Host) -> Parts:
     directory = Directory(host.state_logs, host.company, host)
     watch = DisabledWatch(host, directory)
     host.closers.push_async_callback(watch.stop)
-    return Parts(people=directory, follow=(watch.follow,))
+    return Parts(people=directory, provides=(directory,), follow=(watch.follow,))

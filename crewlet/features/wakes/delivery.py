@@ -10,6 +10,7 @@ from crewlet.inbound.disabled import whom_to_ask
 from crewlet.sources.native import (
     ASK_PERSON,
     BY_MACHINE,
+    NAMESAKE_OF,
     OUTSIDERS_SEAT,
     TRACKER,
     UNBLOCKED,
@@ -59,6 +60,8 @@ def _metadata(wake: Wake, by: Author) -> Mapping[str, str | tuple[str, ...]]:
     """Only a comment with `said` can answer a request for a person."""
     is_no_person = by.guest or by.assistant or by.machine
     metadata = {**wake.metadata, BY_MACHINE: "yes"} if is_no_person else wake.metadata
+    if by.seat and by.name.startswith(NAMESAKE):
+        metadata = {**metadata, NAMESAKE_OF: by.name.removeprefix(NAMESAKE)}
     if by.guest or (by.assistant and by.seat):
         return {name: value for name, value in metadata.items() if name != "said"}
     seat = by.seat or str(wake.metadata.get("assignee", ""))  # the node writes without a seat
