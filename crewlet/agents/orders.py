@@ -39,11 +39,20 @@ def texts_in(events: Iterable[TurnEvent], company: Company) -> dict[str, str]:
 
 
 def with_fields(texts: Mapping[str, str], item: Thread) -> dict[str, str]:
-    """Put the title and the description in the place of the message that had them."""
+    """Put the title and the description in the place of the message that had them.
+
+    An excerpt does not count: an edit since then may have kept words that say the opposite."""
     comments = dict(texts)
-    filed = own_words(comments.pop(TASK, ""))
+    head, _, description = comments.pop(TASK, "").partition("\n\n")
+    first_line = head.partition("\n")[0]
+    filed = {TITLE: own_words(first_line.partition(": ")[2]), TASK: own_words(description)}
     fields = {TITLE: item.title, TASK: item.description}
-    return comments | {id: text for id, text in fields.items() if own_words(text) in filed}
+    return comments | {id: text for id, text in fields.items() if _begins(filed[id], text)}
+
+
+def _begins(filed: str, text: str) -> bool:
+    """The node may have added paragraphs to the message."""
+    return f"{filed}\n\n".startswith(f"{own_words(text)}\n\n")
 
 
 def noted(notes: Mapping[str, str], texts: Mapping[str, str]) -> list[Note]:

@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 
 from crewlet.agents import orders
+from crewlet.agents.threads import Thread
 from crewlet.features.tracker.commands import (
     ADD_COMMENT,
     CREATE,
@@ -116,3 +117,11 @@ def test_many_comments_displace_the_oldest_but_not_the_task():
     notes = {row.key: row.text for row in orders.noted({}, texts)}
     assert [id for id, text in texts.items() if not orders.words_of(notes, id, text)] == ["0"]
     assert not orders.words_of(notes, "1", "No") and not orders.noted(notes, {"1": "Yes"})
+
+
+@pytest.mark.quick
+def test_an_edit_that_keeps_only_a_part_of_the_task_is_not_noted():
+    filed = {orders.TASK: "ada filed ENG-1: Do not ship\nstate: todo\n\nNever drop the table"}
+    assert not orders.with_fields(filed, Thread("drop the table", title="ship"))
+    whole = Thread("Never drop the table", title="Do not ship")
+    assert orders.with_fields(filed, whole).keys() == {orders.TITLE, orders.TASK}
