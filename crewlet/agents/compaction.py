@@ -212,7 +212,7 @@ class Compactor:
         room = PINNED * context
         if not kept and (free := FULL * context - self._request_bytes(rest)) > 0:
             room = min(room, free / 2)  # long new mail comes before what was said earlier
-        pinned = pinned_of(messages, cut, room)
+        pinned = _pinned(messages, cut, room)
         saved = sum(map(size_of, short)) - sum(map(size_of, pinned))
         if is_enough or saved < WORTH_A_SUMMARY * context:
             if short != old:
@@ -311,7 +311,7 @@ async def halve_earlier(conversation: ConversationLog) -> bool:
     messages = conversation.messages
     cut = _start_of_mail(messages, conversation.turn_index)
     size = sum(map(bytes_of, messages[:cut]))
-    shorter = pinned_of(messages, cut, size / 2)
+    shorter = _pinned(messages, cut, size / 2)
     saved = sum(map(size_of, request_messages("", messages[:cut])))
     saved -= sum(map(size_of, request_messages("", shorter)))
     if saved < max(SHORT_BYTES, WORTH_A_SUMMARY * sum(map(bytes_of, messages))):
@@ -344,7 +344,12 @@ def with_short_results(messages: Sequence[Json]) -> list[Json]:
     ]
 
 
-def pinned_of(messages: Sequence[Json], cut: int, max_bytes: float) -> list[Json]:
+def pinned_of(messages: Sequence[Json], cut: int, turn_index: int, max_bytes: float) -> list[Json]:
+    """The released signature. `turn_index` is ignored, because earlier turns stay too."""
+    return _pinned(messages, cut, max_bytes)
+
+
+def _pinned(messages: Sequence[Json], cut: int, max_bytes: float) -> list[Json]:
     """Return what stays of the messages before `cut`: what was said, within `max_bytes`, and the
     latest text on each topic of the situation.
 

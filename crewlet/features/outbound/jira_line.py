@@ -78,9 +78,9 @@ def _pieces(spans: Iterator[Token], bold: bool) -> Iterator[_Piece]:
             # Code in a label would end the link, so a label is plain text.
             inner = takewhile(lambda one: one.type != "link_close", spans)
             label = "".join(" " if one.type.endswith("break") else one.content for one in inner)
-            yield _within(marks, _link(str(span.attrs["href"]), label))
+            yield _within(marks, link(str(span.attrs["href"]), label))
         elif span.type == "image":
-            yield _within(marks, _link(str(span.attrs["src"]), span.content.replace("\n", " ")))
+            yield _within(marks, link(str(span.attrs["src"]), span.content.replace("\n", " ")))
         elif span.nesting > 0:
             styles.append("" if bold and span.tag == "strong" else _STYLES[span.tag])
         elif span.nesting < 0:
@@ -101,7 +101,7 @@ def _within(marks: tuple[str, ...], text: str) -> _Piece:
     return _Piece(text, () if any(one in text for one in ("\\", *marks)) else marks)
 
 
-def _link(address: str, label: str) -> str:
+def link(address: str, label: str) -> str:
     if not ADDRESS.match(address):
         return escaped(f"{label} ({address})")
     target = address.replace("!", "%21")

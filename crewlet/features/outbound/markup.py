@@ -36,6 +36,12 @@ class Markup(ABC):
     def code(self, text: str, language: str) -> Block: ...
 
     @abstractmethod
+    def code_span(self, text: str) -> str: ...
+
+    @abstractmethod
+    def link(self, address: str, label: str) -> str: ...
+
+    @abstractmethod
     def inline(self, token: Token, *, bold: bool = False) -> str:
         """`bold`: the text is bold already."""
 
@@ -161,7 +167,7 @@ class Slack(Markup):
             elif span.nesting:
                 parts.append("" if bold and span.tag == "strong" else self.STYLES[span.tag])
             elif span.type == "code_inline":
-                parts.append(f"`{self.escaped(span.content)}`")
+                parts.append(self.code_span(span.content))
             else:
                 parts.append("\n" if span.type.endswith("break") else self.escaped(span.content))
         return "".join(parts)
@@ -170,6 +176,12 @@ class Slack(Markup):
         if not ADDRESS.match(address):
             return f"{label} ({self.escaped(address)})"
         label = "" if label == self.escaped(address) else label.replace("\n", " ")
+        return self.link(address, label)
+
+    def code_span(self, text: str) -> str:
+        return f"`{self.escaped(text)}`"
+
+    def link(self, address: str, label: str) -> str:
         return f"<{self.escaped(address)}{label and '|'}{label}>"
 
     def heading(self, level: int, text: str) -> str:
@@ -208,6 +220,12 @@ class Jira(Markup):
 
     def inline(self, token: Token, *, bold: bool = False) -> str:
         return jira_line.line_of(spans_of(token, self._names), bold=bold)
+
+    def code_span(self, text: str) -> str:
+        return jira_line.line_of(iter([Token("code_inline", "code", 0, content=text)]), bold=False)
+
+    def link(self, address: str, label: str) -> str:
+        return jira_line.link(address, label)
 
     def heading(self, level: int, text: str) -> str:
         return f"h{level}. {text}"
