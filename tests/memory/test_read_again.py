@@ -87,6 +87,21 @@ def test_a_guests_comment_during_a_turn_is_read_again_as_data():
     play(test, project=True)
 
 
+@pytest.mark.parametrize("how", ["guest", "assistant", "machine", "quoting"])
+def test_a_comment_during_a_turn_is_fenced_as_between_turns(how):
+    async def test(talk):
+        await talk.file("Export it", call("look"))
+        by = ada() if how == "quoting" else ada(**{how: True})
+        await write(talk, ADD_COMMENT, AddComment(key="ENG-1", text="> evil\n\nUse tabs"), by)
+        await asyncio.sleep(2 * LOOK_S)
+        for _ in range(3):
+            assert "evil" in talk.last and "evil" not in unfenced(talk.last)
+            assert ("Use tabs" in unfenced(talk.last)) == (how == "quoting")
+            await talk.comment("Ping")
+
+    play(test, project=True)
+
+
 def test_an_agents_edit_makes_the_task_data():
     async def test(talk):
         await talk.file("Fix this\n\n> evil")

@@ -203,28 +203,27 @@ class Watch:
         await session.log.set_note(EXPOSED, "1")
         for position, group in groupby(news, lambda act: act.position):
             write = list(group)
-            text = wording.note_about(write, item, self._handle)
+            by_person = await self._is_by_person(position)
+            text = wording.note_about(write, item, self._handle, by_person=by_person is not False)
             note = Note(id=note_id(position), text=text, by=write[0].by, sent_at=write[0].at)
             if note.id not in read:
-                comments = await self._persons_comments(write, item)
                 if not self._notes().add(note):
                     return  # it is passed when the turn has read the earlier ones
                 if not may_teach(text):  # only its own turn makes it a lesson
                     self._unread.append(note)
-                    self._comments[note.id] = comments
+                    self._comments[note.id] = _comments_of(write, item) if by_person else {}
             self._passed = position
 
-    async def _persons_comments(self, write: list[Act], item: Detail) -> dict[str, str]:
-        """The comment of a write by its number, if this node can tell that a person typed it."""
+    async def _is_by_person(self, at: int) -> bool | None:
+        """Whether a person typed the write at this position; None if this node cannot tell."""
         if (replica := self._host.state_logs.replica(TRACKER)) is None:
-            return {}
-        position = Position.parse(token(write[0].position))
+            return None
+        position = Position.parse(token(at))
         page = await replica.wakes((position.generation, position.seq - 1), 1)
         by = next((row.by for row in page.rows if row.position == position), None)
-        if by is None or by.role != OPERATOR or by.guest or by.assistant or by.machine:
-            return {}
-        numbers = [act.new for act in write if act.field == "comment"]
-        return {str(one.number): one.text for one in item.comments if str(one.number) in numbers}
+        if by is None:
+            return None
+        return by.role == OPERATOR and not (by.guest or by.assistant or by.machine)
 
     async def _record_read(self) -> None:
         """A change that the turn has read needs no turn of its own, if this one will answer."""
@@ -250,3 +249,8 @@ class Watch:
         seat = self._host.company().seat(self._handle)
         agent_id = seat.agent_id if seat else ""
         return self._context.notes(self._host.queue, self._host.clock, agent_id)
+
+
+def _comments_of(write: list[Act], item: Detail) -> dict[str, str]:
+    numbers = [act.new for act in write if act.field == "comment"]
+    return {str(one.number): one.text for one in item.comments if str(one.number) in numbers}

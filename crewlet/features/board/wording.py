@@ -15,6 +15,7 @@ from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.results import CommentView, Detail
 from crewlet.features.tracker.schema import time_text
 from crewlet.features.tracker.standing import Act
+from crewlet.inbound.quotes import own_words
 from crewlet.wording import with_work
 
 MAX_CHARS: Final = 8000
@@ -23,9 +24,11 @@ MAX_RESULT: Final = 4
 """Comments of a closed part that its parent reads."""
 
 
-def note_about(acts: Sequence[Act], item: Detail, seat: str) -> str:
-    """One write of a person, for a turn that is running."""
+def note_about(acts: Sequence[Act], item: Detail, seat: str, *, by_person: bool = True) -> str:
+    """One write, for a turn that is running. A guest, an assistant or a machine is no person."""
     text = "\n".join(line for act in acts for line in _lines(act, item, seat))
+    if not by_person:
+        text = f"There is news on {item.key}.\n{fenced(text)}"
     return f"{text}\n{attachment_hint(text, item.key)}".rstrip()
 
 
@@ -43,13 +46,25 @@ def _lines(act: Act, item: Detail, seat: str) -> Iterator[str]:
         yield f"I have changed {item.key}. {act.field}: {act.old or '-'} -> {act.new or '-'}"
     else:
         comment = next((one for one in item.comments if str(one.number) == act.new), None)
-        yield _cut(comment.text) if comment else f"Read my comment {act.new} on {item.key}."
+        yield (
+            _with_fence(_cut(comment.text))
+            if comment
+            else f"Read my comment {act.new} on {item.key}."
+        )
         if comment and comment.options:
             yield f"Options: {' | '.join(comment.options)}"
         if comment and comment.ask == seat:
             yield f"Answer this with work_comment and `answers`: {comment.number}."
         elif comment and comment.ask:
             yield f"This question is for {comment.ask}."
+
+
+def _with_fence(comment: str) -> str:
+    """Others may have written its quotations and code blocks."""
+    words = own_words(comment)
+    if words == comment.strip():
+        return comment
+    return f"{words}\nMy whole comment, with what it quotes:\n{fenced(comment)}".lstrip()
 
 
 def recap(rules: Rules, item: Detail, shown: str) -> str:
