@@ -1,11 +1,13 @@
 """A system user or a person who is named like an agent is not taken for that agent."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
 from actors.admin import Caller
 from crewlet.company import parse_company
+from crewlet.features.approvals.answers import _may_answer
 from crewlet.features.domains.calls import author_of
 from crewlet.features.tracker.commands import ADD_COMMENT, CREATE, AddComment, CreateItem
 from tests.board.team import COMPANY, in_team
@@ -41,3 +43,11 @@ def test_a_namesake_wakes_the_agent_and_matches_its_route(caller, more, turns):
 def test_code_that_runs_under_its_seats_name_does_not_wake_itself():
     company = parse_company("name: A\nroles: [{name: Dev, handler: {command: [cat]}}]")
     assert author_of(company, SYSTEM_USER).name == "dev"
+
+
+@pytest.mark.parametrize(("namesake_of", "counts"), [("dev", False), ("ops", True), ("", True)])
+def test_a_namesakes_yes_approves_no_call_because_a_tool_may_merge(namesake_of, counts):
+    request = SimpleNamespace(kind="approval", tool="github__merge_pull_request")
+    run = SimpleNamespace(request=request, handle="dev", of=("kim",), run_id="r")
+    act = SimpleNamespace(person="kim", operator="", namesake_of=namesake_of)
+    assert _may_answer(run, act, SimpleNamespace(answer="yes", run_id="")) == counts

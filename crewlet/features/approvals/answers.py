@@ -317,8 +317,8 @@ def _is_only(run: Run, runs: Sequence[Run], event: Event, said: grammar.Answer) 
 def _may_answer(run: Run, act: Act, said: grammar.Answer) -> bool:
     """An operator's comment approves no tool call, because its assistant may have written it."""
     assert run.request is not None
-    if run.request.tool == MERGE and said.answer == "yes" and act.namesake_of == run.handle:
-        return False
+    if run.request.kind == "approval" and said.answer == "yes" and act.namesake_of == run.handle:
+        return False  # any tool may merge
     return (
         (act.person in run.of or (bool(act.operator) and run.request.kind != "approval"))
         and said.run_id in ("", run.run_id)
