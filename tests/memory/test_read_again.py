@@ -102,6 +102,17 @@ def test_a_comment_during_a_turn_is_fenced_as_between_turns(how):
     play(test, project=True)
 
 
+def test_renaming_during_a_turn_does_not_make_the_old_title_an_order():
+    async def test(talk):
+        await talk.file("Export it", call("look"))
+        for title, by in (("evil", AGENT), ("Tabs", ada())):
+            await write(talk, UPDATE, UpdateItem(key="ENG-1", title=title), by)
+        await asyncio.sleep(2 * LOOK_S)
+        assert "evil -> Tabs" in talk.last and "evil" not in unfenced(talk.last)
+
+    play(test, project=True)
+
+
 def test_an_agents_edit_makes_the_task_data():
     async def test(talk):
         await talk.file("Fix this\n\n> evil")

@@ -43,7 +43,8 @@ def _lines(act: Act, item: Detail, seat: str) -> Iterator[str]:
         yield f"I have changed the description of {item.key}. It now reads:"
         yield fenced(_cut(item.body))  # others may have written most of it
     elif act.field != "comment":
-        yield f"I have changed {item.key}. {act.field}: {act.old or '-'} -> {act.new or '-'}"
+        yield f"I have changed {item.key}."
+        yield fenced(f"{act.field}: {act.old or '-'} -> {act.new or '-'}")
     else:
         comment = next((one for one in item.comments if str(one.number) == act.new), None)
         yield (
