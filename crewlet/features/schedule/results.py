@@ -106,7 +106,7 @@ class LastResults:
             page = await self._history.details(ends, refill_suffices=True)
             is_certain &= page.coverage.complete
             results = (result_in(decode(bytes(one.event)), task) for one in page.rows)
-            if result := next(filter(None, results), None):
+            if result := max(filter(None, results), key=_recency, default=None):
                 self._found[entry.id, seat] = result
                 break
         if is_certain:
@@ -139,6 +139,11 @@ def result_in(event: Event, task: SentTask) -> ScheduleResult | None:
         work=end.work or "",
         work_failed=bool(turn.work_failed) or end.verdict == "failed",
     )
+
+
+def _recency(result: ScheduleResult) -> tuple[datetime, bool]:
+    """The history does not order events of one instant. A wait comes before its end."""
+    return result.ended_at, result.outcome != "suspend"
 
 
 async def _noted(store: Store, key: str) -> list[SentTask]:
