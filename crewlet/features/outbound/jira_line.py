@@ -39,7 +39,7 @@ _LIKE_A_BLOCK: Final = re.compile(r"(?:[\s#*-]|h[1-6]\.|bq\.)+")
 """The content of a style is read like a line, so this would start a list or a heading."""
 
 _ACTS_IF_CUT: Final = re.compile(r"[~!]|\{[A-Za-z]")
-"""A very long line is cut anywhere, and code that loses its macro must still call nobody."""
+"""A very long line is cut anywhere, and code that loses its macro must still notify no one."""
 
 _BOUNDARY: Final = re.compile(r"""[ \t\n.,:;?()"'/\\]?""")
 
