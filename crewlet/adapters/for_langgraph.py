@@ -35,6 +35,9 @@ _ENDINGS: Final[Mapping[str, Kind]] = {
 _FINISH_KEYS: Final = ("normalized_finish_reason", "finish_reason", "stop_reason")
 """Not every integration of a provider sets the first."""
 
+_MIDDLEWARE: Final = (".after_model", ".after_agent")
+"""LangChain ends the names of a middleware's nodes with these."""
+
 
 class LangGraph(Adapter):
     name = "langgraph"
@@ -61,21 +64,28 @@ class LangGraph(Adapter):
         seen = {one.id for one in messages}
         state = {}
         answer = None
-        steps = self._graph(run).astream({"messages": messages}, config, stream_mode="values")
+        went_on = False  # a node that runs after the last message may do the work
+        modes = ["updates", "values"]
+        steps = self._graph(run).astream({"messages": messages}, config, stream_mode=modes)
         async with aclosing(steps):
-            async for state in steps:
+            async for mode, chunk in steps:
+                if mode == "updates":
+                    went_on |= any(not node.endswith(_MIDDLEWARE) for node in chunk)
+                    continue
+                state = chunk
                 if "__interrupt__" in state:
                     reason = "the graph called interrupt(), which a seat cannot resume"
                     raise SeatBlocked(reason, fix="put the tool under `approve` instead")
                 for one in state.get("messages", ()):
                     if isinstance(one, lc.BaseMessage) and (key := one.id or id(one)) not in seen:
                         seen.add(key)
+                        went_on = False
                         await _log(run, one)
                         answer = answer if isinstance(one, lc.HumanMessage) else str(one.text)
                 run.raise_if_halted()
         if state.get("structured_response") is None and answer in reporter.finishes:
             reason, limit = reporter.finishes[answer]
-            check_answer(answer, reason, may_be_empty=run.may_be_silent, limit=limit)
+            check_answer(answer, reason, may_be_empty=went_on or run.may_be_silent, limit=limit)
         return state.get("structured_response", answer)
 
     def ending_of(self, error: Exception) -> NoAnswer | None:

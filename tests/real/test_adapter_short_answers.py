@@ -53,6 +53,31 @@ def test_work_with_tools_needs_no_text(make, steps, answer):
     assert answer_of(make, *steps, Answer("")) == answer
 
 
+def test_a_plain_node_may_do_the_work_after_an_empty_answer():
+    from langchain.agents import create_agent
+    from langgraph.graph import START, MessagesState, StateGraph
+
+    filed = []
+
+    def make(url):
+        nodes = [("ask", create_agent(chat_model(url))), ("file", lambda state: filed.append(1))]
+        graph = StateGraph(MessagesState).add_sequence(nodes).add_edge(START, "ask")
+        return adapters.langgraph(graph.compile())
+
+    assert (answer_of(make, Answer("")), filed) == ("", [1])
+
+
+def test_middleware_does_not_excuse_an_empty_answer():
+    from langchain.agents import create_agent
+    from langchain.agents.middleware import ModelCallLimitMiddleware, after_agent
+
+    def make(url):
+        middleware = [ModelCallLimitMiddleware(run_limit=9), after_agent(lambda state, _: None)]
+        return adapters.langgraph(create_agent(chat_model(url), middleware=middleware))
+
+    assert answer_of(make, Answer("")) == "dead_letter"
+
+
 def limited(url, limit=1, kind="OpenAIChatCompletionsModel", **options):
     import agents
 
