@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals import answers
@@ -117,6 +118,23 @@ def test_an_approver_is_told_if_what_looks_like_an_answer_is_none(posts, said, t
             assert text.startswith(f"@ada {STILL_OPEN}") and f"`yes {row['run_id']}`" in text
             assert is_notice("dev", text)
 
+    in_office(test)
+
+
+@pytest.mark.certifies(2047)
+def test_an_approver_who_is_named_like_the_agent_is_told_the_command(posts, monkeypatch) -> None:
+    def as_namesake(*given, act_of=answers.act_of, **more):
+        act = act_of(*given, **more)
+        return act and replace(act, namesake_of="dev")
+
+    async def test(office: Office) -> None:
+        await office.say("bob", "@dev merge")
+        await office.say("ada", "approve")
+        assert await office.waiting() and not office.made
+        _, text = posts[1]
+        assert is_notice("dev", text) and "Your login" in text and "Reply" not in text
+
+    monkeypatch.setattr(answers, "act_of", as_namesake)
     in_office(test)
 
 

@@ -222,7 +222,9 @@ class TakeVerdicts:
         meant = {run.run_id for run in named if _was_open(run, event)}
         for run in asked:
             if run.request and run.request.kind != "loop" and meant <= {run.run_id}:
-                await self._notifier.still_open(run, run.request, act.person, event.id)
+                await self._notifier.still_open(
+                    run, run.request, act.person, event.id, is_namesake=_is_namesake(run, act)
+                )
 
     async def _skip(self, handle: str, event: Event, act: Act) -> bool:
         """Whether the message belongs to another seat's question. If so, record the skip."""
@@ -314,11 +316,17 @@ def _is_only(run: Run, runs: Sequence[Run], event: Event, said: grammar.Answer) 
     )
 
 
+def _is_namesake(run: Run, act: Act) -> bool:
+    """Whether the person's name bars their yes. That includes calls, as a tool may merge."""
+    assert run.request is not None
+    return run.request.kind == "approval" and act.namesake_of == run.handle
+
+
 def _may_answer(run: Run, act: Act, said: grammar.Answer) -> bool:
     """An operator's comment approves no tool call, because its assistant may have written it."""
     assert run.request is not None
-    if run.request.kind == "approval" and said.answer == "yes" and act.namesake_of == run.handle:
-        return False  # any tool may merge
+    if said.answer == "yes" and _is_namesake(run, act):
+        return False
     return (
         (act.person in run.of or (bool(act.operator) and run.request.kind != "approval"))
         and said.run_id in ("", run.run_id)

@@ -166,9 +166,13 @@ class Notifier(NotifyHook):
             errors += await self._notify(company, payload)
         return errors
 
-    async def still_open(self, run: Run, request: Request, person: str, event_id: str) -> None:
+    async def still_open(
+        self, run: Run, request: Request, person: str, event_id: str, *, is_namesake: bool = False
+    ) -> None:
         """Tell an approver that their message was not taken for an answer."""
-        words = partial(wording.still_open, run, request)
+        words = partial(
+            wording.only_by_command if is_namesake else wording.still_open, run, request
+        )
         for receipt in await self._post(run, words, f"{event_id} {run.run_id}", (person,)):
             if not receipt.posted:
                 log.warning("person_not_notified", seat=run.handle, error=receipt.reason)

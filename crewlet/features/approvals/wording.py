@@ -94,6 +94,17 @@ def still_open(run: Run, request: Request, *, in_conversation: bool) -> str:
     return f"{STILL_OPEN} {why}\n{_how(run, request, in_conversation)}"
 
 
+def only_by_command(run: Run, request: Request, *, in_conversation: bool) -> str:
+    """The message for an approver who is named like the agent."""
+    why = f"Your login is also the handle of {run.handle}, so your comment cannot approve."
+    return f"{STILL_OPEN} {why}\nRun {_commands(run, request, in_conversation)}."
+
+
+def _commands(run: Run, request: Request, in_conversation: bool) -> str:
+    # A post comes back as an event, and nodes of every release know it by the long command.
+    return f"`{command_for(run)}`" if in_conversation else _short_commands(run, request)
+
+
 def _how(run: Run, request: Request, in_conversation: bool) -> str:
     place = "here" if in_conversation else f"in {run.origin.conversation_identity}"
     reply = f"Reply {place}" if request.kind == "question" else how_to_reply(run.run_id, place)
@@ -101,8 +112,7 @@ def _how(run: Run, request: Request, in_conversation: bool) -> str:
         by_id = f"`yes {run.run_id}` or `no {run.run_id}`"
         reply = f"Reply `approve` or `no` {place} (with several requests, {by_id})"
     can_reply = run.of and run.origin.conversation_identity
-    # A post comes back as an event, and nodes of every release know it by the long command.
-    commands = f"`{command_for(run)}`" if in_conversation else _short_commands(run, request)
+    commands = _commands(run, request, in_conversation)
     how = f"{f'{reply}, or run' if can_reply else 'Run'} {commands}."
     if request.expires_at is not None:
         how += f" The question expires at {request.expires_at:%Y-%m-%d %H:%M} UTC."
