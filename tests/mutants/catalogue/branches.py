@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from unittest.mock import AsyncMock
-
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.features.approvals import approvals
 from crewlet.features.checks.machine import leftover_rules
@@ -19,7 +17,11 @@ RULES = "tests/guards/merging/test_leftovers.py::test_"
 @TIER.fault(f"{STORY}a_task_merges_whole_after_its_questions[send]", lines=(1940,))
 def each_reply_gets_a_checkout(patch: Patches) -> None:
     """The turn on a colleague's reply starts from the base."""
-    patch.set(Workspaces, "continue_task", AsyncMock())
+
+    async def nothing(workspaces, turn, spec, task):
+        pass
+
+    patch.set(Workspaces, "continue_task", nothing)
 
 
 @TIER.fault(f"{STORY}a_claim_waits_for_a_reply_that_is_still_in_the_mailbox[c]", lines=(1941,))
@@ -35,7 +37,11 @@ def an_early_reply_counts_as_read(patch: Patches) -> None:
 @TIER.fault(f"{STORY}a_second_reply_opens_no_second_request_for_a_call", lines=(1942,))
 def each_reply_asks_for_approval(patch: Patches) -> None:
     """A request belongs to one turn of a task."""
-    patch.set(approvals, "continued_task", AsyncMock(return_value=""))
+
+    async def no_task(turn):
+        return ""
+
+    patch.set(approvals, "continued_task", no_task)
 
 
 @TIER.fault(f"{RULES}help_on_an_item_is_offered_and_no_claim_merges_it", lines=(1943,))
@@ -49,7 +55,7 @@ def help_waits_for_a_claim(patch: Patches) -> None:
 )
 def an_item_closes_over_a_colleagues_branch(patch: Patches) -> None:
     """The assignee's `done` ignores the item's other branches."""
-    patch.set(claims, "_refuse_over_colleagues", lambda *_: None)
+    patch.set(claims, "_refuse_over_colleagues", lambda key, handle, work: None)
 
 
 @TIER.fault(f"{RULES}work_rests_if_only_a_turn_would_move_it", lines=(1945,))

@@ -44,7 +44,7 @@ def a_post_is_repeated_without_a_search(patch: Patches) -> None:
 def a_logged_answer_is_ignored(patch: Patches) -> None:
     """The handler runs again after a failed post, although its answer is in the log."""
 
-    async def empty(*arguments: Any) -> LogState:
+    async def empty(agents: Any, handle: str, conversation: str) -> LogState:
         return LogState()
 
     patch.set(answers, "read_log", empty)
@@ -82,13 +82,13 @@ def a_product_is_posted_in_italics(patch: Patches) -> None:
 @TIER.fault(f"{ENDINGS}[repeated_error-slack-SR]", lines=(1962,))
 def a_thread_without_an_answer_is_not_told(patch: Patches) -> None:
     """A mention whose turn is given up gets no word."""
-    patch.set(unanswered, "asks", lambda event, from_agent: False)
+    patch.set(unanswered, "asks", lambda event, *, from_agent: False)
 
 
 @TIER.fault(f"{ENDINGS}[repeated_error-schedule-R]", lines=(1960,))
 def an_abandoned_task_has_no_row(patch: Patches) -> None:
     """A schedule's turn that is given up reaches no person."""
-    patch.set(endings, "how_badly", lambda ending, **facts: None)
+    patch.set(endings, "how_badly", lambda ending, *, at_limit, is_told: None)
 
 
 @TIER.fault(f"{UNANSWERED}[command-first]", lines=(1962,))
