@@ -1,0 +1,178 @@
+"""One sweep deletes a removed seat's messages, unless anything is in doubt.
+
+The seat's absence is dated back. tests/node/test_retirement.py lives through the days.
+"""
+
+import asyncio
+from contextlib import AsyncExitStack, asynccontextmanager
+from datetime import timedelta
+from types import SimpleNamespace
+
+import pytest
+
+from actors.fleet.lease import SEAT
+from actors.fleet.local_seat import claimed_lease
+from actors.ports import Unavailable
+from crewlet import topics
+from crewlet.broker.coordination.store import SEATS
+from crewlet.node.retire import OWNER, Retirement
+from crewlet.node.revisions.retirement import absent, present
+from crewlet.node.revisions.revision import revision_of
+from tests.guards.virtual import virtual
+from tests.node.revised import FIRST, Fleet, done
+from tests.node.test_retirement import SLOW, boxes, left_behind, record
+
+pytestmark = pytest.mark.certifies(149, 150, 153)
+
+
+class Removed:
+    """The seat ops, which has left three messages. `lease` is that of the singleton."""
+
+    def __init__(self, one, retirement, lease):
+        self.one = one
+        self.node = one.node
+        self.retirement = retirement
+        self.lease = SimpleNamespace(
+            may_start=lease.may_start,
+            may_settle=lease.may_settle,
+            session_epoch=lease.session_epoch,
+        )
+
+    async def write(self, new):
+        roster = self.node.reconcile.roster
+        await roster.write("ops", new, await roster.of("ops"))
+
+    async def sweep(self):
+        """Return the seat's state and the number of its mailboxes."""
+        await self.retirement.sweep(self.lease)
+        await asyncio.sleep(1)
+        return (await record(self.one, "ops")).state, len(await boxes(self.one, "ops"))
+
+    async def take_seat(self, owner):
+        parts = self.node.parts
+        row = parts.lease_cache.row(SEAT + "ops")
+        session = self.lease.session_epoch
+        await parts.leases.write(claimed_lease("ops", row, owner=owner, node="n1", session=session))
+        await asyncio.sleep(1)
+
+    async def add_again_elsewhere(self):
+        reconcile = self.node.reconcile
+        await reconcile.stop()
+        active = await reconcile.revisions.active()
+        company = reconcile.checked(FIRST, "later")
+        revision = revision_of(company, after=active.revision, by="kim", at=self.node.clock.now())
+        await reconcile.revisions.activate(revision, active)
+
+
+@pytest.fixture
+def removed(monkeypatch):
+    started = []
+
+    async def run(retirement, lease):
+        started.extend((retirement, lease))
+        await asyncio.Future()
+
+    @asynccontextmanager
+    async def removed():
+        async with AsyncExitStack() as stack:
+            fleet = Fleet(stack, done, lease=SLOW)
+            await fleet.add("n1")
+            await fleet.owned("dev", "ops")
+            ops = Removed(await left_behind(fleet), *started)
+            await ops.write(absent(ops.node.clock.now() - timedelta(hours=25)))
+            yield ops
+
+    monkeypatch.setattr(Retirement, "run", run)
+    return removed
+
+
+def once_before(owner, name, happen):
+    original = getattr(owner, name)
+
+    async def call(*arguments):
+        setattr(owner, name, original)
+        await happen()
+        return await original(*arguments)
+
+    setattr(owner, name, call)
+
+
+@virtual
+async def test_the_deletion_is_announced_in_its_last_hour_and_recorded(removed):
+    async with removed() as ops:
+
+        async def warnings_after(new):
+            before = len(await ops.one.recorded("seat_retirement_scheduled"))
+            await ops.write(new)
+            assert await ops.sweep() == ("absent", 3)
+            return len(await ops.one.recorded("seat_retirement_scheduled")) - before
+
+        now = ops.node.clock.now()
+        assert await warnings_after(present(now)) == 1
+        assert await warnings_after(absent(now - timedelta(hours=22))) == 0
+        assert await warnings_after(absent(now - timedelta(hours=23.5))) == 1
+        await ops.write(absent(now - timedelta(hours=24)))
+        assert await ops.sweep() == ("retired", 0)
+        assert await ops.sweep() == ("retired", 0)
+        (retired,) = await ops.one.recorded("seat_retired")
+        assert retired.value("mail", int, 0) == 3
+        assert ops.node.fleet.owner_of("ops") is None
+        assert len(await boxes(ops.one, "dev")) == 3
+
+
+@pytest.mark.parametrize(("right", "state"), [("may_start", "absent"), ("may_settle", "retiring")])
+@virtual
+async def test_a_singleton_without_its_lease_deletes_nothing(removed, right, state):
+    async with removed() as ops:
+        setattr(ops.lease, right, lambda now: False)
+        assert await ops.sweep() == (state, 3)
+
+
+@pytest.mark.parametrize(
+    ("owner", "after"), [("n1", ("absent", 3)), (f"n1{OWNER}", ("retired", 0))]
+)
+@virtual
+async def test_an_owner_keeps_the_seat_unless_it_is_a_dead_retirement(removed, owner, after):
+    async with removed() as ops:
+        await ops.take_seat(owner)
+        await ops.sweep()
+        assert await ops.sweep() == after
+
+
+@virtual
+async def test_a_node_that_falls_behind_the_revision_deletes_nothing(removed):
+    async with removed() as ops:
+        once_before(ops.node.reconcile.roster, "all", ops.add_again_elsewhere)
+        assert await ops.sweep() == ("absent", 3)
+        assert await ops.sweep() == ("absent", 3)
+
+
+@virtual
+async def test_a_seat_that_returns_during_the_deletion_has_its_mailboxes(removed):
+    async with removed() as ops:
+        once_before(ops.node.broker, "delete", lambda: ops.write(present(ops.node.clock.now())))
+        assert await ops.sweep() == ("present", 3)
+
+
+@virtual
+async def test_the_next_sweep_finishes_a_failed_deletion(removed):
+    async def fail():
+        raise Unavailable("no leader")
+
+    async with removed() as ops:
+        once_before(ops.node.broker, "delete", fail)
+        with pytest.raises(Unavailable):
+            await ops.sweep()
+        await asyncio.sleep(1)
+        assert await ops.sweep() == ("retired", 0)
+
+
+@virtual
+async def test_an_unreadable_record_stays_and_a_lost_inbox_returns(removed):
+    async with removed() as ops:
+        store = ops.node.broker.store
+        await store.put(SEATS, "ops", b'{"state": "on leave"}')
+        await ops.node.broker.delete(topics.inbox_of("dev"))
+        await ops.retirement.sweep(ops.lease)
+        assert b"on leave" in (await store.get(SEATS, "ops")).value
+        assert [len(await boxes(ops.one, seat)) for seat in ("ops", "dev")] == [3, 3]
