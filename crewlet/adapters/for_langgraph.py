@@ -12,6 +12,7 @@ from typing import Any, Final
 from langchain_core import messages as lc
 from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.tools import BaseTool
+from langgraph.constants import TAG_HIDDEN
 from langgraph.pregel import Pregel
 
 from crewlet.adapters.adapter import Adapter
@@ -35,7 +36,7 @@ _ENDINGS: Final[Mapping[str, Kind]] = {
 _FINISH_KEYS: Final = ("normalized_finish_reason", "finish_reason", "stop_reason")
 """Not every integration of a provider sets the first."""
 
-_MIDDLEWARE: Final = (".after_model", ".after_agent")
+_MIDDLEWARE: Final = (".before_agent", ".before_model", ".after_model", ".after_agent")
 """LangChain ends the names of a middleware's nodes with these."""
 
 
@@ -64,27 +65,21 @@ class LangGraph(Adapter):
         seen = {one.id for one in messages}
         state = {}
         answer = None
-        went_on = False  # a node that runs after the last message may do the work
-        modes = ["updates", "values"]
-        steps = self._graph(run).astream({"messages": messages}, config, stream_mode=modes)
+        steps = self._graph(run).astream({"messages": messages}, config, stream_mode="values")
         async with aclosing(steps):
-            async for mode, chunk in steps:
-                if mode == "updates":
-                    went_on |= any(not node.endswith(_MIDDLEWARE) for node in chunk)
-                    continue
-                state = chunk
+            async for state in steps:
                 if "__interrupt__" in state:
                     reason = "the graph called interrupt(), which a seat cannot resume"
                     raise SeatBlocked(reason, fix="put the tool under `approve` instead")
                 for one in state.get("messages", ()):
                     if isinstance(one, lc.BaseMessage) and (key := one.id or id(one)) not in seen:
                         seen.add(key)
-                        went_on = False
                         await _log(run, one)
                         answer = answer if isinstance(one, lc.HumanMessage) else str(one.text)
                 run.raise_if_halted()
         if state.get("structured_response") is None and answer in reporter.finishes:
             reason, limit = reporter.finishes[answer]
+            went_on = answer not in reporter.last_answers  # a later node may have done the work
             check_answer(answer, reason, may_be_empty=went_on or run.may_be_silent, limit=limit)
         return state.get("structured_response", answer)
 
@@ -117,6 +112,16 @@ class _Reporter(BaseCallbackHandler):
         self.finishes: dict[str, tuple[str, int | None]] = {}
         """The finish reason and the limit of each answer without calls. The key is its text,
         which a graph may copy to a new message."""
+        self.last_answers: set[str] = set()
+        """The answers after which no node has started, in any of the nested graphs."""
+
+    def on_chain_start(
+        self, serialized: Any, inputs: Any, *, tags: Any = None, metadata: Any = None, **more: Any
+    ) -> None:
+        node = (metadata or {}).get("langgraph_node", "")
+        is_node = more.get("name") == node  # its router and its parts inherit its metadata
+        if is_node and TAG_HIDDEN not in (tags or ()) and not node.endswith(_MIDDLEWARE):
+            self.last_answers.clear()
 
     def on_chat_model_start(
         self, serialized: Any, messages: Any, *, run_id: Any, metadata: Any = None, **more: Any
@@ -141,6 +146,7 @@ class _Reporter(BaseCallbackHandler):
         calls = bool(getattr(answer, "tool_calls", ()))
         if answer is not None and not calls:
             self.finishes[str(answer.text)] = (_finish_reason(answer), self._limits.get(run_id))
+            self.last_answers.add(str(answer.text))
         _from_thread(
             self._loop, self._run.meter.end(run_id, usage, calls=calls, written=_text_of(response))
         )

@@ -53,18 +53,72 @@ def test_work_with_tools_needs_no_text(make, steps, answer):
     assert answer_of(make, *steps, Answer("")) == answer
 
 
-def test_a_plain_node_may_do_the_work_after_an_empty_answer():
-    from langchain.agents import create_agent
+def chain(*nodes, **options):
     from langgraph.graph import START, MessagesState, StateGraph
+
+    named = [(f"step{number}", node) for number, node in enumerate(nodes)]
+    return StateGraph(MessagesState).add_sequence(named).add_edge(START, "step0").compile(**options)
+
+
+def nested(ask, work):
+    return chain(chain(ask, work))
+
+
+def functional(ask, work):
+    from langgraph.func import entrypoint, task
+
+    @entrypoint()
+    async def flow(state):
+        state = await ask.ainvoke(state)
+        await task(work)(state)
+        return state
+
+    return flow
+
+
+def work_first(ask, work):
+    return chain(work, ask)
+
+
+def interrupted(ask, work):
+    return chain(ask, work, interrupt_before=["step1"])
+
+
+def routed_to_the_end(ask, work):
+    from langgraph.graph import END, START, MessagesState, StateGraph
+
+    graph = StateGraph(MessagesState).add_node("ask", ask).add_node("work", work)
+    return graph.add_edge(START, "ask").add_conditional_edges("ask", lambda state: END).compile()
+
+
+def parsed(ask, work):
+    return chain(ask | (lambda state: state))
+
+
+@pytest.mark.parametrize(
+    ("shape", "answer", "times"),
+    [
+        (chain, "", 1),
+        (nested, "", 1),
+        (functional, "", 1),
+        (work_first, "dead_letter", 1),
+        (interrupted, "dead_letter", 0),
+        (routed_to_the_end, "dead_letter", 0),
+        (parsed, "dead_letter", 0),
+    ],
+)
+def test_only_a_later_node_may_do_the_work_after_an_empty_answer(shape, answer, times):
+    from langchain.agents import create_agent
 
     filed = []
 
-    def make(url):
-        nodes = [("ask", create_agent(chat_model(url))), ("file", lambda state: filed.append(1))]
-        graph = StateGraph(MessagesState).add_sequence(nodes).add_edge(START, "ask")
-        return adapters.langgraph(graph.compile())
+    def work(state):
+        filed.append(state)
 
-    assert (answer_of(make, Answer("")), filed) == ("", [1])
+    def make(url):
+        return adapters.langgraph(shape(create_agent(chat_model(url)), work))
+
+    assert (answer_of(make, Answer("")), len(filed)) == (answer, times)
 
 
 def test_middleware_does_not_excuse_an_empty_answer():
