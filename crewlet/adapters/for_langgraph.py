@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import uuid
 from collections.abc import Coroutine, Mapping
 from contextlib import aclosing
@@ -12,7 +13,6 @@ from typing import Any, Final
 from langchain_core import messages as lc
 from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.tools import BaseTool
-from langgraph.constants import TAG_HIDDEN
 from langgraph.pregel import Pregel
 
 from crewlet.adapters.adapter import Adapter
@@ -36,8 +36,8 @@ _ENDINGS: Final[Mapping[str, Kind]] = {
 _FINISH_KEYS: Final = ("normalized_finish_reason", "finish_reason", "stop_reason")
 """Not every integration of a provider sets the first."""
 
-_MIDDLEWARE: Final = (".before_agent", ".before_model", ".after_model", ".after_agent")
-"""LangChain ends the names of a middleware's nodes with these."""
+_MIDDLEWARE: Final = re.compile(r"\.(before|after)_(agent|model):")
+"""LangChain ends the names of a middleware's nodes like this."""
 
 
 class LangGraph(Adapter):
@@ -109,6 +109,7 @@ class _Reporter(BaseCallbackHandler):
         self._run = run
         self._loop = asyncio.get_running_loop()
         self._limits: dict[object, int | None] = {}
+        self._started: set[str] = set()
         self.finishes: dict[str, tuple[str, int | None]] = {}
         """The finish reason and the limit of each answer without calls. The key is its text,
         which a graph may copy to a new message."""
@@ -116,11 +117,12 @@ class _Reporter(BaseCallbackHandler):
         """The answers after which no node has started, in any of the nested graphs."""
 
     def on_chain_start(
-        self, serialized: Any, inputs: Any, *, tags: Any = None, metadata: Any = None, **more: Any
+        self, serialized: Any, inputs: Any, *, metadata: Any = None, **_: Any
     ) -> None:
-        node = (metadata or {}).get("langgraph_node", "")
-        is_node = more.get("name") == node  # its router and its parts inherit its metadata
-        if is_node and TAG_HIDDEN not in (tags or ()) and not node.endswith(_MIDDLEWARE):
+        # The path is `outer:ID|inner:ID`. A node's router and its parts have that of the node.
+        path = (metadata or {}).get("langgraph_checkpoint_ns", "")
+        if path not in self._started and not _MIDDLEWARE.search(path):
+            self._started.add(path)
             self.last_answers.clear()
 
     def on_chat_model_start(

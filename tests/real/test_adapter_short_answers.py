@@ -76,6 +76,10 @@ def functional(ask, work):
     return flow
 
 
+def hidden(ask, work):
+    return chain(ask, work).with_config(tags=["langsmith:hidden"])
+
+
 def work_first(ask, work):
     return chain(work, ask)
 
@@ -87,8 +91,11 @@ def interrupted(ask, work):
 def routed_to_the_end(ask, work):
     from langgraph.graph import END, START, MessagesState, StateGraph
 
-    graph = StateGraph(MessagesState).add_node("ask", ask).add_node("work", work)
-    return graph.add_edge(START, "ask").add_conditional_edges("ask", lambda state: END).compile()
+    def triage(state):
+        return END
+
+    graph = StateGraph(MessagesState).add_node("triage", ask).add_node("work", work)
+    return graph.add_edge(START, "triage").add_conditional_edges("triage", triage).compile()
 
 
 def parsed(ask, work):
@@ -101,6 +108,7 @@ def parsed(ask, work):
         (chain, "", 1),
         (nested, "", 1),
         (functional, "", 1),
+        (hidden, "", 1),
         (work_first, "dead_letter", 1),
         (interrupted, "dead_letter", 0),
         (routed_to_the_end, "dead_letter", 0),
@@ -125,8 +133,12 @@ def test_middleware_does_not_excuse_an_empty_answer():
     from langchain.agents import create_agent
     from langchain.agents.middleware import ModelCallLimitMiddleware, after_agent
 
+    @after_agent
+    async def judge(state, _):
+        await chain(lambda state: None).ainvoke(state)
+
     def make(url):
-        middleware = [ModelCallLimitMiddleware(run_limit=9), after_agent(lambda state, _: None)]
+        middleware = [ModelCallLimitMiddleware(run_limit=9), judge]
         return adapters.langgraph(create_agent(chat_model(url), middleware=middleware))
 
     assert answer_of(make, Answer("")) == "dead_letter"
