@@ -278,11 +278,17 @@ def test_work_that_waited_for_a_person_still_does_with_a_new_assignee(shop):
     assert merged(shop, key) == ["a.txt", "b.txt"]
 
 
-@pytest.mark.certifies(988)
+@pytest.mark.certifies(988, 1944)
 def test_a_new_assignee_with_another_repository_starts_anew(shop):
     key = begun(shop)
     go_on(shop, key, *work("echo b > b.txt"), assignee="far")
+    assert "passed work of dev on crewlet/dev/eng-1" in shop.requests[key][-1]
+    assert not shop.has("far", "b.txt")
+    go_on(shop, key, claim("review"), "Ready.")
+    shop.say(key, "yes")
+    shop.reaches(key, "done")
     assert shop.git("far", "git diff --name-only main~ main") == "b.txt"
+    assert not shop.has("dev", "a.txt")
 
 
 @pytest.mark.certifies(988)
