@@ -1,5 +1,6 @@
 """When an approving review is a yes, and when it stops being one."""
 
+import pytest
 from msgspec.structs import replace
 
 from crewlet.features.checks.machine import sentences
@@ -54,6 +55,7 @@ def test_an_approval_that_has_ended_does_not_return():
     assert read(full, past_approvals=(ADAS,)) == full
 
 
+@pytest.mark.certifies(1313)
 def test_auto_merges_over_no_words_after_an_approval_however_that_has_ended():
     words, why = (remark(101),), sentences.yes_ended("ada", "bob")
     for row, reviews in [(SUBMITTED, [ADAS]), (REVIEWED, [ADAS]), (REVIEWED, [])]:

@@ -29,6 +29,7 @@ RULES = "tests/forge/test_rules.py::test_"
 FOLLOWING = "tests/forge/test_following.py::test_"
 SEEN = "tests/forge/test_colleagues.py::test_"
 WORD = "tests/stories/test_latest_word.py::test_"
+REVIEWS = "tests/guards/merging/test_reviews.py::test_"
 MARKDOWN = "test_markdown_mentions_no_person_closes_no_issue_and_loads_nothing"
 KEEPS = f"{RULES}what_keeps_even_approved_work_from_its_merge"
 
@@ -160,7 +161,9 @@ def a_yes_counts_from_its_copy(patch: Patches) -> None:
     patch.set(threads, "_as_written", lambda post, link: post)
 
 
-@TIER.fault(f"{WORD}a_new_commit_does_not_erase_the_word_after_an_approval[item]", lines=(1313,))
+@TIER.fault(
+    f"{REVIEWS}auto_merges_over_no_words_after_an_approval_however_that_has_ended", lines=(1313,)
+)
 def a_commit_erases_a_wait(patch: Patches) -> None:
     """A person says to wait, the agent commits, and `auto` merges."""
     patch.set(approvals, "_with_objections", lambda row, reviews, seen: row)
