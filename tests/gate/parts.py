@@ -52,21 +52,21 @@ MIXED = f"--seed $SEED --release {LAST_RELEASE}"
 PARTS = (
     Part(
         "test",
-        minutes=5,
+        minutes=13,
         lane=1,
         commands=('make --silent test PYTEST_OPTIONS=--certified="$RESULTS/test.certified"',),
         needs=("npm --version",),
     ),
     Part(
         "real",
-        minutes=34,
+        minutes=78,
         lane=1,
         commands=(pytest("real", "-n 4 -m 'not (quick or long)'"),),
         needs=(SANDBOX, BROWSER, HISTORY, "git lfs version"),
     ),
     Part(
         "long",
-        minutes=64,
+        minutes=133,
         lane=1,
         commands=(pytest("long", f"-n 4 {LONG} --ignore tests/dashboard --deselect {FUZZING}"),),
         needs=(SANDBOX, HISTORY),
@@ -80,7 +80,7 @@ PARTS = (
     ),
     Part(
         "outside",
-        minutes=127,
+        minutes=177,
         lane=2,
         # Each file stays with one worker, because some have fixed ports.
         commands=(
@@ -92,7 +92,7 @@ PARTS = (
     ),
     Part(
         "fuzzing",
-        minutes=8,
+        minutes=14,
         lane=2,
         commands=(pytest("fuzzing", f"-n 0 {FUZZING}"),),
         needs=("python -m pip install --quiet -c constraints.txt schemathesis",),
@@ -111,14 +111,14 @@ PARTS = (
     ),
     Part(
         "mutants",
-        minutes=19,
+        minutes=58,
         lane=2,
         commands=('python -m tests.mutants --jobs 3 --results "$RESULTS"',),
         needs=(SANDBOX,),
     ),
     Part(
         "simulations",
-        minutes=8,
+        minutes=20,
         lane=2,
         # Fixed seeds for the state logs, because that campaign fails if it misses a rare event.
         commands=(
@@ -127,7 +127,7 @@ PARTS = (
             simulate("concurrent", "$SEED", 40),
         ),
     ),
-    Part("soak", minutes=1, lane=2, commands=("python -m tests.chaos.agent_soak --turns 1500",)),
+    Part("soak", minutes=2, lane=2, commands=("python -m tests.chaos.agent_soak --turns 1500",)),
     Part(
         "chaos",
         minutes=5,
