@@ -148,7 +148,10 @@ class Nemesis:
         kind: Kind = "stop" if point.endswith("=stop") else "kill"
         spent = self.healing or not self._failpoints or self.count(kind) >= self._budget.of(kind)
         node.start("" if spent else point)
-        # A failpoint may kill the node during its start; `_watch_lives` handles that.
+        await self._until_up(node)
+
+    async def _until_up(self, node: NodeProcess) -> None:
+        """A failpoint may kill or stop the node during its start; `_watch_lives` handles that."""
         while node.running and not node.frozen and await node.call("status", 2.0) is None:
             await asyncio.sleep(0.1)
 
@@ -289,6 +292,7 @@ class Nemesis:
         node.signal(signal.SIGCONT)
         node.lives[-1].failpoint = ""
         done.ended = time.monotonic()
+        await self._until_up(node)
 
     def _another(self, number: int) -> str:
         """The next failpoint of a node that a failpoint killed, seeded by the fault's number."""
