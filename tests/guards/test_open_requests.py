@@ -1,0 +1,51 @@
+"""A command that waits shows each request to a person once, with what it asks and how to answer."""
+
+import json
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from crewlet.cli import open_requests
+from crewlet.cli.exits import Failed
+from crewlet.cli.open_requests import SHOWN, OpenRequests, lines_of
+
+DATA = Path("elsewhere")
+QUESTION = {"kind": "question", "handle": "dev", "id": "r1", "since": "09:00", "text": "Which?"}
+
+
+@pytest.mark.parametrize(
+    ("tool", "arguments", "action"),
+    [
+        ("refund", '{"order": 7}', 'call refund {"order": 7}'),
+        (
+            "item.raise_budget",
+            '{"item": "ENG-1", "from_usd": 2, "to_usd": 4}',
+            "raise the budget of ENG-1 from 2 to 4 USD",
+        ),
+    ],
+)
+def test_an_approval_shows_what_a_yes_would_do(tool, arguments, action):
+    row = QUESTION | {"kind": "approval", "tool": tool, "arguments": arguments}
+    what, how = lines_of(row, DATA)
+    assert what == f"dev asks for approval to {action}"
+    assert all(f"`crewlet {verb} --data elsewhere r1`" in how for verb in ("approve", "refuse"))
+
+
+@pytest.mark.parametrize("is_cut", [False, True])
+def test_a_question_is_whole_or_said_to_be_cut(is_cut):
+    text = "x" * (SHOWN - len("asks: ") + is_cut)
+    shown = "\n".join(lines_of(QUESTION | {"text": text}, DATA))
+    assert (text not in shown, "this is cut" in shown) == (is_cut, is_cut)
+    assert shown.endswith("`crewlet answer --data elsewhere r1 TEXT`")
+
+
+def test_a_question_is_shown_again_only_if_it_is_asked_again(monkeypatch, capsys):
+    first, again = [json.dumps(QUESTION)], [json.dumps(QUESTION | {"since": "09:05"})]
+    answers = [[], first, Failed("the node is down"), first, again]
+    monkeypatch.setattr(open_requests, "ask", Mock(side_effect=answers))
+    requests = OpenRequests(DATA, handle="dev")
+    for times in (0, 1, 0, 0, 1):
+        requests.read()
+        requests.show()
+        assert capsys.readouterr().err.count("dev asks: Which?") == times
