@@ -176,3 +176,16 @@ async def test_an_unreadable_record_stays_and_a_lost_inbox_returns(removed):
         await ops.retirement.sweep(ops.lease)
         assert b"on leave" in (await store.get(SEATS, "ops")).value
         assert [len(await boxes(ops.one, seat)) for seat in ("ops", "dev")] == [3, 3]
+
+
+@virtual
+async def test_a_refused_lease_or_a_deletion_that_hangs_leaves_the_seat_to_a_later_sweep(removed):
+    async def fail():
+        raise Unavailable("no leader")
+
+    async with removed() as ops:
+        once_before(ops.node.parts.leases, "write", fail)
+        assert await ops.sweep() == ("absent", 3)
+        once_before(ops.node.broker, "delete", asyncio.Future)
+        assert await ops.sweep() == ("retiring", 3)
+        assert await ops.sweep() == ("retired", 0)
