@@ -192,6 +192,7 @@ SOON = timedelta(seconds=1)
         (CLOSED, KEPT, {}, "forget"),
     ],
 )
+@pytest.mark.quick
 def test_the_sweep_action_follows_from_state_and_facts(
     channel: Channel, after: timedelta, facts: dict[str, object], wanted: str
 ) -> None:

@@ -64,6 +64,7 @@ def test_the_model_is_told_the_skipped_times_and_code_gets_each_task():
     play(test, company=scheduled(entry(), seats=("Dev", "Code")))
 
 
+@pytest.mark.quick
 def test_the_last_task_of_each_day_of_the_zone_runs():
     async def test(night):
         await pause(night, 62 * 60 + 20)
@@ -87,6 +88,7 @@ def test_the_last_task_of_each_day_of_the_zone_runs():
     ],
     ids=["removed", "edited", "renamed", "both", "fired again"],
 )
+@pytest.mark.quick
 def test_only_a_removal_drops_the_last_task_and_one_by_hand_always_runs(after, run):
     async def test(night):
         await pause(night, 5)
@@ -100,6 +102,7 @@ def test_only_a_removal_drops_the_last_task_and_one_by_hand_always_runs(after, r
     play(test, company=scheduled(entry()), nodes=("n1", "n2"))
 
 
+@pytest.mark.quick
 def test_a_task_by_hand_replaces_no_other():
     async def test(night):
         await pause(night, 250)
@@ -131,6 +134,7 @@ def test_the_later_task_is_found_behind_many_messages(peeks_further, monkeypatch
 
 
 @pytest.mark.parametrize("begun", [True, False])
+@pytest.mark.quick
 def test_after_an_outage_only_a_begun_task_is_finished(begun):
     answered = None
 
@@ -153,6 +157,7 @@ def test_after_an_outage_only_a_begun_task_is_finished(begun):
     play(test, *first, answer, company=scheduled(entry(cron="1-5 * * * *")))
 
 
+@pytest.mark.quick
 def test_a_replayed_task_runs_although_its_schedule_was_removed(monkeypatch):
     async def fail(self):
         return Nak("too long", retry=False)
@@ -171,6 +176,7 @@ def test_a_replayed_task_runs_although_its_schedule_was_removed(monkeypatch):
     play(test, company=scheduled(entry()))
 
 
+@pytest.mark.quick
 def test_a_task_runs_if_its_time_cannot_be_passed_on(monkeypatch):
     async def fail(*_):
         raise StoreUnavailable("down")
