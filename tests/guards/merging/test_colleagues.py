@@ -1,0 +1,82 @@
+"""Which questions to colleagues belong to a branch, and which replies its agent has missed."""
+
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from crewlet.agents.log_state import LogState
+from crewlet.agents.origins import Origin, log_of_event
+from crewlet.features.a2a.events import request_id
+from crewlet.features.a2a.store import ChannelStore
+from crewlet.features.checks.machine.row import Source
+from crewlet.features.checks.people import colleagues
+from crewlet.turns.inquiry import reply_id
+from tests.guards.merging.rows import at
+from tests.guards.virtual import virtual
+
+
+def question(id, asker="dev", task=None, backend=None):
+    item = backend and SimpleNamespace(backend=backend)
+    return SimpleNamespace(id=id, asker=asker, asked_in="", turn_id="t", work_item=item, task=task)
+
+
+def answering(id):
+    return log_of_event(request_id(id))
+
+
+def host_with(monkeypatch, *questions):
+    async def saved_origin(store, seat, id):
+        return next((Origin(one.task) for one in questions if one.id == id and one.task), None)
+
+    stored = [SimpleNamespace(channel=one) for one in questions]
+    monkeypatch.setattr(ChannelStore, "all", AsyncMock(return_value=stored))
+    monkeypatch.setattr(colleagues, "saved_origin", saved_origin)
+    return SimpleNamespace(store=None, ledger=AsyncMock())
+
+
+@pytest.mark.parametrize(
+    ("facts", "is_missed"),
+    [
+        ({}, True),
+        ({"at": 10}, False),
+        ({"at": 9}, False),
+        ({"answer": "Noted."}, False),
+        ({"in_ledger": False}, False),
+        ({"current": [reply_id("c")]}, False),
+        ({"asker": "ops"}, False),
+    ],
+)
+@virtual
+async def test_a_reply_is_missed_if_a_later_turn_has_given_it_up(monkeypatch, facts, is_missed):
+    asked = question("c", facts.get("asker", "dev"))
+    host = host_with(monkeypatch, question("other"), asked)
+    host.ledger.has.return_value = facts.get("in_ledger", True)
+    turn = {"at": at(facts.get("at", 11)), "answer": facts.get("answer")}
+    log = LogState()
+    log.earlier = (SimpleNamespace(**turn, event_ids=[reply_id("c")]),)
+    log.event_ids = facts.get("current", [])
+    row = SimpleNamespace(seat="dev", source=Source(began=at(10)))
+    assert await colleagues.missed(host, row, log) is (asked if is_missed else None)
+
+
+@pytest.mark.parametrize(
+    ("first", "is_for_item"),
+    [
+        ({"backend": "tracker"}, True),
+        ({"backend": "jira"}, False),
+        ({}, False),
+        ({"task": answering("b")}, False),
+    ],
+)
+@virtual
+async def test_a_question_leads_back_to_its_item(monkeypatch, first, is_for_item):
+    host = host_with(monkeypatch, question("a", **first), question("b", "ops", answering("a")))
+    assert await colleagues.is_for_item(host, answering("b")) is is_for_item
+
+
+@virtual
+async def test_a_task_has_the_checkouts_of_its_own_replies(monkeypatch):
+    host = host_with(monkeypatch, question("a", task="event:1"), question("b", task="event:2"))
+    found = await colleagues.checkouts_of_task(host, "dev", "event:1")
+    assert found == {"event:1", log_of_event(reply_id("a"))}
