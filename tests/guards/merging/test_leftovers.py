@@ -183,3 +183,11 @@ def test_the_report_has_the_newest_branches_of_its_period(monkeypatch):
         assert len(await keeper.store.unmerged()) == len(keeper.unmerged) == 2
 
     in_shop(test)
+
+
+def test_failed_work_and_an_items_work_were_not_overlooked():
+    old = replace(OFFERED, state="withdrawn", unmerged="")
+    expect(step(old, inputs.Overlooked()), unmerged="a")
+    failed = replace(old.work, check=replace(old.check, verdict="failed"))
+    for other in (replace(old, work=failed), replace(old, items=(ITEM,))):
+        assert not leftover_rules.was_overlooked(other)
