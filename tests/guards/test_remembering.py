@@ -1,0 +1,165 @@
+"""What a later turn remembers, as docs/reference/conversation-log.md states it."""
+
+import pytest
+
+from crewlet.adapters.endings import is_whole
+from crewlet.agents import orders, refusals
+from crewlet.agents.dialogue import SILENT, as_text, bytes_of, cut_to, own_call, said_in
+from crewlet.agents.folding import UNFINISHED, said_in_turn
+from crewlet.agents.history import Mark, hint, mark_of, marked, request_messages, user_message
+from crewlet.agents.kept import kept_of
+from crewlet.agents.log_state import REFUSED, LogState
+from crewlet.agents.models.reply import Call
+from crewlet.agents.rows import End, Note, Said
+from tests.agents.sessions import call, calling
+from tests.loop.rig import unfenced
+from tests.memory.test_kept import HOUR, NOW, answer, conversation, names, turn, work
+
+
+def sent(state):
+    return str(request_messages("", state.messages))
+
+
+def result(text="", id="c", **mark):
+    return marked({"role": "tool", "tool_call_id": id, "content": text}, Mark(**mark))
+
+
+def reading(text):
+    return Said(message=calling(call("read", "c"))), Said(message=result(text))
+
+
+@pytest.mark.parametrize("script", ["o1:30 i2:0.1", "i1:0.1 i2:30", "i1:0.1 r2:30"])
+def test_a_message_that_is_cut_gets_all_the_room_that_is_left(script):
+    kept = kept_of(conversation(script), 12_000)
+    assert 11_990 <= sum(bytes_of(one) for one in kept if not mark_of(one).gap) <= 12_000
+
+
+def test_a_cut_takes_the_middle_and_leaves_a_persons_short_words_whole():
+    cut = cut_to(user_message(f"first{'.' * 9000}last", Mark(words="Do not ship")), 1200)
+    assert cut["content"].startswith("first") and cut["content"].endswith("last")
+    assert mark_of(cut).words == "Do not ship" and bytes_of(cut) <= 1200
+
+
+def test_an_answer_in_one_text_is_data():
+    text = as_text([*conversation("i1:0"), answer("Port 8443")])
+    assert "Your answer: Port 8443" in text and "8443" not in unfenced(text)
+
+
+@pytest.mark.parametrize(
+    ("tool", "ended", "kept"),
+    [
+        ("read", result(), ""),
+        ("ask_person", result(), "You called"),
+        ("a2a_ask", result(), "You called"),
+        ("ask_person", result(failed=True), ""),
+        ("ask_person", result(id="of another round"), ""),
+        ("comment", result(spoken=True), "You called"),
+        (
+            "comment",
+            result(spoken=True, failed=True),
+            "You asked for this call, which did not report success:",
+        ),
+    ],
+)
+def test_a_call_stays_if_others_have_read_it(tool, ended, kept):
+    said = said_in([calling(call(tool, "c", text="é")), ended])
+    assert [one["content"] for one in said] == ([f'{kept} {tool} {{"text": "é"}}'] if kept else [])
+
+
+def test_unreadable_arguments_are_remembered_as_empty():
+    assert own_call(Call("c", "ask", "{no"), failed=False)["content"] == "You called ask {}"
+
+
+@pytest.mark.parametrize(
+    ("rows", "then"),
+    [
+        ((), [UNFINISHED]),
+        ((Said(message=answer("Half")),), ["Half", UNFINISHED]),
+        (work("Done"), ["Done"]),
+        ((End(answer="Done"),), ["Your answer: Done"]),
+        ((End(answer=""),), [SILENT]),
+    ],
+)
+def test_a_turn_is_remembered_with_how_it_ended(rows, then):
+    state = LogState()
+    assert said_in_turn(state) == []
+    turn(state, NOW, "Work", *rows)
+    assert [one["content"] for one in said_in_turn(state)] == ["Work", *then]
+
+
+@pytest.mark.parametrize(
+    ("apart", "turns", "chars", "whole"),
+    [
+        (HOUR, 3, 0, 3),
+        (HOUR * 1.01, 3, 0, 1),
+        (HOUR, 10, 0, 10),
+        (HOUR, 11, 0, 1),
+        (HOUR, 2, 30_000, 2),
+        (HOUR, 2, 32_001, 1),
+    ],
+)
+def test_results_stay_for_one_turn_or_while_the_cache_has_them(apart, turns, chars, whole):
+    state = LogState()
+    for n in range(turns):
+        rows = *reading(f"<{n}>" + "." * chars), Said(message=answer("Done")), End(answer="Done")
+        turn(state, NOW + n * apart, "Read", *rows)
+    turn(state, NOW + turns * apart, "Next")
+    assert [n for n in range(turns) if f"<{n}>" in sent(state)] == list(range(turns))[-whole:]
+
+
+def test_a_message_that_quotes_a_writing_call_does_not_hide_that_it_was_made():
+    state = LogState()
+    turn(state, NOW, "Please edit a.py", *work("a.py")[:2])
+    turn(state, NOW + HOUR, "Next")
+    assert "- edit a.py" in sent(state)
+
+
+@pytest.mark.parametrize(
+    ("kind", "script", "kept"),
+    [
+        ("", "i1:2 a1:2 i2:2", "i1 a1 i2"),
+        ("declined", "i1:2 a1:2", "i1 a1"),
+        ("too_long", "i1:2 a1:2 i2:2 i3:1", "i1 a1 i2~ i3"),
+        ("rejected", "i1:2", "i1~"),
+    ],
+)
+def test_a_refusal_costs_nothing_that_the_model_has_answered(kind, script, kept):
+    assert names(refusals.without_refused(conversation(script), kind)) == kept
+
+
+@pytest.mark.parametrize(("declined", "left"), [(1, 6), (3, 6), (4, 5), (5, 2), (6, 0)])
+def test_from_the_fourth_refusal_on_older_turns_go_too(declined, left):
+    state = LogState()
+    for n in range(6 + declined):
+        rows = work("Done") if n < 6 else [Note(key=REFUSED, text="declined")]
+        turn(state, NOW + 2 * n * HOUR, f"<{n}>", *rows)
+    turn(state, NOW + 24 * HOUR, "Next")
+    assert [n for n in range(12) if f"<{n}>" in sent(state)] == list(range(left))
+    barred = [text for one in state.messages if (text := mark_of(one).refused)]
+    assert f"<{left}>" in barred[-1 if left < 6 else 0]
+    assert len(barred) <= refusals.KEPT_TEXTS
+
+
+@pytest.mark.parametrize(
+    ("id", "key"),
+    [(orders.TITLE, "persons_task"), (orders.TASK, "persons_task"), ("7", "persons_comments")],
+)
+def test_a_persons_words_are_noted_where_other_releases_look(id, key):
+    assert [row.key for row in orders.noted({}, {id: "Do it"})] == [key]
+
+
+def test_only_trusted_mail_notes_and_own_words_count_as_told_by_people():
+    messages = [
+        user_message("mail", Mark(trusted=True)),
+        user_message("note", Mark(kind="note")),
+        user_message("quotation words", Mark(words="words")),
+        user_message("stranger", Mark()),
+        hint("hint"),
+        answer("answer"),
+    ]
+    assert orders.told_in(messages).split() == ["mail", "note", "words"]
+
+
+def test_a_frameworks_answer_is_logged_unless_it_was_cut_or_declined():
+    reasons = [None, "stop", "length", "max_tokens", "content_filter", "refusal", "safety"]
+    assert list(filter(is_whole, reasons)) == [None, "stop"]
