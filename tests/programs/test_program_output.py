@@ -62,6 +62,7 @@ def failed(name, message, status=0):
         ("gemini", "exception TypeError: fetch failed sending request", 0, Unavailable),
     ],
 )
+@pytest.mark.quick
 def test_only_an_error_of_the_message_costs_an_attempt(name, message, status, expected):
     report = PRESETS[name].report(*failed(name, message, status))
     outcome = outcome_for_error(name, PRESETS[name], report)
@@ -74,6 +75,7 @@ def test_output_without_a_result_is_no_report(name, text):
     assert PRESETS[name].report(text, text) is None
 
 
+@pytest.mark.quick
 def test_codex_answers_with_its_last_message_and_earlier_runs_are_subtracted():
     lines = [
         {"type": "thread.started", "thread_id": "--not-an-id"},
@@ -89,6 +91,7 @@ def test_codex_answers_with_its_last_message_and_earlier_runs_are_subtracted():
     assert session.after(report, report).id == "ours"
 
 
+@pytest.mark.quick
 def test_a_run_that_reaches_its_own_limit_is_not_paid_again():
     report = Report(error="Reached maximum budget ($2)", at_limit=True)
     outcome = outcome_for_error("claude", PRESETS["claude"], report)
@@ -103,11 +106,13 @@ def test_a_run_that_reaches_its_own_limit_is_not_paid_again():
         ("unexpected status 402 Payment Required: no, url: http://h/v1/responses", "add credit"),
     ],
 )
+@pytest.mark.quick
 def test_the_address_in_an_error_of_codex_does_not_choose_the_remedy(message, remedy):
     report = PRESETS["codex"].report(*failed("codex", message))
     assert remedy in outcome_for_error("codex", PRESETS["codex"], report).fix
 
 
+@pytest.mark.quick
 def test_a_full_context_of_codex_is_not_tried_again():
     report = Report(error="Codex ran out of room in the model's context window.")
     assert not outcome_for_error("codex", PRESETS["codex"], report).retry
