@@ -64,6 +64,7 @@ def test_a_crlf_script_is_refused_at_load_time(tmp_path):
         (("sh", "work"), None, "work does not exist"),
     ],
 )
+@pytest.mark.quick
 def test_a_command_that_breaks_later_holds_the_seat_until_it_is_mended(
     tmp_path, command, broken, words
 ):

@@ -77,6 +77,7 @@ def test_text_returned_by_a_function_is_an_answer(text: str) -> None:
 
 
 @pytest.mark.real
+@pytest.mark.quick
 def test_stdout_is_the_answer_if_the_file_has_none() -> None:
     assert states('{"type": "ack"}', prints=" done ") == Ack("done")
     shown = '{"type": "answered", "shown": ["m1"]}'
@@ -120,12 +121,14 @@ def test_a_command_that_says_it_has_finished_is_not_run_again(text: str, why: st
 
 @pytest.mark.real
 @pytest.mark.field("R14")
+@pytest.mark.quick
 def test_a_command_is_not_run_again_for_the_size_of_its_outcome() -> None:
     outcome = run(f'head -c {MAX_BYTES + 1} /dev/zero > "$CREWLET_OUTCOME"')
     assert isinstance(outcome, Abandon) and "longer than" in outcome.reason
 
 
 @pytest.mark.real
+@pytest.mark.quick
 def test_the_file_of_a_failed_command_is_ignored() -> None:
     text = '{"type": "suspend", "run_id": "r1"}'
     assert run('printf %s "$1" > "$CREWLET_OUTCOME"; exit 3', text) == Nak("exit 3")
