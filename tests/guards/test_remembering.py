@@ -5,7 +5,7 @@ import pytest
 from crewlet.adapters.endings import is_whole
 from crewlet.agents import orders, refusals
 from crewlet.agents.dialogue import SILENT, as_text, bytes_of, cut_to, own_call, said_in
-from crewlet.agents.folding import UNFINISHED, said_in_turn
+from crewlet.agents.folding import UNFINISHED, said_in_turn, whole_since
 from crewlet.agents.history import Mark, hint, mark_of, marked, request_messages, user_message
 from crewlet.agents.kept import kept_of
 from crewlet.agents.log_state import REFUSED, LogState
@@ -32,6 +32,32 @@ def reading(text):
 def test_a_message_that_is_cut_gets_all_the_room_that_is_left(script):
     kept = kept_of(conversation(script), 12_000)
     assert 11_990 <= sum(bytes_of(one) for one in kept if not mark_of(one).gap) <= 12_000
+
+
+def test_what_fits_exactly_stays_whole():
+    said = conversation("o1:2 o2:2 o3:2 o4:2")
+    assert kept_of(said, sum(map(bytes_of, said))) == said
+
+
+def test_a_strangers_message_needs_room_for_its_fence():
+    message = user_message("Alert", Mark())
+    assert bytes_of(message) >= len(request_messages("", [message])[-1]["content"])
+
+
+def test_an_empty_answer_is_not_sent_again():
+    assert said_in([answer("")]) == []
+
+
+def test_an_answer_after_a_comment_keeps_the_rank_of_the_persons_message():
+    asked = user_message("Which port?", Mark(trusted=True))
+    said = said_in([asked, calling(call("comment", "c")), result(spoken=True), answer("8443")])
+    assert mark_of(said[-1]).insiders
+
+
+def test_a_long_thread_that_was_only_read_leaves_room_for_the_new_message():
+    thread = user_message("." * 8000, Mark(background=True))
+    new = user_message("!" * 8000, Mark(trusted=True))
+    assert new in kept_of([new, thread], 12_000)
 
 
 def test_a_cut_takes_the_middle_and_leaves_a_persons_short_words_whole():
@@ -105,6 +131,7 @@ def test_results_stay_for_one_turn_or_while_the_cache_has_them(apart, turns, cha
         turn(state, NOW + n * apart, "Read", *rows)
     turn(state, NOW + turns * apart, "Next")
     assert [n for n in range(turns) if f"<{n}>" in sent(state)] == list(range(turns))[-whole:]
+    assert whole_since(state.start) == NOW + (turns - whole) * apart
 
 
 def test_a_message_that_quotes_a_writing_call_does_not_hide_that_it_was_made():
@@ -138,6 +165,7 @@ def test_from_the_fourth_refusal_on_older_turns_go_too(declined, left):
     barred = [text for one in state.messages if (text := mark_of(one).refused)]
     assert f"<{left}>" in barred[-1 if left < 6 else 0]
     assert len(barred) <= refusals.KEPT_TEXTS
+    assert refusals.may_be_old_text(state.start.earlier) is (declined > 1)
 
 
 @pytest.mark.parametrize(
