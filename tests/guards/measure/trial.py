@@ -29,6 +29,9 @@ import crewlet
 from tests.guards.measure import ROOT
 from tests.guards.measure.mutants import Mutant, difference
 
+MOST_TIME_OUTS = 2
+"""For one mutant. One that makes every test wait would otherwise take an hour."""
+
 
 class Plan(msgspec.Struct):
     mutants: list[tuple[Mutant, list[str]]]
@@ -104,8 +107,10 @@ class Trial:
 
     def _catcher(self, tests: list[str], change: dict[Path, str]) -> str | None:
         """Load can fail a test on the wall clock, so such a test must fail twice."""
-        while tests:
+        time_outs = 0
+        while tests and time_outs < MOST_TIME_OUTS:
             passed, has_failed = self._run(tests, change)
+            time_outs += not has_failed
             if has_failed and self._passes(test := tests[passed]):
                 is_real = self._items[test].get_closest_marker("real")
                 if not is_real or self._run([test], change) == (0, True):
