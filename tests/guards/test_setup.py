@@ -149,3 +149,40 @@ def test_no_check_runs_without_a_sandbox(monkeypatch):
     trial.require_sandbox(WorkspaceSpec(sandbox="off"))
     with pytest.raises(SeatBlocked, match="needs a sandbox"):
         trial.require_sandbox(WorkspaceSpec())
+
+
+@pytest.mark.parametrize(("spec", "is_copied"), [({}, True), ({"base": "unborn"}, False)])
+@pytest.mark.usefixtures("check")
+@virtual
+async def test_a_seat_starts_with_the_cache_of_its_base_or_else_the_default_branch(
+    agents, monkeypatch, tmp_path, spec, is_copied
+):
+    repository = AsyncMock()
+    repository.fetch.return_value = TIPS.refs
+    repository.default_branch.return_value = "main"
+    monkeypatch.setattr(trial.Trials, "repository", AsyncMock(return_value=repository))
+    monkeypatch.setattr(trial.Trials, "_shell", lambda *_: nullcontext(shell_with(0)))
+    agents.workspaces.caches.path_of.return_value = tmp_path / "seat"
+    (tmp_path / "seat.new/left_by_a_crash").mkdir(parents=True)
+    job = Job(agents=agents, seat=TURN.seat, id="t", is_trusted=True)
+    await trial.Trials(job, WorkspaceSpec(setup="npm ci", **spec)).start_seat_cache()
+    assert [one.name for one in tmp_path.glob("seat/*")] == ["package"] * is_copied
+
+
+@pytest.mark.parametrize(("spec", "gateway"), [({}, None), ({"network": ()}, "a gateway")])
+@virtual
+async def test_the_check_of_a_closed_workspace_has_a_gateway(
+    agents, monkeypatch, tmp_path, spec, gateway
+):
+    monkeypatch.setattr(turn_gateway, "new_gateway", lambda *_: nullcontext("a gateway"))
+    monkeypatch.setattr(trial, "require_sandbox", Mock())
+    monkeypatch.setattr(trial, "hidden_sources", AsyncMock(return_value={}))
+    monkeypatch.setattr(trial, "structs", Mock(replace=lambda _, **new: SimpleNamespace(**new)))
+    monkeypatch.setattr(trial, "Shell", lambda job, *_: job)
+    monkeypatch.setattr(trial.Trials, "repository", AsyncMock())
+    monkeypatch.setattr(trial.Trials, "listing", AsyncMock(return_value={}))
+    trials = trial.Trials(
+        Job(agents=agents, seat=TURN.seat, id="t", is_trusted=False), WorkspaceSpec(**spec)
+    )
+    async with trials._shell(AsyncMock(path=tmp_path / "checkout"), TIPS, tmp_path) as job:
+        assert job.gateway == gateway
