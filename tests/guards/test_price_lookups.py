@@ -1,15 +1,17 @@
 """Whose price counts for a model's name, by docs/reference/budgets.md."""
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 
-from crewlet.agents.models.prices import price_list_instead, price_list_of
+from crewlet.agents.models.prices import PriceList, price_list_instead, price_list_of
 from tests.models.rig import company_of
 
 MODELS = """models:
   main: {openai: gpt-4o, key: "${KEY}", price: {input: 7, output: 7}}
   ours: {openai: our-deployment, key: "${KEY}", price: {input: 9, output: 9}}
+  short: {openai: gpt-4.1-mini, key: "${KEY}", context_tokens: 32000}
   direct: {openai: deepseek-chat, key: "${KEY}", base_url: "https://api.deepseek.com/v1"}
   hosted: {openai: gpt-4.1, key: "${KEY}", base_url: "https://acme.openai.azure.com/openai/v1"}
 """
@@ -50,3 +52,12 @@ def test_the_price_of_another_model_that_answers(models, asked, answering, count
         assert found == (await price_list_of(answering, models) if counts else None)
 
     asyncio.run(compare())
+
+
+def test_a_stated_context_size_leaves_the_listed_price(models):
+    assert asyncio.run(price_list_of("short", models)).listed[1].id == "gpt-4.1-mini"
+
+
+def test_the_plain_price_is_the_highest_if_a_cache_write_has_none():
+    model = Mock(calc_price=Mock(side_effect=[Mock(total_price=3), ValueError("no such unit")]))
+    assert PriceList(None, listed=(Mock(), model)).most_usd(10**6, 0) == 3
