@@ -3,6 +3,7 @@
 import re
 from asyncio import sleep
 from datetime import timedelta
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -10,7 +11,8 @@ from crewlet.agents.loop import ModelLoop
 from crewlet.agents.models.scripted import Step
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.errors import StoreUnavailable
-from crewlet.features.schedule import skipped_times
+from crewlet.features.schedule import guard, skipped_times
+from crewlet.storage.history.reader import FleetHistory
 from crewlet.turn import Nak
 from tests.report.night import COMPANY, play
 
@@ -100,6 +102,49 @@ def test_only_a_removal_drops_the_last_task_and_one_by_hand_always_runs(after, r
         assert times(night) == ["00:00", *run]
 
     play(test, company=scheduled(entry()), nodes=("n1", "n2"))
+
+
+@pytest.mark.quick
+def test_the_tasks_of_a_removed_schedule_are_dropped_without_the_history(monkeypatch):
+    async def test(night):
+        await pause(night, 70)
+        await night.first.one("apply", text=COMPANY)
+        await sleep(15)
+        monkeypatch.setattr(FleetHistory, "events", AsyncMock(return_value=Mock(rows=[])))
+        await resume(night)
+        assert times(night) == []
+        assert (await night.report())["skipped_fires"] == 1
+
+    play(test, company=scheduled(entry()))
+
+
+@pytest.mark.quick
+def test_a_removed_schedule_is_not_taken_for_another_with_the_same_times():
+    other = entry(name="other", text="count")
+
+    async def test(night):
+        await pause(night, 70)
+        await night.first.one("apply", text=scheduled(other))
+        await sleep(15)
+        await resume(night)
+        assert times(night) == ["00:01"]
+        assert "count" in night.model.requests[0].text
+
+    play(test, company=scheduled(entry(), other))
+
+
+@pytest.mark.quick
+def test_a_task_that_was_tried_replaces_no_other(monkeypatch):
+    async def logged(host, fire):
+        return ["its prompt"] if fire.at.minute == 2 else []
+
+    async def test(night):
+        await pause(night, 130)
+        await resume(night)
+        assert times(night) == ["00:01", "00:02"]
+
+    monkeypatch.setattr(guard, "_logged", logged)
+    play(test, company=scheduled(entry()))
 
 
 @pytest.mark.quick
