@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 
 from actors.consumer import leased_mailbox
 from actors.delivery import Dead, Done, FreeRequeue, FreeRetry, Mailbox, Requeue, Retry
-from actors.machines.mailbox_order import Attempts, OwnerRecord
+from actors.machines.mailbox_order import OVERDUE_S, Attempts, MailboxOrder, OwnerRecord
 from actors.ports import NoMailbox, NotLive, StoredMessage, Unavailable
 from tests.conformance.scripted_log import MAILBOX, ScriptedLog, Storage
 from tests.guards.virtual import now, virtual
@@ -588,3 +588,23 @@ async def test_a_deletion_that_outlasts_the_release_writes_no_further_record():
     owner.storage.attempts = "of the next owner"
     await sleep(20)
     assert (owner.storage.stored, owner.storage.attempts) == ((2,), "of the next owner")
+
+
+def test_overdue_retries_and_new_messages_take_turns():
+    order = MailboxOrder()
+    order.scanned(0, [1, 2, 3, 4, 5])
+    for position in (1, 2):
+        order.hand_out(position, 0)
+        order.retry(position, due=position)
+    for periods, position in [(0.5, 3), (1.25, 1), (2, 4), (2.25, 2)]:
+        assert order.next(1, periods * OVERDUE_S) == [position]
+        order.hand_out(position, periods * OVERDUE_S)
+
+
+def test_the_next_owner_inherits_the_rest_of_a_delay_and_never_less_than_none():
+    order = MailboxOrder()
+    order.scanned(0, [1])
+    order.hand_out(1, 0)
+    order.retry(1, due=5)
+    assert order.record(3) == [Attempts(1, 1, 0, 2)]
+    assert order.record(9) == [Attempts(1, 1, 0, 0)]

@@ -360,3 +360,20 @@ async def test_a_dead_letter_is_reported_as_dropped_only_by_the_client_that_dele
     await one_dead_letter(server)
     server.refuse = server.stored.clear  # another client is faster
     assert await letters.drop("2") is False
+
+
+@virtual
+async def test_a_replicated_mailbox_is_emptied_without_announcements():
+    stream = await client(server := with_messages(2, replicas=3))
+    stream.announcements.restart()
+    stream.announcements.wait_until_live = AsyncMock(side_effect=Unavailable("no consumer"))
+    await stream.empty(DEV)
+    assert not server.stored
+
+
+@virtual
+async def test_the_stream_is_connected_while_its_client_is():
+    stream = await client(server := Server())
+    for is_connected in (True, False):
+        server.connection.connected = is_connected
+        assert stream.connected is is_connected

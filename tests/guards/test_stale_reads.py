@@ -33,3 +33,13 @@ def test_the_attempts_of_a_settled_message_do_not_bring_it_back():
     order.inherit_settled([(1, 1)])
     order.inherit([Attempts(1, 1), Attempts(2, 1)], 0)
     assert order.next(9, 0) == [2]
+
+
+@pytest.mark.parametrize("missed", [(1, 3), (3, 1)])
+def test_the_next_scan_finds_every_message_that_reads_have_missed(missed):
+    order = MailboxOrder()
+    order.scanned(0, [1, 2, 3])
+    for position in missed:
+        order.not_found(position)
+    order.scanned(order.cursor, [one for one in (1, 2, 3) if one > order.cursor])
+    assert sorted(order.next(9, 0)) == [1, 2, 3]
