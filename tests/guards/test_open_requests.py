@@ -2,13 +2,16 @@
 
 import json
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from crewlet.cli import open_requests
 from crewlet.cli.exits import Failed
 from crewlet.cli.open_requests import SHOWN, OpenRequests, lines_of
+from crewlet.features.a2a import awaited
+from crewlet.turns.runs.state_machine import RunState
+from tests.guards.virtual import virtual
 
 DATA = Path("elsewhere")
 QUESTION = {"kind": "question", "handle": "dev", "id": "r1", "since": "09:00", "text": "Which?"}
@@ -49,3 +52,15 @@ def test_a_question_is_shown_again_only_if_it_is_asked_again(monkeypatch, capsys
         requests.read()
         requests.show()
         assert capsys.readouterr().err.count("dev asks: Which?") == times
+
+
+@pytest.mark.parametrize(
+    ("approval", "waits"), [(None, True), (Mock(wakes=True), True), (Mock(wakes=False), False)]
+)
+@virtual
+async def test_a_task_waits_only_for_a_request_that_resumes_its_turn(monkeypatch, approval, waits):
+    monkeypatch.setattr(awaited.InquiryStore, "of", AsyncMock(return_value=[]))
+    run = Mock(state=RunState.ASKING, handle="dev", request=approval, origin=Mock(triggers=["m1"]))
+    host = Mock(runs=Mock(all=AsyncMock(return_value=[run])))
+    rows = await awaited.awaited_requests(host, "dev", "", "m1")
+    assert [(row.id, row.tasks) for row in rows] == [(run.run_id, ("m1",))] * waits

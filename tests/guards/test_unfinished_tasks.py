@@ -6,8 +6,9 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec.structs import replace
 
+from crewlet.agents import tasks
 from crewlet.events import types
-from crewlet.features.report import turn_end
+from crewlet.features.report import branches, turn_end
 from crewlet.features.unfinished import Start, UnfinishedStore
 from crewlet.turn import Abandon, Ack
 from crewlet.turns.contract.attempt_state import AttemptState
@@ -129,3 +130,39 @@ async def test_only_a_push_ends_the_row_of_unpushed_work(store, unpushed):
     await end(turn_of(), Ack(), branch=SimpleNamespace(name="work", unpushed=unpushed))
     mended = [one.args for one in store.mend.await_args_list]
     assert mended == ([] if unpushed else [("dev", "work", "unpushed")])
+
+
+@pytest.mark.parametrize(
+    ("facts", "reason"),
+    [
+        ({"work": "not pushed: a.txt\nmore"}, "not pushed: a.txt"),
+        (AT_LIMIT | {"work": "pushed", "branch": Mock(unpushed=False)}, ""),
+    ],
+)
+@virtual
+async def test_only_a_row_about_a_branch_gives_the_work_as_its_reason(store, facts, reason):
+    await end(turn_of(), Ack(), **facts)
+    assert store.add.await_args.args[1].reason == reason
+
+
+@pytest.mark.parametrize(
+    ("identity", "has_model", "task"),
+    [("", True, "earlier"), ("", False, ""), ("chat:1", True, "")],
+)
+@virtual
+async def test_only_a_model_without_a_conversation_goes_on_with_a_task(
+    monkeypatch, identity, has_model, task
+):
+    monkeypatch.setattr(tasks, "agents_of", Mock())
+    monkeypatch.setattr(tasks, "is_agent_or_program", lambda *_: has_model)
+    monkeypatch.setattr(tasks, "origin_of", AsyncMock(return_value=Mock(conversation="earlier")))
+    turn = turn_of(type=types.A2A_MESSAGE)
+    conversation = replace(turn.conversation, conversation_identity=identity)
+    assert await tasks.continued_task(replace(turn, conversation=conversation)) == task
+
+
+@pytest.mark.parametrize(("left_at", "since"), [("10:00", "10:00"), (None, "09:00")])
+def test_a_removed_seats_branch_waits_since_it_was_left_or_last_changed(left_at, since):
+    row = Mock(id="l1", unmerged="abc", left_at=left_at, changed_at="09:00")
+    row.source.origin.turn_id = "t"
+    assert branches.need_of(row, has_seat=False).since == since
