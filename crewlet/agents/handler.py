@@ -15,7 +15,7 @@ from crewlet.company.sections.agent import ROUNDS, AgentSpec
 from crewlet.company.sections.models import ModelSpec
 from crewlet.errors import ConfigError
 from crewlet.events.phases import Round
-from crewlet.turns.contract.turn import Ack, Misconfigured, Outcome, Turn, Unavailable
+from crewlet.turns.contract.turn import Ack, Misconfigured, Outcome, Turn, Unavailable, state_of
 
 if TYPE_CHECKING:
     import httpx
@@ -34,6 +34,7 @@ class LoopHandler:
         session = await agent_session(turn, flush=False)  # the loop does, before it asks or calls
         if (answer := session.log.answer) is not None:
             return Ack(answer or None)
+        state_of(turn).context_tokens = lambda: self._chain.context_tokens
         settings = self._settings
         briefing = await briefing_for(
             turn,
