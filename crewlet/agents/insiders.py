@@ -14,6 +14,7 @@ from crewlet.sources.generic_rule import PREFIX
 from crewlet.sources.native import FROM_OUTSIDER, is_native
 from crewlet.sources.registry import accounts
 from crewlet.turns.contract.turn import TurnEvent
+from crewlet.turns.outsiders import is_marked
 
 _INTERNAL: Final = frozenset({types.TASK_ASSIGNED, types.A2A_REQUEST})
 """Sent by the operator, a schedule or a colleague. A webhook cannot choose an event's type."""
@@ -32,7 +33,7 @@ def from_insiders(
     The answer to the seat's own question, or the end of its own run, counts as the turn that caused
     it (`origin_was`). Otherwise an outsider could gain the tools by having the seat ask anything.
     """
-    return all(
+    return not any(map(is_marked, events)) and all(
         origin_was if event.type in _FOLLOW_UPS else _is_insider(event, company) for event in events
     )
 

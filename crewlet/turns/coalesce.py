@@ -21,6 +21,7 @@ from crewlet.turns.constituent import (
     format_time,
     whatever_of,
 )
+from crewlet.turns.outsiders import labelled
 
 NOTHING_NEW: Final = "(no new content)"
 SAID_AGAIN: Final = "(no new content: the same is said again below)"
@@ -161,7 +162,8 @@ def _is_repeated(one: Constituent, later: Sequence[Constituent]) -> bool:
 
 def _head(one: Constituent) -> str:
     """One line with sender, time, event type, title and addressee, even if one has line breaks."""
-    line = f"**{_sender(one)}** · {format_time(one)} · {_line(one.event_type)}"
+    sender = labelled(_sender(one), one.type, one.metadata)
+    line = f"**{sender}** · {format_time(one)} · {_line(one.event_type)}"
     if title := _line(one.subject):
         line += f' · "{title}"'
     return f"{line} · {TO_YOU}" if one.addressed else line

@@ -19,6 +19,7 @@ from crewlet.broker.queue.decode import event_of
 from crewlet.errors import StoreUnavailable
 from crewlet.turns.context import conversation_in, fence_of, is_for_chat
 from crewlet.turns.contract.turn import Turn
+from crewlet.turns.outsiders import serves_outsider
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.events import triggers_of
 from crewlet.turns.runs.runs import Opened
@@ -49,6 +50,7 @@ def run_origin(turn: Turn, node_id: str, agent_id: str, triggers: tuple[str, ...
         chain=turn.delegation_chain,
         work_item=turn.work_item,
         for_chat=is_for_chat(turn),
+        outsider=serves_outsider(turn),
     )
 
 

@@ -15,6 +15,7 @@ class A2ARequest(Body, frozen=True, kw_only=True):
     """A question in the inbox of the asked seat. The final text of its turn is the answer.
 
     `work_item` is the work item of the asking turn. With `for_chat`, a chat waits for the answer.
+    With `outsider`, the question serves an outsider's task.
     """
 
     channel_id: str
@@ -23,6 +24,7 @@ class A2ARequest(Body, frozen=True, kw_only=True):
     text: str
     work_item: WorkItem | UnsetType = UNSET
     for_chat: bool | UnsetType = UNSET
+    outsider: bool | UnsetType = UNSET
 
 
 @event_type(
@@ -34,7 +36,8 @@ class A2AMessage(Body, frozen=True, kw_only=True):
     """The answer in the inbox of the asking seat or, if `failed`, the reason why none will come.
 
     A failure has no sender. `question` and `asked_in` (the asking turn's conversation) give
-    context, because the seat may have run other turns since. `for_chat` is the question's.
+    context, because the seat may have run other turns since. `for_chat` and `outsider` are the
+    question's.
     """
 
     channel_id: str
@@ -47,6 +50,7 @@ class A2AMessage(Body, frozen=True, kw_only=True):
     failed: bool = False
     work_item: WorkItem | UnsetType = UNSET
     for_chat: bool | UnsetType = UNSET
+    outsider: bool | UnsetType = UNSET
 
 
 @event_type("a2a_channel_opened", "a2a")

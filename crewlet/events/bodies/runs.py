@@ -83,7 +83,8 @@ class RunEnded(_OfRun, frozen=True, kw_only=True):
     turn instead, and names up to 50 `commits` and 200 changed `files`. If a person has ended
     a request with a reason or an answer, `words` has that text and `words_by` the person.
     If work goes back, `advice` repeats the end of `text` in which the node says what to do.
-    With `for_chat`, a chat waits for the resumed turn.
+    With `for_chat`, a chat waits for the resumed turn. With `outsider`, that turn serves an
+    outsider's task.
     """
 
     text: str
@@ -97,6 +98,7 @@ class RunEnded(_OfRun, frozen=True, kw_only=True):
     words_by: str | UnsetType = UNSET
     advice: str | UnsetType = UNSET
     for_chat: bool | UnsetType = UNSET
+    outsider: bool | UnsetType = UNSET
 
 
 @event_type("sandbox_access_refused", "system", "{who} was refused the {kind} {target}: {fix}")

@@ -90,6 +90,7 @@ class AskService:
             asked_in=asker.conversation,
             work_item=asker.work_item,
             for_chat=asker.for_chat or asker.conversation.startswith(CHATS),
+            outsider=asker.outsider,
         )
         channel, is_new = await self._channels.open(wanted)
         reached("after_channel_opened")

@@ -49,7 +49,8 @@ class Channel(Struct, frozen=True, kw_only=True):
     `depth` and `chain` belong to the request. `turn_id`, `work_key`, `asked_in` (a conversation)
     and `work_item` belong to the asking turn. Question and answer are erased once they are
     delivered. `announced` means that the closing event is in the event log. With `for_chat`, a
-    chat waits for the answer, perhaps through other seats.
+    chat waits for the answer, perhaps through other seats. With `outsider`, the question serves an
+    outsider's task.
     """
 
     id: str
@@ -65,6 +66,7 @@ class Channel(Struct, frozen=True, kw_only=True):
     asked_in: str = ""
     work_item: WorkItem | None = None
     for_chat: bool = False
+    outsider: bool = False
     state: State = "open"
     reply: ChannelReply | None = None
     reason: str = ""

@@ -91,6 +91,7 @@ def request(channel: Channel) -> Event:
         text=channel.brief,
         work_item=channel.work_item or UNSET,
         for_chat=channel.for_chat or UNSET,
+        outsider=channel.outsider or UNSET,
     )
     return Event.new(
         types.A2A_REQUEST,
@@ -121,6 +122,7 @@ def message(channel: Channel) -> Event:
         failed=not reply.by,
         work_item=channel.work_item or UNSET,
         for_chat=channel.for_chat or UNSET,
+        outsider=channel.outsider or UNSET,
     )
     return Event.new(
         types.A2A_MESSAGE,

@@ -30,6 +30,7 @@ from crewlet.features.learning.opening import Part
 from crewlet.features.learning.teaching import WITHOUT_BLOCK, paragraphs_in, teachings
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.turns.outsiders import OUTSIDER
 
 _TEXT: Final = {"type": "string"}
 _KEY: Final = _TEXT | {"description": "A short name"}
@@ -216,7 +217,9 @@ class TurnLessons:
         session = await agent_session(turn)
         workspace = company.workspaces.get(handle)
         is_exposed = session.exposed or bool(workspace and workspace.repo)
-        waits = is_exposed and (company.reviews_lessons(handle) or not session.insiders)
+        # An insider's turn reads the earlier messages of its conversation too.
+        is_inside = session.insiders and not session.log.note(OUTSIDER)
+        waits = is_exposed and (company.reviews_lessons(handle) or not is_inside)
         change = new.proposed_to if waits else new.written_to
         return await self._lessons.change(handle, key, change, handle, turn)
 

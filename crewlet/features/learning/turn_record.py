@@ -19,6 +19,7 @@ from crewlet.features.feature import Host
 from crewlet.features.learning.signals import Record, calls_in
 from crewlet.features.learning.teaching import without_teachings
 from crewlet.turns.contract.turn import Turn
+from crewlet.turns.outsiders import OUTSIDER
 
 SEARCHED: Final = 50
 """Later turns of the conversation, which may have ended while this one waited."""
@@ -31,12 +32,13 @@ async def record_of(host: Host, turn: Turn, completed: TurnCompleted) -> Record:
     inputs = [step.text for step in steps if step.kind == "input"]
     notes = [step.text for step in steps if step.kind == "note"]
     events = [row for _, row in rows if isinstance(row, Events)]
+    after_outsider = any(isinstance(row, Start) and OUTSIDER in row.notes for _, row in rows)
     return Record(
         input="\n".join(inputs) or turn.text,
         calls=calls_in(steps, completed.tools),
         corrections=[*_replies(host, turn, rows), *notes, *await _reasons(host, turn)],
         guard=completed.guard,
-        insiders=bool(events) and all(row.insiders for row in events),
+        insiders=bool(events) and all(row.insiders for row in events) and not after_outsider,
     )
 
 

@@ -90,6 +90,8 @@ def ended(run: Run, end: RunNotice, advice: str = "") -> Event:
         body = msgspec.structs.replace(body, words=verdict.text, words_by=verdict.by)
     if run.origin.for_chat:
         body = msgspec.structs.replace(body, for_chat=True)
+    if run.origin.outsider:
+        body = msgspec.structs.replace(body, outsider=True)
     if advice:
         body = msgspec.structs.replace(body, advice=advice)
     return _event(event_type, run, body, end.at, end.id, "ended")

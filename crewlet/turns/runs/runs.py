@@ -25,6 +25,7 @@ from crewlet.events.bodies.runs import AnswerOutcome, AnswerRoute
 from crewlet.events.ids import derived_id, new_id
 from crewlet.turns.contract.outcomes import answered
 from crewlet.turns.ledger import Ledger
+from crewlet.turns.outsiders import OUTSIDER
 from crewlet.turns.pending import HoldControl, PendingTurn
 from crewlet.turns.runs import events as notices
 from crewlet.turns.runs.active import RUN, ActiveRuns, NoRun
@@ -384,8 +385,8 @@ class Runs:
     def asked(self, handle: str, event: Event, person: Callable[[], str] = str) -> Run | None:
         """The longest-waiting run whose question this event may answer. Does no I/O.
 
-        The end of another run is never an answer. `person` returns the human seat that wrote the
-        event, if any.
+        The end of another run is never an answer, and nor is an outsider's task. `person` returns
+        the human seat that wrote the event, if any.
         """
         identity = conversation_identity(event)
         if not identity or event.type in notices.ENDS:
@@ -398,7 +399,7 @@ class Runs:
             and event.timestamp > run.question.at
             and (not run.of or person() in run.of)
         ]
-        return min(found)[2] if found else None
+        return min(found)[2] if found and not event.value(OUTSIDER, bool, False) else None
 
     async def offer(self, run: Run, event: Event, route: AnswerRoute = "chat") -> bool:
         """Offer an event as the run's answer. If accepted, it is stored and the seat is held.
