@@ -30,6 +30,8 @@ from crewlet.events.bodies import DeadLetterStored, TaskAssigned
 from crewlet.events.ids import derived_id, new_span
 from crewlet.node.dead_letters import SEARCHED, event_of, row_of
 from crewlet.node.task_rows import TaskRows
+from crewlet.turns.ledger import Ledger
+from crewlet.turns.reflect_outbox import send_unsent
 from crewlet.wording import counted
 
 CURSOR: Final = "dead_letters.announced"
@@ -134,6 +136,7 @@ class DeadLetterAlarm:
             await tasks.mark_dead(row.handle, dead, summary)
             waiting = await tasks.waiting_on(row.handle, dead)
             continues = tuple(one for one in waiting if one != dead.id)
+            await self._reflect(row.handle, dead)
         from_notice = dead is not None and dead.trace.trace_id.startswith(NOTICE_TRACE)
         body = DeadLetterStored(
             letter_id=row.id,
@@ -159,6 +162,12 @@ class DeadLetterAlarm:
             hint=f"crewlet dlq show {row.id}",
         )
         await self._queue.publish(topics.event(event.type), event)
+
+    async def _reflect(self, handle: str, dead: Event) -> None:
+        """A node can die after the last attempt has finished, and before it is reflected."""
+        store = self._broker.store
+        for worked in (await Ledger(store).worked(handle, [dead.id])).values():
+            await send_unsent(store, self._queue, handle, worked)
 
     async def _notify(self, cause: str, letter: DeadLetter, summary: str) -> str:
         """Send a task to the seat of `dead_letters.to`. Return its handle, or '' if none got it."""

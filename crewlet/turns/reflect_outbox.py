@@ -1,0 +1,181 @@
+"""Sends each finished turn to its seat's reflect topic, at least once.
+
+For a seat with a reader, the event is stored before the ledger's write, and is published and
+deleted after it. If the node dies in between, the turn's messages come again, and their ledger row
+names the stored event. No ledger row names that of a fenced turn, so it expires unsent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+import structlog
+
+from actors.consumer.leased_mailbox import is_leased
+from actors.delivery import Ack, Defer, FreeDefer, Nak, ReceivedMessage
+from actors.fleet.lease import SeatLease
+from actors.ports import BrokerError, NotLive
+from actors.retry import retry_until_answered
+from crewlet import topics
+from crewlet.broker.coordination.store import LEDGER, OWNERSHIP, Bucket, Store
+from crewlet.broker.queue import Publisher
+from crewlet.errors import CrewletError, PublishUnknown, StoreUnavailable
+from crewlet.events import Event, decode, encode
+from crewlet.events.bodies import TurnCompleted
+from crewlet.events.envelope import MAX_EVENT_BYTES
+from crewlet.events.ids import derived_id
+from crewlet.events.phases import Spend
+from crewlet.turns.attempt import ABANDONED, FINISHED, Attempt, Settlement, Stopped, settlement_of
+from crewlet.turns.completion import LEDGER_RETRY_S, LEDGER_TRIES
+from crewlet.turns.contract.turn import Abandon, Answered, Outcome
+from crewlet.turns.ledger import Worked
+from crewlet.turns.services import Services
+
+UNSENT: Final = Bucket("unsent", age_s=LEDGER.age_s, log=OWNERSHIP)
+"""The `turn_completed` events that are not published yet. They need no further stream."""
+
+PUBLISH_S: Final = 10.0
+AGAIN_S: Final = 1.0
+
+NOT_KEPT: Final = "could not store the finished turn for its reflection"
+NOT_SENT: Final = "could not publish the finished turn for its reflection"
+
+log = structlog.get_logger(__name__)
+
+
+class ReflectOutbox:
+    """Call `keep` before a turn is settled, `send` afterwards, and `resend` for a repeat."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._queue = services.queue
+        self._store = services.store
+
+    async def keep(self, attempt: Attempt, outcome: Outcome | Stopped) -> Settlement | None:
+        """Store the event of a turn that the ledger is about to record.
+
+        Returns a deferral if the store does not answer: the turn must not complete then."""
+        store = self._store
+        if store is None or not isinstance(outcome, Ack | Answered | Abandon):
+            return None
+        if not await self._has_reader(attempt.handle):
+            return None
+        if isinstance(outcome, Abandon):
+            event = self._event(attempt, ABANDONED, None)
+        else:
+            event = self._event(attempt, FINISHED, outcome.answer)
+        if len(body := encode(event)) > MAX_EVENT_BYTES:
+            return None  # `send` logs it
+        try:
+            await retry_until_answered(
+                lambda: store.put(UNSENT, _key(attempt.handle, event.id), body),
+                StoreUnavailable,
+                tries=LEDGER_TRIES,
+                pause_s=LEDGER_RETRY_S,
+            )
+        except StoreUnavailable as error:
+            log.warning("reflection_not_kept", turn=attempt.turn.turn_id, error=str(error))
+            return settlement_of(Defer(NOT_KEPT))
+        return None
+
+    async def send(
+        self, attempt: Attempt, settlement: Settlement, completion: Event
+    ) -> Defer | None:
+        """Record the `completion` and, for a finished turn, publish its event meanwhile.
+
+        Returns a deferral if the turn's messages must come again, for `resend`."""
+        if not self._is_finished(attempt, settlement):
+            await self._queue.record(completion)
+            return None
+        handle = attempt.handle
+        settled = settlement.settled
+        answer = settled.answer if isinstance(settled, Ack) else None
+        event = self._event(attempt, settlement.outcome_name, answer)
+        if not await self._has_reader(handle):
+            await self._queue.record(completion)
+            try:
+                self._queue.broadcast(topics.reflect(handle), event)
+            except (BrokerError, CrewletError) as error:
+                log.error("turn_not_reflected", seat=handle, id=event.id, error=str(error))
+            return None
+        publishing = _publish(self._store, self._queue, handle, event)
+        _, is_decided = await asyncio.gather(self._queue.record(completion), publishing)
+        if is_decided or self._store is None or not isinstance(settled, Ack):
+            return None
+        return _later(attempt.work.messages[0])
+
+    async def resend(self, handle: str, message: ReceivedMessage, row: Worked) -> Defer | None:
+        """Publish what the turn of this ledger row has left. Returns a deferral if that fails."""
+        if self._store is not None and await self._has_reader(handle):
+            try:
+                await send_unsent(self._store, self._queue, handle, row)
+            except StoreUnavailable:
+                return _later(message)
+        return None
+
+    async def _has_reader(self, handle: str) -> bool:
+        if self._services.reflects(handle):
+            return True
+        return not await self._queue.is_only_mailbox(topics.reflect_of(handle))
+
+    def _is_finished(self, attempt: Attempt, settlement: Settlement) -> bool:
+        """Whether the turn has finished, was abandoned, or was ended for good by a guard."""
+        if not isinstance(settled := settlement.settled, Nak):
+            return isinstance(settled, Ack) and settlement.outcome_name in (FINISHED, ABANDONED)
+        lease = attempt.work.partition.right  # no write to the ledger has checked it
+        if isinstance(lease, SeatLease) and not lease.may_settle(self._services.clock.monotonic()):
+            return False
+        return attempt.context.state.guard is not None and not settled.retry
+
+    def _event(self, attempt: Attempt, outcome: str, answer: str | None) -> Event:
+        services = self._services
+        state = attempt.context.state
+        body = TurnCompleted(
+            turn=attempt.turn,
+            answer=answer,
+            outcome=outcome,
+            guard=state.guard or "",
+            tools=() if state.session is None else state.session.tool_names,
+            spend=state.spend() or Spend(),
+        )
+        id = _event_id(attempt.turn.turn_id, services.node_id, attempt.work.messages[0].id)
+        trace = attempt.trace.child()
+        return Event.new(body.TYPE, id=id, at=services.clock.now(), trace=trace, body=body)
+
+
+async def send_unsent(store: Store, queue: Publisher, handle: str, row: Worked) -> None:
+    """Publish the event that the turn of this ledger row has left. Raises StoreUnavailable."""
+    key = _key(handle, _event_id(row.turn_id, row.node, row.event_id))
+    entry = await store.get(UNSENT, key)
+    if entry is not None and not await _publish(store, queue, handle, decode(entry.value)):
+        raise StoreUnavailable(NOT_SENT)
+
+
+async def _publish(store: Store | None, queue: Publisher, handle: str, event: Event) -> bool:
+    """Publish the event and delete its row. False if a later try may still succeed."""
+    try:
+        await queue.publish(topics.reflect(handle), event, within_s=PUBLISH_S)
+    except (PublishUnknown, NotLive) as error:
+        log.warning("reflection_not_sent", seat=handle, id=event.id, error=str(error))
+        return False
+    except (BrokerError, CrewletError) as error:
+        log.error("turn_not_reflected", seat=handle, id=event.id, error=str(error))
+    if store is not None:
+        with suppress(StoreUnavailable):  # the row expires
+            await store.delete(UNSENT, _key(handle, event.id))
+    return True
+
+
+def _event_id(turn_id: str, node: str, trigger: str) -> str:
+    """The turn's id is not enough: a resumed or adopted turn keeps that of an earlier one."""
+    return derived_id(TurnCompleted.TYPE, turn_id, node, trigger)
+
+
+def _key(handle: str, event_id: str) -> str:
+    return f"{handle}.{event_id}"
+
+
+def _later(message: ReceivedMessage) -> Defer:
+    return (FreeDefer if is_leased(message.delivery) else Defer)(NOT_SENT, AGAIN_S)
