@@ -18,7 +18,13 @@ MAX_ID: Final = 200
 
 
 def check_task(
-    handle: object, text: object, *, sender: object, conversation: object, id: object
+    handle: object,
+    text: object,
+    *,
+    sender: object,
+    conversation: object,
+    id: object,
+    outsider: object = False,
 ) -> None:
     """Raise NodeRefused for a wrong argument of `send` or `request`.
 
@@ -34,6 +40,8 @@ def check_task(
         raise NodeRefused(f"a conversation's name has up to {MAX_NAME} letters, digits and _:.@-")
     if id is not None and not _is_id(id):
         raise NodeRefused(f"a task's id is a text of 1 to {MAX_ID} printable characters")
+    if not isinstance(outsider, bool):
+        raise NodeRefused(f"`outsider` is True or False, not {type(outsider).__name__}")
 
 
 def seconds(name: str, value: float) -> float:

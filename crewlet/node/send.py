@@ -38,11 +38,12 @@ def new_task(
     by_machine: bool = False,
     id: str | None = None,
     traceparent: str = "",
+    outsider: bool = False,
 ) -> Event:
     """Build a task's event. Raises NodeRefused for a wrong seat or argument.
 
     A conversation always starts with `chat:`, so a task cannot pose as part of a vendor's."""
-    check_task(handle, text, sender=sender, conversation=conversation, id=id)
+    check_task(handle, text, sender=sender, conversation=conversation, id=id, outsider=outsider)
     seat = core.company.seat(handle)
     if seat is None or not seat.is_agent:
         known = ", ".join(s.handle for s in core.company.agents()[:20])
@@ -57,7 +58,13 @@ def new_task(
         trace=Trace.joined(traceparent) if traceparent else Trace.below_current(),
         source=sender,
         payload={"recipient_handle": handle, **place},
-        body=TaskAssigned(handle=handle, text=text, sender=sender, by_machine=by_machine or UNSET),
+        body=TaskAssigned(
+            handle=handle,
+            text=text,
+            sender=sender,
+            by_machine=by_machine or outsider or UNSET,
+            outsider=outsider or UNSET,
+        ),
     )
 
 
