@@ -7,9 +7,9 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from crewlet.agents.history import hint
-from crewlet.agents.log import ConversationLog
-from crewlet.agents.log_state import EXPOSED, shortened
+from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.memory.history import hint
+from crewlet.agents.memory.log_state import EXPOSED, shortened
 from crewlet.agents.models.reply import Call
 from crewlet.agents.prompt import fenced
 from crewlet.agents.rows import Note

@@ -14,17 +14,17 @@ import structlog
 
 from crewlet.agents.briefing import Briefing
 from crewlet.agents.context_size import FIX_TRUNCATED, fixed_prompt_error, is_truncated, with_count
-from crewlet.agents.dialogue import as_inputs, bytes_of, said_in
-from crewlet.agents.history import Mark, hint, mark_of, request_messages, user_message
-from crewlet.agents.kept import SHORT_BYTES, kept_of
 from crewlet.agents.limits import Progress
-from crewlet.agents.log import ConversationLog
-from crewlet.agents.log_state import calls_of, images_of, without_images
+from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.memory.dialogue import as_inputs, bytes_of, said_in
+from crewlet.agents.memory.history import Mark, hint, mark_of, request_messages, user_message
+from crewlet.agents.memory.kept import SHORT_BYTES, kept_of
+from crewlet.agents.memory.log_state import calls_of, images_of, without_images
+from crewlet.agents.memory.situation import NOTES, latest_by_topic
 from crewlet.agents.models.messages import BYTES_PER_TOKEN, size_of
 from crewlet.agents.models.reply import Json, ModelError, ModelReply
 from crewlet.agents.prompt import fenced
 from crewlet.agents.services import agents_of
-from crewlet.agents.situation import NOTES, latest_by_topic
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import CompactionCompleted, CompactionRequested
 from crewlet.events.event_type import Body

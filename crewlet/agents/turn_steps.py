@@ -9,8 +9,8 @@ from typing import Final, Literal
 from msgspec import Struct, structs
 
 from crewlet.agents.builtin_tools import REPLY
-from crewlet.agents.history import mark_of, text_of
-from crewlet.agents.log_state import calls_of, shortened
+from crewlet.agents.memory.history import mark_of, text_of
+from crewlet.agents.memory.log_state import calls_of, shortened
 from crewlet.agents.rows import (
     Begun,
     End,

@@ -10,7 +10,7 @@ import pytest
 
 from actors.fleet.lease import Fenced
 from crewlet.agents import log_store
-from crewlet.agents.log_state import KEPT_TURNS
+from crewlet.agents.memory.log_state import KEPT_TURNS
 from crewlet.broker.coordination.archive import OPEN_TURNS, TRANSCRIPTS
 from crewlet.broker.coordination.store import CONVERSATIONS
 from crewlet.broker.jetstream.client import JetStreamBroker

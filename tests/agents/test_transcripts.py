@@ -11,8 +11,8 @@ from datetime import timedelta
 import pytest
 
 from actors.system import run_virtual
-from crewlet.agents.log_lines import lines_of
 from crewlet.agents.log_store import LogStore
+from crewlet.agents.memory.log_lines import lines_of
 from crewlet.agents.transcripts.listing import conversations_by_digest, logs_page, turns_page
 from crewlet.agents.transcripts.sweeper import Sweeper
 from crewlet.agents.transcripts.transcript import key_of

@@ -3,12 +3,19 @@
 import pytest
 
 from crewlet.adapters.endings import is_whole
-from crewlet.agents import orders, refusals
-from crewlet.agents.dialogue import SILENT, as_text, bytes_of, cut_to, own_call, said_in
-from crewlet.agents.folding import UNFINISHED, said_in_turn, whole_since
-from crewlet.agents.history import Mark, hint, mark_of, marked, request_messages, user_message
-from crewlet.agents.kept import kept_of
-from crewlet.agents.log_state import REFUSED, LogState
+from crewlet.agents.memory import orders, refusals
+from crewlet.agents.memory.dialogue import SILENT, as_text, bytes_of, cut_to, own_call, said_in
+from crewlet.agents.memory.folding import UNFINISHED, said_in_turn, whole_since
+from crewlet.agents.memory.history import (
+    Mark,
+    hint,
+    mark_of,
+    marked,
+    request_messages,
+    user_message,
+)
+from crewlet.agents.memory.kept import kept_of
+from crewlet.agents.memory.log_state import REFUSED, LogState
 from crewlet.agents.models.reply import Call
 from crewlet.agents.rows import End, Note, Said
 from tests.agents.sessions import call, calling

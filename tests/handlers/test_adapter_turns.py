@@ -9,7 +9,7 @@ from actors.system import run_virtual
 from crewlet.adapters import inner_calls
 from crewlet.adapters.adapter import Adapter
 from crewlet.adapters.endings import NoAnswer, by_class, check_answer
-from crewlet.agents.log import ConversationLog
+from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.models.reply import Call
 from crewlet.agents.rows import Start
 from crewlet.errors import TaskFailed

@@ -5,8 +5,9 @@ import asyncio
 import httpx
 import pytest
 
-from crewlet.agents import background, handler
-from crewlet.agents.log_state import LogState
+from crewlet.agents import handler
+from crewlet.agents.memory import background
+from crewlet.agents.memory.log_state import LogState
 from crewlet.agents.threads import Post
 from tests.doubles import Vendor
 from tests.outbound import scene as hooks

@@ -5,13 +5,20 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from crewlet.agents import refusals
-from crewlet.agents.dialogue import as_text, bytes_of, cut_to, said_in
-from crewlet.agents.folding import next_start
-from crewlet.agents.history import Mark, hint, mark_of, request_messages, user_message, user_text
-from crewlet.agents.kept import GAP, kept_of
-from crewlet.agents.log_state import REFUSED, LogState
 from crewlet.agents.log_store import encoded
+from crewlet.agents.memory import refusals
+from crewlet.agents.memory.dialogue import as_text, bytes_of, cut_to, said_in
+from crewlet.agents.memory.folding import next_start
+from crewlet.agents.memory.history import (
+    Mark,
+    hint,
+    mark_of,
+    request_messages,
+    user_message,
+    user_text,
+)
+from crewlet.agents.memory.kept import GAP, kept_of
+from crewlet.agents.memory.log_state import REFUSED, LogState
 from crewlet.agents.prompt import UNREADABLE_CALL, fenced
 from crewlet.agents.rows import Begun, End, Events, Note, Replaced, Result, Said, TurnSummary
 from tests.agents.sessions import call, calling, event, on_seat

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from crewlet.agents import orders
+from crewlet.agents.memory import orders
 from crewlet.agents.threads import Thread
 from crewlet.features.tracker.commands import (
     ADD_COMMENT,

@@ -2,10 +2,10 @@
 
 import pytest
 
-from crewlet.agents import folding
-from crewlet.agents.history import Mark, request_messages, user_message
-from crewlet.agents.log_lines import lines_of
-from crewlet.agents.log_state import LogState
+from crewlet.agents.memory import folding
+from crewlet.agents.memory.history import Mark, request_messages, user_message
+from crewlet.agents.memory.log_lines import lines_of
+from crewlet.agents.memory.log_state import LogState
 from crewlet.agents.rows import Events, Replaced
 from crewlet.agents.transcripts.listing import turns_page
 from crewlet.agents.turn_steps import steps_of

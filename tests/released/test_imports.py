@@ -38,10 +38,8 @@ def names_of(version: str) -> dict[str, dict[str, str]]:
     }
 
 
-RELEASES = [
-    names_of(version)
-    for version in ("0.1", "0.2", "0.3", "078e6b54", "e80f399e", "0.5", "0.6", "0.6.1", "0.7")
-]
+VERSIONS = ("0.1", "0.2", "0.3", "078e6b54", "e80f399e", "0.5", "0.6", "0.6.1", "0.7", "0.8")
+RELEASES = [names_of(version) for version in VERSIONS]
 RELEASED: dict[str, dict[str, str]] = {}
 for release in RELEASES:
     for module, names in release.items():
@@ -113,6 +111,7 @@ def test_the_list_is_complete():
         (1574, 9739),
         (1581, 9781),
         (1600, 9875),
+        (1639, 10160),
     ]
 
 

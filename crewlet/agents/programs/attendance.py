@@ -20,10 +20,10 @@ from crewlet.agents.gateway.model import ModelRoute
 from crewlet.agents.gateway.server import Gateway
 from crewlet.agents.gateway.tunnel import Tunnels
 from crewlet.agents.gateway.turn_gateway import refusals_of, serve_git
-from crewlet.agents.history import Mark, user_message
 from crewlet.agents.mcp_server.address import NAME as MCP_SOCKET
 from crewlet.agents.mcp_server.listener import McpSocket
 from crewlet.agents.mcp_server.turn_tools import TurnTools
+from crewlet.agents.memory.history import Mark, user_message
 from crewlet.agents.processes.owners import owned_by
 from crewlet.agents.processes.stderr import Lines
 from crewlet.agents.programs import prompt, runner

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import structlog
 
-from crewlet.agents.log import ConversationLog
+from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.programs.output import call_rows, stored
 from crewlet.agents.programs.turn_run import TurnRun
 from crewlet.agents.services import agents_of

@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec import structs
 
-from crewlet.agents.log import ConversationLog
+from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.models.reply import decoded
 from crewlet.agents.processes.stderr import Lines
 from crewlet.agents.programs import runner

@@ -11,10 +11,11 @@ import structlog
 from msgspec import structs
 
 from crewlet.agents.briefing import Briefing, briefing_for, keep_system, keep_tools
-from crewlet.agents.handover import PROGRAM_HAS_READ
-from crewlet.agents.history import Mark, user_message
 from crewlet.agents.mcp_server.turn_socket import answered_approvals
 from crewlet.agents.mcp_server.turn_tools import DecidedCall, TurnTools
+from crewlet.agents.memory.handover import PROGRAM_HAS_READ
+from crewlet.agents.memory.history import Mark, user_message
+from crewlet.agents.memory.situation import TIME
 from crewlet.agents.programs import prompt
 from crewlet.agents.programs.changes import head_of, record_changes
 from crewlet.agents.programs.failures import FIX_PROBE, outcome_for_error, refusal_in
@@ -25,7 +26,6 @@ from crewlet.agents.programs.start import Stage, Start
 from crewlet.agents.programs.turn_run import Left, TurnRun
 from crewlet.agents.prompt import NOTHING_WRITTEN, mail_text
 from crewlet.agents.session import AgentSession, agent_session
-from crewlet.agents.situation import TIME
 from crewlet.agents.turn_workspace import open_workspace
 from crewlet.errors import BudgetExhausted, TurnStopped
 from crewlet.redaction import redacted

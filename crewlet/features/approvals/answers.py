@@ -12,7 +12,7 @@ import structlog
 from actors.delivery import MAX_BATCH, Defer, ReceivedMessage
 from actors.fleet.lease import Fence
 from crewlet import topics
-from crewlet.agents.log_state import LogState
+from crewlet.agents.memory.log_state import LogState
 from crewlet.broker.queue.decode import conversation_identity, event_of
 from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import Event, decode, types

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from actors.admin import Refused
 from crewlet.agents.exposure import words_of_verdict
-from crewlet.agents.handover import PROGRAM_SESSION
+from crewlet.agents.memory.handover import PROGRAM_SESSION
 from crewlet.features.feature import Host
 from crewlet.features.learning.lesson import (
     MAX_KEY,
@@ -239,7 +239,7 @@ class TurnLessons:
 def _cached_since(turn: Turn) -> datetime | None:
     """The start of the first turn that the request has whole. A tool that appeared after it would
     end the provider's cache, and make the model's earlier reasoning invalid."""
-    from crewlet.agents.folding import whole_since
+    from crewlet.agents.memory.folding import whole_since
     from crewlet.agents.session import AgentSession
 
     session = state_of(turn).session

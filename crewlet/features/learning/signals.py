@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.agents.log_state import TRUSTED_TOOLS, shortened
+from crewlet.agents.memory.log_state import TRUSTED_TOOLS, shortened
 from crewlet.agents.turn_steps import Step
 from crewlet.events.bodies import Signal
 

@@ -12,8 +12,8 @@ import structlog
 from msgspec import Struct, structs
 
 from actors.admin import Caller, Refused
-from crewlet.agents.log_state import shortened
 from crewlet.agents.logged_turn import Position, steps_at
+from crewlet.agents.memory.log_state import shortened
 from crewlet.agents.transcripts.service import Transcripts
 from crewlet.agents.turn_steps import Step, page_of
 from crewlet.errors import StoreUnavailable

@@ -10,7 +10,7 @@ from weakref import WeakKeyDictionary
 
 from msgspec import Struct, field
 
-from crewlet.agents.handover import PROGRAM_HAS_READ
+from crewlet.agents.memory.handover import PROGRAM_HAS_READ
 from crewlet.agents.ports import ToolCall
 from crewlet.agents.rows import Message
 from crewlet.events.bodies import ToolSkillBlocked

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from crewlet.agents.log_state import LogState
+from crewlet.agents.memory.log_state import LogState
 from crewlet.agents.origins import Origin, log_of_event
 from crewlet.features.a2a.events import request_id
 from crewlet.features.a2a.store import ChannelStore

@@ -4,18 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from crewlet.agents import (
-    background,
-    calls,
-    compaction,
-    dialogue,
-    folding,
-    history,
-    kept,
-    loop,
-    orders,
-)
-from crewlet.agents.log import ConversationLog
+from crewlet.agents import calls, compaction, loop
+from crewlet.agents.memory import background, dialogue, folding, history, kept, orders
+from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.session import _Request
 from crewlet.features.domains import tools
 from tests.mutants.mutant import Patches, Tier

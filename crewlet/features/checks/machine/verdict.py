@@ -8,7 +8,7 @@ from typing import Final, Literal, TypeAlias
 import msgspec
 from msgspec import Struct, field, structs
 
-from crewlet.agents.log import ConversationLog
+from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.rows import Note
 from crewlet.redaction import redacted_for_storage
 

@@ -5,7 +5,7 @@ The functions raise StoreUnavailable.
 
 from __future__ import annotations
 
-from crewlet.agents.log_state import LogState
+from crewlet.agents.memory.log_state import LogState
 from crewlet.agents.origins import log_of_event, saved_origin
 from crewlet.features.a2a.channel import Channel
 from crewlet.features.a2a.events import request_id

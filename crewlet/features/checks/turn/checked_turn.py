@@ -12,7 +12,7 @@ import structlog
 from msgspec import structs
 
 from crewlet.agents.insiders import from_insiders
-from crewlet.agents.log import ConversationLog
+from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.review import reviewed
 from crewlet.agents.session import agent_session
 from crewlet.agents.turn_steps import CHECK

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from datetime import datetime
 
-from crewlet.agents.log import ConversationLog
+from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.workspaces.service import conversation_of
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine.inputs import Read, Stale

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.agents.log_state import calls_of, shortened
+from crewlet.agents.memory.log_state import calls_of, shortened
 from crewlet.agents.rows import (
     SYSTEM,
     TOOLS,

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Final
 
-from crewlet.agents.history import Mark, is_mail, mark_of, user_message
+from crewlet.agents.memory.history import Mark, is_mail, mark_of, user_message
 from crewlet.agents.models.reply import Json
 
 TIME: Final = "time"

@@ -230,7 +230,7 @@ class LogState:
 
     def fold(self, now: datetime) -> Start:
         """The released name of `folding.next_start`, which imports this module."""
-        start: Start = import_module("crewlet.agents.folding").next_start(self, now)
+        start: Start = import_module("crewlet.agents.memory.folding").next_start(self, now)
         return start
 
     def was_answered(self, event_id: str) -> bool:

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final
 
-from crewlet.agents.dialogue import cut_to, said_in
-from crewlet.agents.history import Mark, mark_of, remarked, user_message
-from crewlet.agents.kept import SHORT_BYTES, gap_notice
+from crewlet.agents.memory.dialogue import cut_to, said_in
+from crewlet.agents.memory.history import Mark, mark_of, remarked, user_message
+from crewlet.agents.memory.kept import SHORT_BYTES, gap_notice
 from crewlet.agents.rows import Message, TurnSummary
 
 OF_CONTENT: Final = ("declined", "blocked")

@@ -5,11 +5,11 @@ from __future__ import annotations
 from contextlib import aclosing
 from typing import Final
 
-from crewlet.agents.dialogue import as_text
-from crewlet.agents.folding import UNFINISHED, said_in_turn
-from crewlet.agents.log_state import LogState
 from crewlet.agents.log_store import Numbered
-from crewlet.agents.refusals import OF_CONTENT
+from crewlet.agents.memory.dialogue import as_text
+from crewlet.agents.memory.folding import UNFINISHED, said_in_turn
+from crewlet.agents.memory.log_state import LogState
+from crewlet.agents.memory.refusals import OF_CONTENT
 from crewlet.agents.rows import Message, Replaced, Start
 from crewlet.agents.transcripts.listing import turns_back
 from crewlet.agents.transcripts.service import Transcripts

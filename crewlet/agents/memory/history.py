@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Struct
 
 from crewlet.agents.limits import Progress
-from crewlet.agents.log_state import calls_of, images_of
+from crewlet.agents.memory.log_state import calls_of, images_of
 from crewlet.agents.models.reply import Call, Json
 from crewlet.agents.models.roles import HAS_RESULTS
 from crewlet.agents.prompt import fenced

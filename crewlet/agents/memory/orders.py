@@ -11,8 +11,8 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from crewlet.agents.exposure import OPENINGS, message_in
-from crewlet.agents.history import mark_of
 from crewlet.agents.log_store import digest_of
+from crewlet.agents.memory.history import mark_of
 from crewlet.agents.rows import Message, Note
 from crewlet.agents.threads import Thread
 from crewlet.company import Company

@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from crewlet.agents.history import Mark, mark_of, remarked, text_of, user_message, user_text
-from crewlet.agents.log_state import calls_of
+from crewlet.agents.memory.history import Mark, mark_of, remarked, text_of, user_message, user_text
+from crewlet.agents.memory.log_state import calls_of
 from crewlet.agents.models.reply import Call, decoded
 from crewlet.agents.prompt import UNREADABLE_CALL
 from crewlet.agents.rows import Message

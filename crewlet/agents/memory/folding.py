@@ -12,11 +12,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from crewlet.agents import refusals
-from crewlet.agents.dialogue import own_answer, remark, said_in
-from crewlet.agents.history import Mark, mark_of, progress_in, remarked, user_message
-from crewlet.agents.kept import MAX_BYTES, kept_of
-from crewlet.agents.log_state import (
+from crewlet.agents.memory import refusals
+from crewlet.agents.memory.dialogue import own_answer, remark, said_in
+from crewlet.agents.memory.history import Mark, mark_of, progress_in, remarked, user_message
+from crewlet.agents.memory.kept import MAX_BYTES, kept_of
+from crewlet.agents.memory.log_state import (
     CACHED_FOR,
     EARLIER,
     KEPT_FOR,

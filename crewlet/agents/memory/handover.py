@@ -7,8 +7,8 @@ from typing import Final
 
 from msgspec import structs
 
-from crewlet.agents.folding import next_start
-from crewlet.agents.log_state import LogState
+from crewlet.agents.memory.folding import next_start
+from crewlet.agents.memory.log_state import LogState
 from crewlet.agents.rows import Start
 from crewlet.agents.transcripts.listing import conversations_by_digest
 from crewlet.agents.transcripts.service import Transcripts

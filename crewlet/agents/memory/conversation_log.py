@@ -10,9 +10,9 @@ from datetime import datetime
 from typing import Literal
 
 from actors.fleet.lease import Fenced
-from crewlet.agents.folding import next_start
-from crewlet.agents.log_state import DRAFT, REFUSED, LogState, summaries_text, writes_text
 from crewlet.agents.log_store import StoredLog
+from crewlet.agents.memory.folding import next_start
+from crewlet.agents.memory.log_state import DRAFT, REFUSED, LogState, summaries_text, writes_text
 from crewlet.agents.models.reply import Call, ErrorKind
 from crewlet.agents.rows import End, Message, Note, Replaced, Row, Said, Start
 from crewlet.errors import StoreUnavailable

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Final
 
-from crewlet.agents.dialogue import bytes_of, cut_to, is_of_insiders, is_reaction
-from crewlet.agents.history import Mark, mark_of, user_message
+from crewlet.agents.memory.dialogue import bytes_of, cut_to, is_of_insiders, is_reaction
+from crewlet.agents.memory.history import Mark, mark_of, user_message
 from crewlet.agents.rows import Message
 
 MAX_BYTES: Final = 64_000

@@ -1,7 +1,7 @@
 """What a model needs beside new messages: what their conversation is about, and their true order.
 
 Strangers may have written a description or a thread, so both are logged as data from outside.
-Only what the log has noted as a person's words (`crewlet.agents.orders`) is read again as such.
+Only what the log has noted as a person's words (`orders.py`) is read again as such.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 
-from crewlet.agents import orders
-from crewlet.agents.dialogue import remark
-from crewlet.agents.history import Mark, mark_of, user_message
-from crewlet.agents.kept import MAX_BYTES, gap_in
-from crewlet.agents.log_state import EXPOSED, LogState, shortened
+from crewlet.agents.memory import orders
+from crewlet.agents.memory.dialogue import remark
+from crewlet.agents.memory.history import Mark, mark_of, user_message
+from crewlet.agents.memory.kept import MAX_BYTES, gap_in
+from crewlet.agents.memory.log_state import EXPOSED, LogState, shortened
 from crewlet.agents.prompt import words_text
 from crewlet.agents.rows import Note, Row, Said
 from crewlet.agents.threads import CHATS, Post, ReadThread, Thread, ThreadUnreadable
