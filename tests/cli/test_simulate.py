@@ -68,6 +68,15 @@ def test_missing_rare_events_are_reported_for_a_single_seed(capsys: pytest.Captu
     assert " of 35 rare events were met; for the others this run shows nothing\n" in output
 
 
+def test_without_options_it_plays_ten_seeds(monkeypatch: pytest.MonkeyPatch):
+    from crewlet.testing.simulated import campaign
+
+    outcome, asked = campaign.play(campaign.Task(1, "swarm", 6.0)), []
+    monkeypatch.setattr(campaign, "play", lambda task: asked.append(task) or outcome)
+    assert run(["simulate"]) == 0
+    assert asked == [campaign.Task(seed, "swarm", 300.0) for seed in range(1, 11)]
+
+
 def test_trace_records_have_named_fields(tmp_path: Path):
     trace = tmp_path / "t.jsonl"
     assert run(["simulate", "--seed", "3", "--minutes", "0.2", "--trace", str(trace)]) == 0
