@@ -15,7 +15,7 @@ from actors.machines import signals
 from actors.simulation.fault_injector import FaultInjector
 from actors.simulation.fault_plan import Decision
 from actors.simulation.fleet import Fleet
-from actors.simulation.host import Host
+from actors.simulation.handoff_drills import HandoffDrills
 from actors.simulation.workload import Workload
 
 DRAIN_S: Final = 60.0
@@ -49,6 +49,8 @@ class Drills:
         await self._kill()
         await self._command()
         await self._mailboxes()
+        if self.fleet.rules.scripted:
+            await HandoffDrills(self.fleet, self.workload, self.faults).run()
         await self._wait_for_backlog()
 
     async def tick(self) -> None:
@@ -124,10 +126,8 @@ class Drills:
     async def _lose_the_leader(self) -> None:
         """L7: the broker has no leader for 8 s, which is shorter than a lease."""
         self._drill("leader_loss")
-        self.faults.healed = False
-        self.faults.befall(Decision(0.0, "leader_loss", 0, 8.0))
+        self.faults.drill(Decision(0.0, "leader_loss", 0, 8.0))
         await asyncio.sleep(15.0)
-        self.faults.healed = True
         self._drill("leader_back")
 
     async def _lift(self) -> None:
@@ -151,15 +151,12 @@ class Drills:
         host.run(lambda: runtime.brake(seat, INBOX, off))
         await asyncio.sleep(3.0)
 
-    def _seats_of(self, host: Host) -> list[str]:
-        return [seat for seat in self.fleet.site.seats if self.fleet.holder(seat) is host]
-
     async def _leave(self) -> None:
         """L2: the successor of a node that leaves runs turns at once."""
         host = self.fleet.hosts[-1]
         if not host.works or len(self.fleet.hosts) < 2:
             return
-        seats = self._seats_of(host)
+        seats = self.fleet.seats_of(host)
         for seat in seats:
             for _ in range(4):
                 self.workload.post(seat)
@@ -175,7 +172,7 @@ class Drills:
         host = self.fleet.hosts[0]
         if not host.works or len(self.fleet.hosts) < 2:
             return
-        seats = self._seats_of(host)
+        seats = self.fleet.seats_of(host)
         for seat in seats:
             for _ in range(3):
                 self.workload.post(seat)

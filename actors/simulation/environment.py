@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Coroutine, Sequence
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
 from actors.simulation.checkers import Audit
 from actors.simulation.host import BrokerSession, Host
 
+SLOW: Final = "slow"
+LONG: Final = "long"
+
+LENGTHS_S: Final = {SLOW: 8.0, LONG: 40.0}
+"""The length of the first scripted turn with such a message: within a drain, or beyond a TTL."""
+
 
 class WorkloadMessage(Struct, frozen=True):
     """A message of the workload. `stamp` is its timestamp. `flavour` is empty, `poison` (the
-    handler always raises) or `corrupt` (it cannot be decoded)."""
+    handler always raises), `corrupt` (it cannot be decoded) or one of `LENGTHS_S`."""
 
     seat: str
     msg: str

@@ -47,6 +47,12 @@ class FaultInjector:
         if not self.healed:
             act(decision)
 
+    def drill(self, decision: Decision) -> None:
+        """Inject a fault after the calm has begun."""
+        self.healed = False
+        self.befall(decision)
+        self.healed = True
+
     def _note(self, decision: Decision) -> None:
         node = self._host(decision).name if decision.node >= 0 else ""
         self.fleet.history.add(

@@ -32,7 +32,7 @@ class Fleet:
         self.plan = plan
         self.history = history
         self.timing = Timing()
-        self._rules = rules
+        self.rules = rules
         self.violations: list[Violation] = []
         self.sometimes = Sometimes()
         self.checkers: Sequence[Checker] = all_checkers(rules, self._fail)
@@ -82,6 +82,10 @@ class Fleet:
                 return host
         return None
 
+    def seats_of(self, host: Host) -> list[str]:
+        """The seats that the host's living process holds."""
+        return [seat for seat in self.site.seats if self.holder(seat) is host]
+
     def alive(self) -> dict[str, bool]:
         """Which processes run, and are neither stopped nor leaving."""
         return {
@@ -97,6 +101,7 @@ class Fleet:
         if host.up:
             return
         host.inc += 1
+        host.booted = self.world.now
         knobs = self.plan.knobs
         chance = self.chance
         rate = 1.0 + chance.uniform(-knobs.drift_ppm, knobs.drift_ppm) * 1e-6
@@ -193,7 +198,7 @@ class Fleet:
         process = host.process
         assert runtime is not None and process is not None
         try:
-            await runtime.drain(self._rules.drain_s)
+            await runtime.drain(self.rules.drain_s)
             await runtime.stop()
             await host.broker.stop()
         finally:

@@ -83,6 +83,7 @@ KINDS: Final = {
     "purge_undone": "a broker that was killed stores `seq` again",
     "recorded": "a write of attempts that was `sent` then reached the broker",
     "session": "the node wrote its session: `dc` is the epoch, `sent` when the write was sent",
+    "confirmed": "the node got the reply to the write of its session that was `sent` then",
     "session_over": "a node's session was ended; `code` says by whom: `self` or `peer`",
     "grant": "`seat` was taken: `fence` is the row's revision, `dc` its epoch, `pos` the session",
     "release": "the lease of `seat` was released",

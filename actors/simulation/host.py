@@ -58,6 +58,7 @@ class Host:
         self.line = NodeLink(random)
         self.watch = WatchFaults()
         self.inc = 0
+        self.booted = 0.0
         self.process: Process | None = None
         self.clock: ProcessClock
         self.connection: SimulatedConnection

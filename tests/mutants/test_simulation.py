@@ -17,7 +17,7 @@ from tests.simulation.test_table import PROMISED
 
 pytestmark = pytest.mark.slow
 
-TIERS = ("simulation", "promises", "invariants", "leased")
+TIERS = ("simulation", "promises", "invariants", "leased", "handoff")
 SEEN = [
     mutant
     for mutant in MUTANTS.values()

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from actors.simulation.fault_plan import PROFILES, Decision, Knobs, Plan, plan
 from actors.simulation.run import Outcome, run
-from crewlet.testing.simulated.campaign import rules_of
+from crewlet.testing.simulated.campaign import Task, play, rules_of
 from crewlet.testing.simulated.environment import MemoryEnvironment
 from crewlet.testing.simulated.quiet import quiet
 
@@ -217,6 +217,9 @@ def planned(name: str, seed: int, faults_s: float) -> Plan:
 
 
 def played(name: str, seed: int, faults_s: float) -> Outcome:
+    """`default` is a seed as `crewlet simulate` plays it, with all its drills."""
+    if name == "default":
+        return play(Task(seed, "swarm", faults_s))
     this = planned(name, seed, faults_s)
     with quiet():
         return run(this, MemoryEnvironment, rules=rules_of(this), faults_s=faults_s)

@@ -13,6 +13,7 @@ import pytest
 from actors.simulation import fault_plan as faults
 from actors.simulation.checkers import FAMILIES
 from actors.simulation.drills import Drills
+from actors.simulation.handoff_drills import HandoffDrills
 from actors.simulation.history import KINDS
 
 GUIDE = Path(__file__).parents[2] / "docs" / "reference" / "simulation.md"
@@ -20,7 +21,7 @@ ROW = re.compile(r"\| ([SL]\d+) \| (.+) \| (`.+`) \|")
 RECORD = re.compile(r"\| `(\w+)` \| (.+) \|")
 NUMBER = re.compile(r"[SL]\d+")
 
-PROMISED = [*(f"S{n}" for n in (*range(1, 22), 25, 26, 27)), *(f"L{n}" for n in range(1, 9))]
+PROMISED = [*(f"S{n}" for n in (*range(1, 22), *range(25, 30))), *(f"L{n}" for n in range(1, 11))]
 
 
 def told() -> dict[str, set[str]]:
@@ -39,7 +40,7 @@ def numbers(of: type) -> Iterator[str]:
 
 def held() -> dict[str, set[str]]:
     found: dict[str, set[str]] = {}
-    for holder in (*FAMILIES, Drills):
+    for holder in (*FAMILIES, Drills, HandoffDrills):
         for number in numbers(holder):
             found.setdefault(number, set()).add(holder.__name__)
     return found
@@ -56,7 +57,8 @@ def test_the_table_is_what_the_code_does():
 @pytest.mark.parametrize("number", PROMISED)
 def test_each_promise_has_a_history_that_violates_it(number: str):
     """The drills' own checks of S20 and L4 need a fleet, and are in test_drills.py."""
-    files = [Path(__file__).parent / f"test_{name}.py" for name in ("checkers", "liveness")]
+    names = ("checkers", "liveness", "handoffs")
+    files = [Path(__file__).parent / f"test_{name}.py" for name in names]
     assert any(f'"{number}"' in file.read_text() for file in files)
 
 

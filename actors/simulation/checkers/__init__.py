@@ -8,6 +8,7 @@ from actors.simulation.checkers.attempts import DeliveryCounts
 from actors.simulation.checkers.checker import Audit, Checker, Fail, Retained, Rules, Violation
 from actors.simulation.checkers.choices import Choices
 from actors.simulation.checkers.control import Control
+from actors.simulation.checkers.handoffs import Handoffs
 from actors.simulation.checkers.holds import HeldSeats
 from actors.simulation.checkers.liveness import Liveness
 from actors.simulation.checkers.messages import Messages
@@ -23,6 +24,7 @@ __all__ = [
     "Control",
     "DeliveryCounts",
     "Fail",
+    "Handoffs",
     "HeldSeats",
     "Liveness",
     "Messages",
@@ -47,6 +49,7 @@ FAMILIES: Sequence[type[Checker]] = (
     Starvation,
     Choices,
     StaysSettled,
+    Handoffs,
 )
 
 

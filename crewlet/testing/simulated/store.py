@@ -216,6 +216,8 @@ class LinkedStore:
         written = await self._decided(write)
         if leases:
             await self._edge("after_lease_cas")
+            if key.startswith("node.") and key[5:] == self._office.name:
+                self._office.add("confirmed", sent=sent)
         return written
 
     async def put(self, bucket: Bucket, key: str, value: bytes) -> int:

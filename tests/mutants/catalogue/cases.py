@@ -81,6 +81,11 @@ def seeds(invariant: str, plan: str, last: int, *, first: int = 1, minutes: int 
     return f"{SEEDS}[{invariant}-{plan}-{first}..{last}-{minutes}]"
 
 
+def default(invariant: str, seed: int = 1) -> str:
+    """Return the test id for one of the seeds that `crewlet simulate` plays without options."""
+    return seeds(invariant, "default", seed, first=seed, minutes=5)
+
+
 class Seeds(NamedTuple):
     """The parsed form of a test id built by `seeds`."""
 

@@ -1,0 +1,126 @@
+"""What a hand-off does to a running turn, and where the seat goes: S28, S29, L9 and L10."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct, field
+
+from actors.simulation.checkers.checker import Checker, Fail, Rules, who
+from actors.simulation.history import Record
+
+REACTS_S: Final = 0.1
+"""A process that resumes after a pause has acted on its timers within this time."""
+
+NEVER: Final = float("-inf")
+
+
+class _Process(Struct):
+    """`turns` has the seat, fence and name of each running turn, and whether its seat has been
+    granted again. `confirmed` is when the last renewal that got a reply was sent."""
+
+    turns: dict[tuple[str, int, str], bool] = field(default_factory=dict)
+    confirmed: float = NEVER
+    leaving: float | None = None
+    paused: bool = False
+    resumed: float = NEVER
+
+
+class Handoffs(Checker):
+    """A user's handler may cancel itself or be slow to stop, so the end of a cut turn is judged
+    only if the turns are `scripted`."""
+
+    def __init__(self, rules: Rules, fail: Fail) -> None:
+        super().__init__(rules, fail)
+        self._processes: dict[str, _Process] = {}
+        self._wiped = NEVER
+        self._moves: dict[str, str] = {}
+        self._stopping: dict[str, None] = {}
+
+    def is_running(self, seat: str) -> bool:
+        """Whether a living process runs a turn of the seat."""
+        return any(turn[0] == seat for one in self._processes.values() for turn in one.turns)
+
+    def _process(self, record: Record) -> _Process:
+        return self._processes.setdefault(who(record), _Process())
+
+    # -- sessions and processes -----------------------------------------------------------
+
+    def on_confirmed(self, record: Record) -> None:
+        self._process(record).confirmed = record.sent
+
+    def on_wiped(self, record: Record) -> None:
+        self._wiped = record.t
+
+    def on_fault(self, record: Record) -> None:
+        match record.code:
+            case "crash" | "left":
+                self._processes.pop(who(record), None)
+            case "leave":
+                self._process(record).leaving = record.t
+            case "pause":
+                self._process(record).paused = True
+            case "resume":
+                self._process(record).paused = False
+                self._process(record).resumed = record.t
+
+    def _is_excused(self, process: _Process, now: float) -> bool:
+        """A paused process cannot act. After a wipe, a node cannot know who had a seat."""
+        asleep = process.paused or now < process.resumed + REACTS_S
+        return asleep or now < self._wiped + 2 * self.rules.ttl_s
+
+    # -- turns ----------------------------------------------------------------------------
+
+    def on_turn_start(self, record: Record) -> None:
+        self._process(record).turns[record.seat, record.fence, self.turn_name(record)] = False
+
+    def on_turn_end(self, record: Record) -> None:
+        process = self._process(record)
+        outrun = process.turns.pop((record.seat, record.fence, self.turn_name(record)), False)
+        if not self.rules.scripted or self._is_excused(process, record.t):
+            return
+        if outrun:
+            self.fail("S29", f"{who(record)} went on with a turn of {record.seat} after a pause")
+        elif record.code == "cut" and not self._may_cut(process, record.t):
+            self.fail("S28", f"{who(record)} cut a turn of {record.seat} under a valid session")
+
+    def _may_cut(self, process: _Process, now: float) -> bool:
+        """Whether the session has lapsed, or the time of a drain has run out."""
+        slow = 1 - 2 * self.rules.drift
+        if process.leaving is not None and now >= process.leaving + self.rules.drain_s * slow:
+            return True
+        return now >= process.confirmed + self.rules.valid_s * slow
+
+    def on_release(self, record: Record) -> None:
+        turns = self._process(record).turns
+        if any(seat == record.seat and not outrun for (seat, *_), outrun in turns.items()):
+            self.fail("S28", f"{who(record)} released {record.seat} during its turn")
+
+    def on_grant(self, record: Record) -> None:
+        for name, process in self._processes.items():
+            for turn in [turn for turn in process.turns if turn[0] == record.seat]:
+                if self.rules.scripted and not self._is_excused(process, record.t):
+                    self.fail("S29", f"{who(record)} took {record.seat} during a turn of {name}")
+                process.turns[turn] = record.t >= self._wiped + 2 * self.rules.ttl_s
+        if (target := self._moves.pop(record.seat, record.node)) != record.node:
+            self.fail("L9", f"{record.seat} was moved to {target}, and {who(record)} took it")
+
+    # -- drills ---------------------------------------------------------------------------
+
+    def on_session_over(self, record: Record) -> None:
+        if record.code == "self":
+            self._stopping.pop(record.node, None)
+
+    def on_drill(self, record: Record) -> None:
+        """`move` names a seat and its target `node`, and `stop` a node that leaves. Both must
+        have happened by the next `due`."""
+        match record.code:
+            case "move":
+                self._moves[record.seat] = record.node
+            case "stop":
+                self._stopping[record.node] = None
+            case "due":
+                for seat, target in self._moves.items():
+                    self.fail("L9", f"{seat} was moved to {target}, and has not arrived in time")
+                for node in self._stopping:
+                    self.fail("L10", f"{node} was stopped, and has not ended its session in time")

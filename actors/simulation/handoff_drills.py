@@ -1,0 +1,176 @@
+"""The drills that hand seats over during turns of a known length.
+
+Random faults rarely meet a hand-off at the moment that matters, so each seed plays these cases.
+They need scripted turns, and do not run with a user's handler.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+from actors.simulation.checkers import Handoffs
+from actors.simulation.environment import LENGTHS_S, LONG, SLOW
+from actors.simulation.fault_injector import FaultInjector
+from actors.simulation.fault_plan import Decision
+from actors.simulation.fleet import Fleet
+from actors.simulation.history import Record
+from actors.simulation.host import Host
+from actors.simulation.workload import Workload
+
+LOOK_S: Final = 0.25
+
+PROMPT_S: Final = 3.0
+"""Without a fault, a seat moves or starts a turn within this time."""
+
+BALANCED_S: Final = 90.0
+"""Without a fault, seats stop moving within this time."""
+
+
+class HandoffDrills:
+    """Each drill begins when no seat moves any more, because a cut during a move may lose a read
+    and so block that seat for 30 s."""
+
+    def __init__(self, fleet: Fleet, workload: Workload, faults: FaultInjector) -> None:
+        self.fleet = fleet
+        self.workload = workload
+        self.faults = faults
+        self._handoffs = next(one for one in fleet.checkers if isinstance(one, Handoffs))
+        self._moved = fleet.world.now
+        self._confirmed: dict[str, float] = {}
+        self._completed: set[str] = set()
+        fleet.history.hear(self._on_record, ("grant", "confirmed", "complete_ok"))
+
+    def _on_record(self, record: Record) -> None:
+        if record.kind == "grant":
+            self._moved = record.t
+        elif record.kind == "confirmed":
+            self._confirmed[record.node] = record.t
+        else:
+            self._completed.add(record.msg)
+
+    async def run(self) -> None:
+        if len(self.fleet.hosts) < 2:
+            return
+        for host in self.fleet.hosts:
+            self.fleet.boot(host)
+        drills = (self._move, self._lose_replies, self._lose_release, self._cut_off, self._stop)
+        for drill in drills:
+            await self._balanced()
+            await drill(max(self.fleet.hosts, key=lambda host: len(self.fleet.seats_of(host))))
+
+    async def _move(self, host: Host) -> None:
+        """S28, L9: a move waits for the turn, and the seat goes to the node that was named last."""
+        seat = self.fleet.seats_of(host)[0]
+        await self._start_turns([seat], SLOW)
+        for target in self._others(host)[:2]:
+            await self._order(seat, target)
+        await asyncio.sleep(LENGTHS_S[SLOW])
+        self._note("due")
+
+    async def _lose_replies(self, host: Host) -> None:
+        """S28: a renewal that was applied and got no reply costs no turn and no seat."""
+        seats = self.fleet.seats_of(host)
+        await self._renewed(host)
+        await asyncio.sleep(self.fleet.timing.renew_s - 1.0)
+        await self._start_turns(seats[:1], SLOW)
+        self._cut(host, "down", 5.0)
+        await asyncio.sleep(LENGTHS_S[SLOW] + self.fleet.timing.renew_s)
+        await self._serve(seats, "its node missed the reply to a renewal")
+
+    async def _lose_release(self, host: Host) -> None:
+        """L9: a release that was lost is written again after the next renewal."""
+        await self._renewed(host)
+        self._cut(host, "up", 6.0)
+        await self._order(self.fleet.seats_of(host)[0], self._others(host)[0])
+        await asyncio.sleep(6.0 + self.fleet.timing.renew_s)
+        self._note("due")
+
+    async def _cut_off(self, host: Host) -> None:
+        """S29: a node without a broker stops its turns in time, also on a seat that is leaving."""
+        seats = self.fleet.seats_of(host)
+        await self._start_turns(seats[:2], LONG)
+        for seat in seats[1:2]:
+            self._move_to(seat, self._others(host)[0])
+        length_s = self.fleet.timing.ttl_s + 5.0
+        self._cut(host, "both", length_s)
+        await asyncio.sleep(length_s + self.fleet.timing.renew_s)
+        await self._serve(seats, "its node was cut off")
+
+    async def _stop(self, _: Host) -> None:
+        """S28, L10: all nodes but the oldest leave. A drain waits for a turn, but not for ever."""
+        fleet = self.fleet
+        last = min(fleet.hosts, key=lambda host: host.booted)
+        seats = [seat for host in self._others(last) for seat in fleet.seats_of(host)]
+        await self._start_turns(seats[:1], SLOW)
+        await self._start_turns(seats[1:2], LONG)
+        for host in self._others(last):
+            self._note("stop", node=host.name)
+            fleet.leave(host, None)
+        await asyncio.sleep(fleet.rules.drain_s + PROMPT_S)
+        self._note("due")
+        await asyncio.sleep(fleet.timing.stand_back_s)
+        await self._serve(fleet.site.seats, f"all nodes but {last.name} have left")
+        await asyncio.sleep(PROMPT_S)  # for the last purges
+
+    # -- steps ----------------------------------------------------------------------------
+
+    def _others(self, host: Host) -> list[Host]:
+        return [other for other in self.fleet.hosts if other is not host]
+
+    def _note(self, code: str, **fields: str) -> None:
+        self.fleet.history.add("drill", code=code, **fields)
+
+    def _cut(self, host: Host, way: str, length_s: float) -> None:
+        self.faults.drill(Decision(0.0, "cut", host.index, length_s, text=way))
+
+    async def _order(self, seat: str, target: Host) -> None:
+        self._note("move", seat=seat, node=target.name)
+        self._move_to(seat, target)
+        await asyncio.sleep(1.0)
+
+    def _move_to(self, seat: str, target: Host) -> None:
+        place = self.fleet.site.seats.index(seat)
+        self.faults.drill(Decision(0.0, "move", target.index, x=place))
+
+    async def _start_turns(self, seats: Sequence[str], flavour: str) -> None:
+        for seat in seats:
+            self.workload.post(seat, flavour)
+        for seat in seats:
+            if not await self._until(partial(self._handoffs.is_running, seat), PROMPT_S):
+                self.fleet.fail("L4", f"{seat} starts no turn in the calm")
+
+    async def _serve(self, seats: Sequence[str], after: str) -> None:
+        """Each seat completes a new message."""
+        posted = {self.workload.post(seat): seat for seat in seats}
+        await self._until(lambda: self._completed >= posted.keys(), 2 * PROMPT_S)
+        for msg, seat in posted.items():
+            if msg not in self._completed:
+                self.fleet.fail("L4", f"{seat} does not complete {msg} after {after}")
+
+    async def _renewed(self, host: Host) -> None:
+        """Wait for the node's next renewal, so that a cut hits the one after it."""
+        world = self.fleet.world
+        since = world.now
+        await self._until(lambda: self._confirmed.get(host.name, 0.0) > since, BALANCED_S)
+
+    async def _balanced(self) -> None:
+        fleet = self.fleet
+        self._moved = max(self._moved, *(host.booted for host in fleet.hosts))
+
+        def at_rest() -> bool:
+            held = all(fleet.holder(seat) for seat in fleet.site.seats)
+            return held and fleet.world.now > self._moved + fleet.timing.sweep_s + 1.0
+
+        if not await self._until(at_rest, BALANCED_S):
+            fleet.fail("L4", f"the seats have no lasting holders after {BALANCED_S:g} s of calm")
+
+    async def _until(self, is_true: Callable[[], bool], most_s: float) -> bool:
+        until = self.fleet.world.now + most_s
+        while not is_true():
+            if self.fleet.world.now >= until:
+                return False
+            await asyncio.sleep(LOOK_S)
+        return True

@@ -1,0 +1,74 @@
+"""Each promise of a hand-off has a history that breaks it, and one close by that does not."""
+
+import pytest
+
+from actors.simulation.checkers import Handoffs, Rules
+from actors.simulation.history import History
+from tests.simulation.histories import at, n1, n2
+
+STARTED = [
+    at(0.1, "confirmed", **n1(sent=0.1)),
+    at(1.0, "turn_start", **n1(seat="dev", fence=7)),
+]
+RELEASED = at(5.0, "release", **n1(seat="dev"))
+TAKEN = at(21.0, "grant", **n2(seat="dev"))
+DUE = at(30.0, "drill", code="due")
+
+
+def ended(t, code="cut"):
+    return at(t, "turn_end", **n1(seat="dev", fence=7, code=code))
+
+
+def fault(t, code):
+    return at(t, "fault", **n1(code=code))
+
+
+def broken(lines, *, scripted=True):
+    found = []
+    history = History(lambda: now)
+    Handoffs(Rules(scripted=scripted), lambda number, _: found.append(number)).listen(history)
+    for now, kind, fields in lines:  # noqa: B007
+        history.add(kind, **fields)
+    return found
+
+
+@pytest.mark.parametrize(
+    ("lines", "wanted"),
+    [
+        ([ended(4.0, "ack"), RELEASED], []),
+        ([RELEASED], ["S28"]),
+        ([ended(4.0), RELEASED], ["S28"]),
+        ([ended(17.1)], []),
+        ([at(5.1, "confirmed", **n1(sent=5.1)), ended(17.1)], ["S28"]),
+        ([at(3.0, "wiped"), ended(5.0)], []),
+        ([fault(2.0, "leave"), ended(11.0)], ["S28"]),
+        ([fault(2.0, "leave"), ended(12.0)], []),
+        ([TAKEN], ["S29"]),
+        ([fault(2.0, "crash"), TAKEN], []),
+        ([fault(2.0, "pause"), TAKEN, fault(25.0, "resume"), ended(25.0)], []),
+        ([fault(2.0, "pause"), TAKEN, fault(25.0, "resume"), ended(26.0, "fenced")], ["S29"]),
+    ],
+)
+def test_a_turn_ends_before_its_seat_leaves_and_is_cut_only_for_a_reason(lines, wanted):
+    assert broken([*STARTED, *lines]) == wanted
+
+
+def test_a_users_handler_may_cancel_itself_or_be_slow_to_stop():
+    assert broken([*STARTED, ended(4.0)], scripted=False) == []
+    assert broken([*STARTED, TAKEN, ended(40.0)], scripted=False) == []
+    assert broken([*STARTED, RELEASED], scripted=False) == ["S28"]
+
+
+def test_a_moved_seat_goes_to_the_node_that_was_named_last():
+    def move(node):
+        return at(1.0, "drill", seat="dev", node=node, code="move")
+
+    assert broken([move("n3"), move("n2"), TAKEN, DUE]) == []
+    assert broken([move("n2"), move("n3"), TAKEN, DUE]) == ["L9"]
+    assert broken([move("n2"), DUE]) == ["L9"]
+
+
+def test_a_node_that_leaves_ends_its_session():
+    stop = at(1.0, "drill", node="n1", code="stop")
+    assert broken([stop, at(2.0, "session_over", node="n1", code="self"), DUE]) == []
+    assert broken([stop, at(22.0, "session_over", node="n1", code="peer"), DUE]) == ["L10"]
