@@ -18,7 +18,8 @@ from crewlet.wording import counted
 
 MAX_FILE_BYTES: Final = 10 * 1024 * 1024
 MAX_CHARS: Final = 7500
-"""The size of a result. It fits one page of the conversation log."""
+"""The usual size of a result. It fits one page of the conversation log."""
+MAX_READ_CHARS: Final = 30_000
 EDITED_CHARS: Final = 1000
 
 HAS_SECRET: Final = f"\n[{HIDDEN} stands for a secret, which is hidden from you]"
@@ -52,8 +53,15 @@ def masked(text: str) -> tuple[str, str]:
     return hidden, "" if hidden == text else HAS_SECRET
 
 
-def read(root: Path, name: str, start: int) -> str:
-    """Return the lines of a file, or the entries of a folder, from the number `start` on."""
+def read_chars(context_tokens: int) -> int:
+    """The size of a read. Above the usual one, it fills about a sixteenth of the context."""
+    return min(max(context_tokens // 4, MAX_CHARS), MAX_READ_CHARS)
+
+
+def read(root: Path, name: str, start: int, end: int = 0, max_chars: int = MAX_CHARS) -> str:
+    """Return the lines of a file, or the entries of a folder, from `start` to `end` (0: all)."""
+    if 0 < end < start:
+        raise Refusal("`end` is the number of the last line, so it cannot be below `start`.")
     path = inside(root, name)
     notes = ""
     if path.is_dir():
@@ -69,14 +77,22 @@ def read(root: Path, name: str, start: int) -> str:
         raise Refusal(f"{name} has only {counted(len(lines), 'line')}; give a lower `start`.")
     shown: list[str] = []
     size = 0
-    for line in lines[start - 1 :]:
-        if size + len(line) > MAX_CHARS and shown:
+    for line in lines[start - 1 : end or None]:
+        if size + len(line) > max_chars and shown:
             break
         size += len(line)
-        shown.append(line if size <= MAX_CHARS else f"{line[:MAX_CHARS]}[this line is cut]\n")
-    end = start - 1 + len(shown)
-    more = f"[lines {start} to {end} of {len(lines)}; read on with start={end + 1}]"
-    return "".join(shown) + (more if end < len(lines) else "") + notes or "[empty]"
+        shown.append(line if size <= max_chars else f"{line[:max_chars]}[this line is cut]\n")
+    return _with_place(shown, start, len(lines)) + notes or "[empty]"
+
+
+def _with_place(shown: list[str], start: int, total: int) -> str:
+    """Join the lines. Unless they are the whole file, say which they are."""
+    text = "".join(shown)
+    if len(shown) == total:
+        return text
+    last = start - 1 + len(shown)
+    more = f"; read on with start={last + 1}" if last < total else ""
+    return text.removesuffix("\n") + f"\n[lines {start} to {last} of {total}{more}]"
 
 
 def create(root: Path, name: str, text: str) -> str:

@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
@@ -22,6 +23,8 @@ MAX_GLOBS: Final = 100
 
 MORE: Final = "[there is more; narrow the search]"
 
+_GAP: Final = "--"
+
 _GREP: Final = "git -c core.quotePath=false grep --no-color"
 _NOT_IGNORED: Final = (
     f'{_GREP} --no-index --exclude-standard "$@"; [ $? -le 1 ] || exit 2; {_GREP} "$@"'
@@ -36,12 +39,15 @@ _NOT_UTF_8: Final = r"[\xc0-\xff](?![\x80-\xbf])|(?<![\x80-\xff])[\x80-\xbf]"
 
 
 class FileSearch:
-    """One search of the files that `path` names. Methods raise Refusal."""
+    """One search of the files that `path` names, with `context` lines around each match.
 
-    def __init__(self, shell: Shell, root: Path, path: str) -> None:
+    Methods raise Refusal."""
+
+    def __init__(self, shell: Shell, root: Path, path: str, context: int = 0) -> None:
         self._shell = shell
         self._root = root
         self._path = path
+        self._numbered = ("-n", f"-C{context}") if context else ("-n",)
         self._pathspecs = [spec for glob in expanded(path) for spec in _pathspecs(root, glob)]
 
     async def find(self, pattern: str) -> str:
@@ -59,17 +65,18 @@ class FileSearch:
     async def _matches(self, script: str, pattern: str) -> list[str]:
         crlf = "(*ANYCRLF)" if "$" in pattern else ""
         try:
-            return await self._grep(script, "-n", "-P", "-e", crlf + pattern)
+            return await self._grep(script, *self._numbered, "-P", "-e", crlf + pattern)
         except Refusal as refusal:
             if "USE_LIBPCRE" not in str(refusal):  # git may be built without it
                 raise
-        return await self._grep(script, "-n", "-E", "-e", pattern)
+        return await self._grep(script, *self._numbered, "-E", "-e", pattern)
 
     async def _without_match(self, script: str, pattern: str) -> str:
         # Models often mean a pattern such as `add(a, b)` as plain text.
-        if re.escape(pattern) != pattern and (hits := await self._grep(script, "-nFe", pattern)):
+        as_text = (*self._numbered, "-F", "-e", pattern)
+        if re.escape(pattern) != pattern and (hits := await self._grep(script, *as_text)):
             return _page(hits)
-        if hits := await self._grep(script, "-inFe", pattern):
+        if hits := await self._grep(script, "-i", *as_text):
             return f"It was found only in other upper or lower case:\n{_page(hits)}"
         notes = ["Nothing was found."]
         if script == _NOT_IGNORED:
@@ -97,10 +104,21 @@ class FileSearch:
         if ended.code not in (0, 1) or ended.stderr:
             raise Refusal(f"{output_of(ended)}\nIn `pattern`, write \\( for a plain ( and so on.")
         lines = ended.stdout.decode(errors="replace").split("\n")[:-1]
-        found = list(dict.fromkeys(line.removesuffix("\r") for line in lines))
+        found = _once([line.removesuffix("\r") for line in lines])
         if ended.tail:
             return [*(found or [ended.stdout.decode(errors="replace")]), MORE]
         return found
+
+
+def _once(lines: Sequence[str]) -> list[str]:
+    """Both searches find most lines. git's `--` between two places stays before a new line."""
+    found: list[str] = []
+    seen = {_GAP}
+    for before, line in pairwise(["", *lines]):
+        if line not in seen:
+            seen.add(line)
+            found += [_GAP, line] if before == _GAP else [line]
+    return found
 
 
 def expanded(glob: str) -> list[str]:
