@@ -27,13 +27,14 @@ MAX_FILES: Final = 20
 MAX_NAMES: Final = 50
 
 _INSTRUCTION_FILE: Final = re.compile(
-    r"(^|/)(AGENTS|AGENTS\.override|CLAUDE|GEMINI|\.claude/rules/.+|copilot-instructions)\.md$"
+    r"(^|/)(AGENTS|AGENTS\.override|CLAUDE|GEMINI|\.claude/rules/.+|copilot-instructions"
+    r"|\.github/instructions/.+\.instructions)\.md$"
 )
 _IMPORT: Final = re.compile(r"(?<!\S)@([\w./-]*\w)")
-_OTHERS: Final = (
-    "Read and follow these too: a subfolder's file before you work in that folder, "
-    "and rules for the whole repository before you begin"
-)
+
+_FOR_ALL: Final = "Read and follow these before you begin, as rules for the whole repository"
+_FOR_FILES: Final = "Read and follow these before you work on the files that their `applyTo` names"
+_FOR_FOLDER: Final = "Read and follow these before you work in their folder"
 
 Read: TypeAlias = Callable[[str], Awaitable[str]]
 
@@ -60,8 +61,22 @@ async def instructions_text(
         if text not in (*known.values(), *quoted.values()):  # one is often a link to another
             quoted[name] = text
     others = [one for one in instruction_files(paths) if one not in {*own, *files}]
-    named = f"{_OTHERS}: {listed(others)}" if others else ""
-    return "\n\n".join(filter(None, [_joined(quoted, listed(list(quoted))), named]))
+    return "\n\n".join(filter(None, [_joined(quoted, listed(list(quoted))), to_read(others)]))
+
+
+def to_read(files: Sequence[str]) -> str:
+    """Name instruction files that are not quoted, each with the work that it is for."""
+    groups: dict[str, list[str]] = {_FOR_ALL: [], _FOR_FILES: [], _FOR_FOLDER: []}
+    for name in files:
+        groups[_purpose(name)].append(name)
+    return "\n".join(f"{purpose}: {listed(names)}" for purpose, names in groups.items() if names)
+
+
+def _purpose(name: str) -> str:
+    if name.endswith(".instructions.md"):
+        return _FOR_FILES
+    is_at_top = "/" not in name or name.startswith(".claude/")
+    return _FOR_ALL if is_at_top or name == ".github/copilot-instructions.md" else _FOR_FOLDER
 
 
 async def with_imports(first: str, read: Read) -> str:

@@ -10,7 +10,13 @@ from functools import partial
 from typing import Final
 
 from crewlet.agents.programs.instructions import MAX_NAMES as MAX_NAMES
-from crewlet.agents.programs.instructions import base_paths, instruction_files, listed, with_imports
+from crewlet.agents.programs.instructions import (
+    base_paths,
+    instruction_files,
+    listed,
+    to_read,
+    with_imports,
+)
 from crewlet.agents.prompt import Told
 from crewlet.agents.workspaces.service import NEW, Workspaces
 from crewlet.turns.contract.workspace import Workspace
@@ -52,5 +58,5 @@ async def _instructions(
                 lines.append(f"[cut; read {name} for the rest]")
             break
     if found:
-        lines.append(f"\nRead and follow these before you work in their folder: {listed(found)}")
+        lines.append(f"\n{to_read(found)}")
     return lines
