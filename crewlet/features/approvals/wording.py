@@ -7,7 +7,7 @@ import re
 from typing import Final
 
 from crewlet.features.approvals.grammar import RUN_ID
-from crewlet.turns.runs.actions import action_of
+from crewlet.turns.runs.actions import action_of, briefly, visible_json
 from crewlet.turns.runs.publication import MERGE, publication_of
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import Run, command_for
@@ -20,6 +20,8 @@ MAX_NOTICE_BYTES: Final = 3000
 """Push services count bytes. ntfy takes 4,096, and a link may follow the text."""
 
 _SAID_BYTES: Final = 1000
+_WORDS_BYTES: Final = 700
+"""Room for the node's own sentences in a notice."""
 _CUT: Final = "\n[This is cut; the inbox shows all.]\n"
 
 STILL_OPEN: Final = "That decided nothing, and the question is still open."
@@ -35,10 +37,9 @@ def canonical(arguments: str) -> str:
     """The arguments as JSON with sorted keys and without invisible characters, so that equal
     calls are recognised and a person sees all that is sent."""
     try:
-        text = json.dumps(json.loads(arguments or "{}"), sort_keys=True, ensure_ascii=False)
+        return visible_json(json.loads(arguments or "{}"))
     except (ValueError, RecursionError):
-        text = json.dumps(arguments)
-    return "".join(c if c.isprintable() else json.dumps(c)[1:-1] for c in text)
+        return json.dumps(arguments)
 
 
 def how_to_reply(run_id: str, place: str = "here") -> str:
@@ -51,14 +52,17 @@ def notice(run: Run, request: Request, *, in_conversation: bool) -> str:
     head = "Reminder:" if request.notices else ""
     if request.kind == "approval":
         action = action_of(request.tool, request.arguments) or f"call `{request.tool}`"
-        content = request.arguments
-        if asked := publication_of(request.tool, request.arguments):
-            content = "\n".join(asked.lines()).replace("`", "'")
-        shown = content[:SHOWN].replace("`", "\\u0060")
         # The conversation has the title and the answer already.
         about = "" if in_conversation else _about(run.handle, request)
+        if asked := publication_of(request.tool, request.arguments):
+            content = "\n".join(asked.lines()).replace("`", "'")
+            shown = content[:SHOWN]
+        else:
+            content = request.arguments.replace("`", "\\u0060")
+            room = MAX_NOTICE_BYTES - _WORDS_BYTES - len(about.encode(errors="replace"))
+            shown = briefly(request.arguments, SHOWN if in_conversation else room)[:SHOWN]
         what = f"{run.handle} asks for approval to {action}:{about}\n```\n{shown}\n```"
-        if len(content) > SHOWN:
+        if shown != content:
             what += (
                 f"\nThis is cut; `crewlet run show {run.handle} {argument(run.run_id)}` shows all."
             )

@@ -1,7 +1,8 @@
-"""Says in words what the node's own requests for approval ask for. No I/O."""
+"""Says what a request for approval asks for: the node's own in words, others as JSON. No I/O."""
 
 from __future__ import annotations
 
+import json
 from contextlib import suppress
 from typing import Final
 
@@ -12,6 +13,9 @@ from crewlet.turns.runs.publication import publication_of
 
 RAISE: Final = "item.raise_budget"
 """The name of the call that is approved. No tool can have it, because of the dot."""
+
+MIN_VALUE_CHARS: Final = 40
+"""No value is cut below this, so that an address or a path stays readable."""
 
 
 class Raise(Struct, frozen=True):
@@ -34,3 +38,34 @@ def raise_of(tool: str, arguments: str) -> Raise | None:
     with suppress(msgspec.DecodeError):
         return msgspec.json.decode(arguments, type=Raise) if tool == RAISE else None
     return None
+
+
+def visible_json(value: object) -> str:
+    """With sorted keys, and with escapes for invisible characters."""
+    text = json.dumps(value, sort_keys=True, ensure_ascii=False)
+    return "".join(c if c.isprintable() else json.dumps(c)[1:-1] for c in text)
+
+
+def briefly(arguments: str, most_bytes: int) -> str:
+    """Cut the long values of a call, so that each argument shows. Backticks become escapes.
+
+    The result is longer than `most_bytes` if the call has too many arguments."""
+    text = arguments.replace("`", "\\u0060")
+    most_chars = most_bytes
+    with suppress(ValueError, RecursionError):
+        value = json.loads(arguments)
+        while len(text.encode(errors="replace")) > most_bytes and most_chars > MIN_VALUE_CHARS:
+            most_chars = max(MIN_VALUE_CHARS, most_chars * 4 // 5)
+            text = visible_json(_cut(value, most_chars)).replace("`", "\\u0060")
+    return text
+
+
+def _cut(value: object, most_chars: int) -> object:
+    if isinstance(value, dict):
+        return {name: _cut(one, most_chars) for name, one in value.items()}
+    if isinstance(value, list):
+        kept = [_cut(one, most_chars) for one in value[: most_chars // 10]]
+        return [*kept, f"[{len(value) - len(kept)} more]"] if len(kept) < len(value) else kept
+    if isinstance(value, str):
+        return min(value, f"{value[:most_chars]}[{len(value) - most_chars} more]", key=len)
+    return value
