@@ -38,6 +38,8 @@ def event(type, **body):
         (Ack(), UNPUSHED, "limit", "unpushed"),
         (Ack(), UNPUSHED, "told", None),
         (Ack(), UNPUSHED, "goes_on", None),
+        (Ack(), UNPUSHED, "read_only", None),
+        (Ack(), UNPUSHED, "read_only limit", "at_limit"),
         (Ack(), {}, "limit", "at_limit"),
         (Ack(), {"verdict": "passed"}, "model", None),
     ],
@@ -45,7 +47,8 @@ def event(type, **body):
 def test_how_a_turn_has_ended(outcome, state, facts, how):
     known = {"has_model": "model" in facts, "goes_on": "goes_on" in facts}
     ending = Ending(turn=None, events=(), outcome=outcome, state=AttemptState(**state), **known)
-    assert how_badly(ending, at_limit="limit" in facts, is_told="told" in facts) == how
+    read = {"at_limit": "limit" in facts, "sender_reads_answer": "told" in facts}
+    assert how_badly(ending, **read, may_push="read_only" not in facts) == how
 
 
 @pytest.mark.parametrize(

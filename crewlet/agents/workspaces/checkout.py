@@ -47,7 +47,7 @@ from crewlet.agents.workspaces.tree import (
     remove_all_but,
     remove_tree,
 )
-from crewlet.turns.contract.branch import Branch, FileChange, MergeRecord
+from crewlet.turns.contract.branch import NAMED_FILES, Branch, FileChange, MergeRecord
 from crewlet.wording import counted
 
 MAX_COMMITS: Final = 50
@@ -364,7 +364,13 @@ class Checkout:
             starts=await asyncio.to_thread(refs.tips, self._tree.git_dir, self._base),
             others=others,
             from_elsewhere=not is_own,
+            left=await self._uncommitted() if unpushed else (),
         )
+
+    async def _uncommitted(self) -> tuple[str, ...]:
+        tree = await self._reclaimed()
+        changed = (entry[3:] for entry in await tree.status("-unormal"))
+        return (*changed, *await self._ignored(tree))[:NAMED_FILES]
 
     async def _changes(self, base: str, head: str) -> tuple[FileChange, ...]:
         if (base, head) not in self._compared:

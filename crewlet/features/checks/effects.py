@@ -135,7 +135,8 @@ async def _record(host: Host, row: Landing, found: Finding) -> None:
 async def _update_inbox(store: UnfinishedStore, row: Landing, found: Finding, trace: Trace) -> None:
     """Without an item, no person can be asked about a failure. It may come long after the turn."""
     origin = row.source.origin
-    if found.verdict in ("passed", "merged"):
+    is_reverted = found.verdict == "unchanged" and not row.work.files
+    if found.verdict in ("passed", "merged") or is_reverted:
         await store.mend(row.seat, row.branch, "check_failed")
     elif found.verdict == "failed" and row.mender == "person" and not row.items:
         task = UnfinishedTask(

@@ -6,31 +6,51 @@ from bisect import bisect_left
 from datetime import UTC, datetime
 from typing import Final
 
+from msgspec.structs import replace
+
 from crewlet.events import types
 from crewlet.features.report import text
 from crewlet.features.report.results import Need
 from crewlet.features.unfinished import MAX_COUNTED, How, Start, Tally
-from crewlet.turns.contract.turn import Ack, Turn
+from crewlet.turns.contract.branch import shown
+from crewlet.turns.contract.outcomes import reason_of
+from crewlet.turns.contract.turn import Abandon, Ack, Turn
 from crewlet.turns.ending import Ending
 from crewlet.turns.runs.events import ENDS
 
 CODE: Final = "work_unfinished"
 MAX_NAME_CHARS: Final = 80
 
+ABOUT_BRANCH: Final = ("check_failed", "unpushed")
+"""The endings that later work on the branch can mend."""
 
-def how_badly(ending: Ending, *, at_limit: bool, is_told: bool) -> How | None:
-    """`is_told`: the sender gets the answer with the node's line. A dead letter has its own row."""
+
+def how_badly(
+    ending: Ending, *, at_limit: bool, sender_reads_answer: bool, may_push: bool = True
+) -> How | None:
+    """For a turn outside an item's conversation. None if it needs no row."""
     if ending.has_given_up:
         return "gave_up"
     if not isinstance(ending.outcome, Ack):
-        return None
+        return None  # it runs again, or becomes a dead letter, which has its own row
     if ending.state.verdict == "failed":
         return "check_failed"
-    if is_told or ending.goes_on:
-        return None
-    if ending.state.work_failed:
+    if sender_reads_answer or ending.goes_on:
+        return None  # the answer has the node's line about the work, or a later turn may push it
+    if ending.state.work_failed and may_push:
         return "unpushed"
     return "at_limit" if at_limit else None
+
+
+def reason_for(ending: Ending, how: How) -> str:
+    if isinstance(ending.outcome, Abandon):
+        return reason_of(ending.outcome.reason)
+    branch = ending.state.branch
+    if how == "unpushed" and branch is not None and branch.left:
+        names = ", ".join(map(shown, branch.left))
+        named = replace(branch, unpushed=f"{branch.unpushed} ({names})")
+        return reason_of(f"not pushed: {named.unpushed_and_why}")
+    return reason_of(ending.state.work.partition("\n")[0] if how in ABOUT_BRANCH else "")
 
 
 def start_of(turn: Turn, sender: str) -> Start | None:

@@ -39,6 +39,7 @@ class Branch(Struct, frozen=True, kw_only=True):
     `unpushed` describes the work that only the checkout has. `others` are further branches that
     were pushed from the checkout. `from_elsewhere`: another has pushed `head`. `refusal` says
     why the last push has failed. `starts` are the commits of the base that the checkout was given.
+    `left` has the first names of the files that are changed and not committed.
     """
 
     name: str
@@ -50,6 +51,7 @@ class Branch(Struct, frozen=True, kw_only=True):
     from_elsewhere: bool = False
     refusal: str = ""
     starts: tuple[str, ...] = ()
+    left: tuple[str, ...] = ()
 
     @property
     def unpushed_and_why(self) -> str:
