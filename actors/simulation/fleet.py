@@ -41,6 +41,8 @@ class Fleet:
         self.sometimes.listen(history)
         self.chance = Random(f"fleet {plan.seed}")  # noqa: S311 - a simulation, not a secret
         self.hosts = [self._host(index) for index in range(plan.knobs.nodes)]
+        self.seals = self.chance.random() < 0.5
+        """Whether a node's new process can tell that its predecessor is dead."""
         self.owner: dict[str, tuple[str, int]] = {}
         self.site: Environment
         history.hear(self._on_grant, ("grant",))

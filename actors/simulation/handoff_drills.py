@@ -56,8 +56,14 @@ class HandoffDrills:
             return
         for host in self.fleet.hosts:
             self.fleet.boot(host)
-        drills = (self._move, self._lose_replies, self._lose_release, self._cut_off, self._stop)
-        for drill in drills:
+        for drill in (
+            self._move,
+            self._lose_replies,
+            self._lose_release,
+            self._cut_off,
+            self._restart,
+            self._stop,
+        ):
             await self._balanced()
             await drill(max(self.fleet.hosts, key=lambda host: len(self.fleet.seats_of(host))))
 
@@ -98,6 +104,14 @@ class HandoffDrills:
         self._cut(host, "both", length_s)
         await asyncio.sleep(length_s + self.fleet.timing.renew_s)
         await self._serve(seats, "its node was cut off")
+
+    async def _restart(self, host: Host) -> None:
+        """L4: a killed node comes back at once. With a seal, it need not wait for a TTL."""
+        seats = self.fleet.seats_of(host)
+        self.fleet.crash(host, 1.0, "drill")
+        timing = self.fleet.timing
+        await asyncio.sleep(PROMPT_S if self.fleet.seals else timing.ttl_s + PROMPT_S)
+        await self._serve(seats, "its node was killed and restarted")
 
     async def _stop(self, _: Host) -> None:
         """S28, L10: all nodes but the oldest leave. A drain waits for a turn, but not for ever."""
@@ -166,6 +180,7 @@ class HandoffDrills:
 
         if not await self._until(at_rest, BALANCED_S):
             fleet.fail("L4", f"the seats have no lasting holders after {BALANCED_S:g} s of calm")
+        self._note("balanced")
 
     async def _until(self, is_true: Callable[[], bool], most_s: float) -> bool:
         until = self.fleet.world.now + most_s

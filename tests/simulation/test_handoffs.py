@@ -49,6 +49,7 @@ def broken(lines, *, scripted=True):
         ([fault(2.0, "pause"), TAKEN, fault(25.0, "resume"), ended(26.0, "fenced")], ["S29"]),
     ],
 )
+@pytest.mark.certifies(2180)
 def test_a_turn_ends_before_its_seat_leaves_and_is_cut_only_for_a_reason(lines, wanted):
     assert broken([*STARTED, *lines]) == wanted
 
@@ -59,6 +60,7 @@ def test_a_users_handler_may_cancel_itself_or_be_slow_to_stop():
     assert broken([*STARTED, RELEASED], scripted=False) == ["S28"]
 
 
+@pytest.mark.certifies(2180)
 def test_a_moved_seat_goes_to_the_node_that_was_named_last():
     def move(node):
         return at(1.0, "drill", seat="dev", node=node, code="move")
@@ -66,6 +68,9 @@ def test_a_moved_seat_goes_to_the_node_that_was_named_last():
     assert broken([move("n3"), move("n2"), TAKEN, DUE]) == []
     assert broken([move("n2"), move("n3"), TAKEN, DUE]) == ["L9"]
     assert broken([move("n2"), DUE]) == ["L9"]
+    back = at(31.0, "grant", **n1(seat="dev"))
+    assert broken([move("n2"), TAKEN, DUE, back]) == ["L9"]
+    assert broken([move("n2"), TAKEN, DUE, at(30.0, "drill", code="balanced"), back]) == []
 
 
 def test_a_node_that_leaves_ends_its_session():

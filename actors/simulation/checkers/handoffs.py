@@ -34,6 +34,7 @@ class Handoffs(Checker):
         super().__init__(rules, fail)
         self._processes: dict[str, _Process] = {}
         self._wiped = NEVER
+        self._holders: dict[str, str] = {}
         self._moves: dict[str, str] = {}
         self._stopping: dict[str, None] = {}
 
@@ -102,7 +103,8 @@ class Handoffs(Checker):
                 if self.rules.scripted and not self._is_excused(process, record.t):
                     self.fail("S29", f"{who(record)} took {record.seat} during a turn of {name}")
                 process.turns[turn] = record.t >= self._wiped + 2 * self.rules.ttl_s
-        if (target := self._moves.pop(record.seat, record.node)) != record.node:
+        self._holders[record.seat] = record.node
+        if (target := self._moves.get(record.seat, record.node)) != record.node:
             self.fail("L9", f"{record.seat} was moved to {target}, and {who(record)} took it")
 
     # -- drills ---------------------------------------------------------------------------
@@ -113,14 +115,17 @@ class Handoffs(Checker):
 
     def on_drill(self, record: Record) -> None:
         """`move` names a seat and its target `node`, and `stop` a node that leaves. Both must
-        have happened by the next `due`."""
+        have happened by the next `due`. A moved seat stays until the fleet is `balanced`."""
         match record.code:
             case "move":
                 self._moves[record.seat] = record.node
             case "stop":
                 self._stopping[record.node] = None
+            case "balanced":
+                self._moves.clear()
             case "due":
                 for seat, target in self._moves.items():
-                    self.fail("L9", f"{seat} was moved to {target}, and has not arrived in time")
+                    if self._holders.get(seat) != target:
+                        self.fail("L9", f"{seat} was moved to {target}, and has not arrived")
                 for node in self._stopping:
                     self.fail("L10", f"{node} was stopped, and has not ended its session in time")
