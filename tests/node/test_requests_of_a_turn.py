@@ -58,7 +58,7 @@ WRITTEN: Final = Counter(
     }
 )
 JOINED: Final = Counter({"followers": 1})
-REFLECTED: Final = Counter({topics.reflect("dev"): 1, "attempts": 1, PURGE: 1})
+REFLECTED: Final = Counter({"unsent": 2, topics.reflect("dev"): 1, "attempts": 1, PURGE: 1})
 KNOWN_CONVERSATION: Final = Counter({"followers": 2})  # who is in it? has the loop guard a count?
 
 BACKGROUND: Final = frozenset({"leases", "status", "config", "seats", "schedules"})
@@ -188,10 +188,11 @@ def test_a_webhook_and_its_turn_cost_exactly_these_requests(
                 await worked.settle(f"w{number}", number + 10)
             await worked.settle("d2", 2)
             assert (counted.written, counted.acks) == (written + JOINED, 0)
-            assert counted.read == {}
+            read = Counter({"unsent": 1} if reflects else {})  # to delete it
+            assert counted.read == read
             assert counted.broadcast == (BROADCAST - REFLECTED if reflects else BROADCAST)
             await worked.settle("d3", 2)  # a conversation that dev already follows
-            assert (counted.written, counted.read) == (written, KNOWN_CONVERSATION)
+            assert (counted.written, counted.read) == (written, read + KNOWN_CONVERSATION)
 
     asyncio.run(main())
 
