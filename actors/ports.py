@@ -282,7 +282,8 @@ class ConsumerSpec(Struct, frozen=True):
     `counted` is False for a handler that cannot crash the process: the start of its turns is then
     not recorded. `retry` is read for each batch; its policy replaces `backoff` and the limit.
     `head_starts` is asked after each fetch if the options are `ranked`. `observe` sees each step
-    of the state machine, for the simulation.
+    of the state machine, for the simulation. A drain cancels a handler that still runs after
+    `drain_s`, and requeues its messages.
     """
 
     mailbox: Mailbox
@@ -294,6 +295,7 @@ class ConsumerSpec(Struct, frozen=True):
     retry: Callable[[], RetryPolicy | None] = no_policy
     head_starts: HeadStarts | None = None
     observe: Callable[[Consumer, Input, Sequence[Effect]], None] | None = None
+    drain_s: float | None = None
 
 
 # Released names, repeated from actors/compat.py because type checkers cannot read that table.

@@ -9,7 +9,7 @@ from typing import Final
 
 import click
 
-from crewlet.cli.remote_command import DONE, RemoteCommand, group, handle
+from crewlet.cli.remote_command import DONE, RemoteCommand, given_only, group, handle
 from crewlet.cli.table import Column, Row, columns_of
 
 COMMANDS: Final = ("describe", "quiesce", "unquiesce", "hold", "lift")
@@ -101,14 +101,20 @@ INBOX: Final = (
                 ["most"], type=click.IntRange(1, 100), required=False, default=10, metavar="[N]"
             ),
             click.Option(["--whole"], is_flag=True, help="Include the complete events."),
+            click.Option(
+                ["--box"],
+                type=click.Choice(("inbox", "control", "reflect")),
+                help="The seat's mailbox; its inbox if omitted.",
+            ),
         ),
         columns=columns_of(
             "position waits_s handed_out type event_id size summary",
             free="summary",
             spare="handed_out size event_id",
         ),
+        prepared=given_only,
         shown=_with_text,
-        examples="inbox peek dev\ninbox peek dev 1 --whole -o json",
+        examples="inbox peek dev\ninbox peek dev 1 --whole -o json\ninbox peek dev --box reflect",
     ),
 )
 

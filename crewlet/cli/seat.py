@@ -22,6 +22,10 @@ from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.transcript import without_bookkeeping
 from crewlet.display_names import word
 
+LONG_S: Final = 10
+BACKLOG: Final = 10
+"""From these values on, the table shows a seat's reflections."""
+
 EPILOG: Final = "`crewlet seats` lists all seats; `crewlet why HANDLE` explains an idle one."
 LIST_EPILOG = """\b
 Examples:
@@ -274,7 +278,13 @@ seat.listing = seats
 
 
 def in_words(row: bytes) -> bytes:
-    """Name a seat's only hold as the dashboard does. An operator's hold keeps its key."""
+    """Name a seat's only hold as the dashboard does. An operator's hold keeps its key.
+
+    The state also shows a reflection that runs long, and a backlog of them."""
     shown = json.loads(row)
     state = _OWN_HOLD.sub(lambda hold: word("state", hold[1]), shown["state"])
+    if (for_s := shown.get("reflecting_s") or 0) >= LONG_S:
+        state += f"; reflects for {for_s:.0f} s"
+    if (backlog := shown.get("to_reflect") or 0) >= BACKLOG:
+        state += f"; {backlog} turns to reflect on"
     return encode({**shown, "state": state})

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
-from actors.consumer.seat import INBOX
+from actors.consumer.seat import INBOX, REFLECT
 from actors.delivery import Mailbox
 from actors.messages import BoxState
 from actors.node import ROUTER
@@ -36,6 +36,8 @@ from crewlet.turns.running import TurnRegistry
 AT_A_TIME: Final = 64
 """Seats that are queried concurrently. Thousands at once would delay each other and the node."""
 
+REFLECTS: Final = topics.INBOXES.removesuffix(INBOX) + REFLECT
+
 TURNS_READ: Final = 1_000
 """Newest recorded turns that are searched for the last turn of a seat."""
 
@@ -45,7 +47,9 @@ class SeatRow(Struct, frozen=True, kw_only=True):
 
     `waiting` and `in_flight` are the broker's counts, None if it does not answer. `turns` counts
     the turns on this node since its start, None if the seat is on another node. `dead` counts
-    its dead letters. `condition` has the state as fields, for other nodes and the dashboard."""
+    its dead letters, and `to_reflect` the finished turns in its reflect mailbox. `reflecting_s` is
+    the age of its running reflection. `condition` has the state as fields, for other nodes and the
+    dashboard."""
 
     handle: str
     name: str
@@ -59,6 +63,8 @@ class SeatRow(Struct, frozen=True, kw_only=True):
     turns: int | None = None
     last_turn: datetime | None = None
     dead: int | None = None
+    to_reflect: int | None = None
+    reflecting_s: float | None = None
     condition: Condition | UnsetType = UNSET
 
 
@@ -72,25 +78,29 @@ class SeatSources:
     fleet: FleetService
     runtime: SeatRuntime
     outages: ProviderHealth
+    reflecting_s: Callable[[str], float | None] = {}.get
 
 
 async def with_history(core: NodeCore, roster: Roster, rows: Sequence[SeatRow]) -> list[SeatRow]:
-    """Add what the broker stores: removed seats with messages, dead letters, earlier turns.
+    """Add what the broker stores: removed seats, dead letters, earlier and unreflected turns.
 
     If the broker does not answer, the rows stay as they are."""
     try:
         removed = await removed_seats(core.company, roster, core.broker)
         dead = await by_seat(core.broker)
+        boxes = await core.broker.list(REFLECTS)
         unknown = any(row.kind == "agent" and row.last_turn is None for row in rows)
         last = await _last_turns(core.broker) if unknown else {}
     except (BrokerError, StoreUnavailable):
         return list(rows)
+    to_reflect = {box.mailbox: box.waiting + box.in_flight for box in boxes}
     found = [
         row
         if row.kind == "human"
         else msgspec.structs.replace(
             row,
             dead=len(dead.get(row.handle, ())),
+            to_reflect=to_reflect.get(topics.reflect_of(row.handle)),
             last_turn=row.last_turn or last.get(row.handle),
         )
         for row in (*rows, *map(_removed_row, removed))
@@ -157,7 +167,7 @@ async def seat_row(sources: SeatSources, seat: Seat) -> dict[str, Any]:
     """Return the row of one seat as a dict."""
     mail = await mail_of(sources.broker, topics.inbox(seat.handle)) or {}
     row = msgspec.structs.asdict(await _row(sources, seat, mail))
-    del row["condition"]
+    del row["condition"], row["to_reflect"], row["reflecting_s"]
     return row
 
 
@@ -188,6 +198,7 @@ async def _row(sources: SeatSources, seat: Seat, states: Mapping[Mailbox, Mailbo
         in_flight=mail.in_flight if mail else None,
         turns=tally.turns if tally else None,
         last_turn=tally.last_turn if tally else None,
+        reflecting_s=sources.reflecting_s(seat.handle),
     )
 
 
@@ -209,6 +220,8 @@ async def _state(sources: SeatSources, seat: Seat) -> tuple[str, Condition]:
             return f"stuck ({detail})", Condition("stuck", detail)
         detail = ", ".join(turn.conversation for turn in turns)
         return f"working ({detail})", Condition("working", detail)
+    if box.paused and not box.attached:  # the seat leaves, and waits for another of its mailboxes
+        return "resting (draining)", Condition("draining")
     condition = _condition(box)
     outage = sources.outages.holding(seat.handle)
     if outage is not None and outage.hold in box.holds:

@@ -75,6 +75,7 @@ def on_nodes(
     turn: Callable[[Turn], Coroutine[Any, Any, Any]] | None = None,
     company: str = COMPANY,
     labels: Mapping[str, str] | None = None,
+    reflect: Callable[[Event], object] | None = None,
 ) -> None:
     """Run `test(node, ...)` with one operated node for each id, on one broker."""
 
@@ -89,6 +90,7 @@ def on_nodes(
                 node = Node(
                     parse_company(company),
                     turn=turn or quiet,
+                    reflect=reflect,
                     settings=NodeSettings(node=NodeIdentity(id=id, labels=dict(labels or {}))),
                     broker=broker.client(id),
                     clock=LoopClock(asyncio.get_running_loop()),

@@ -56,7 +56,7 @@ class OverdueCalls:
         self._bodies.clear()
         for body, turn in left.items():
             log.warning("handler_did_not_stop", turn_id=turn.turn_id, seat=turn.seat.handle)
-            _disown(body)
+            disown(body)
         return tuple(turn.turn_id for turn in left.values())
 
     let_go = abandon_all  # released name
@@ -68,7 +68,8 @@ class OverdueCalls:
         self._bodies.pop(body, None)
 
 
-def _disown(body: asyncio.Future[Any]) -> None:
+def disown(body: asyncio.Future[Any]) -> None:
+    """Hide a task from `asyncio.run`, which would wait for it."""
     if isinstance(body, asyncio.Task):
         asyncio.tasks._unregister_task(body)
         body._log_destroy_pending = False  # type: ignore[attr-defined]

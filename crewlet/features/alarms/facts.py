@@ -13,6 +13,7 @@ from crewlet.storage.record.rows import EventRow, RecordHealth
 from crewlet.storage.statelog.status import CopyStatus
 from crewlet.turns.outage import Outage
 from crewlet.turns.running import RunningTurn
+from crewlet.turns.running_reflection import RunningReflection
 
 
 class Backlog(Struct, frozen=True, kw_only=True):
@@ -77,6 +78,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     trouble: Trouble | None = None
     behind: str = ""
     turns: tuple[RunningTurn, ...] = ()
+    reflections: tuple[RunningReflection, ...] = ()
     outages: Mapping[str, Outage] = field(default_factory=dict)
     backlogs: tuple[Backlog, ...] | None = ()
     refusals: tuple[Refusal, ...] = ()

@@ -144,6 +144,15 @@ def _stuck(facts: NodeFacts) -> Iterator[Alarm]:
                 text=f"turn {turn.turn_id} of {turn.seat} does not end: {turn.overdue}",
                 fix=f"`crewlet drain --on {facts.node}` stops the process; start it again",
             )
+    for reflection in facts.reflections:
+        if reflection.is_overdue:
+            yield Alarm(
+                code="handler_stuck",
+                since=reflection.started_at,
+                seat=reflection.seat,
+                text=f"{reflection} of {reflection.seat} does not end, so later ones wait",
+                fix=f"`crewlet drain --on {facts.node}` stops the process; start it again",
+            )
 
 
 def _idle(facts: NodeFacts) -> Iterator[Alarm]:

@@ -93,6 +93,7 @@ class Survey:
             trouble=trouble_of(host.broker),
             behind=self._vitals.behind(),
             turns=tuple(host.turns.all_running()),
+            reflections=self._vitals.reflections(),
             outages=self._outages(seats, mail or {}),
             backlogs=backlogs,
             refusals=self._refusals(),

@@ -46,4 +46,5 @@ def _merged(row: SeatRow, remote: SeatRow | None) -> SeatRow:
         condition=remote.condition,
         turns=remote.turns,
         last_turn=remote.last_turn,
+        reflecting_s=remote.reflecting_s,
     )

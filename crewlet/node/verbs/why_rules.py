@@ -14,11 +14,13 @@ from crewlet.broker.health import Trouble
 from crewlet.broker.port import DeadLetter, Waiting
 from crewlet.features.todo import Todo, command_of
 from crewlet.node.pauses import PAUSED, Pause
+from crewlet.node.reflections import DRAIN_S
 from crewlet.node.revisions.retirement import SeatRecord, delete_at
 from crewlet.node.seats import outage_text
 from crewlet.turns.context import OpenQuestion
 from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
 from crewlet.turns.running import RunningTurn, Waker
+from crewlet.turns.running_reflection import RunningReflection
 from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.active import RUN
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
@@ -28,7 +30,21 @@ from crewlet.wording import argument, counted
 KNOWN: Final = 10
 """Maximum number of nodes that a reason lists."""
 
+LONG_S: Final = 10.0
+"""A reflection that has run or waited this long is worth a reason."""
+
 _REQUESTS: Final = {"approval": "approval", "question": "question", "loop": "loop_guard"}
+
+
+class Reflecting(Struct, frozen=True, kw_only=True):
+    """The seat's reflect mailbox. It has `turns`, with the one whose reflection is `running`."""
+
+    box: BoxState | None = None
+    running: RunningReflection | None = None
+    running_s: float = 0.0
+    failure: str = ""
+    turns: int = 0
+    oldest_s: float = 0.0
 
 
 class Facts(Struct, frozen=True, kw_only=True):
@@ -73,6 +89,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     later_turns: tuple[RunningTurn, ...] = ()
     questions: tuple[Todo, ...] = ()
     of_features: tuple[tuple[str, str], ...] = ()
+    reflecting: Reflecting = Reflecting()
 
     @property
     def turns(self) -> tuple[RunningTurn, ...]:
@@ -93,7 +110,8 @@ Rule: TypeAlias = Callable[[Facts], Iterator[Reason]]
 def reasons(facts: Facts) -> list[Reason]:
     """Return all reasons, the most important first: fixing a later one alone does not help."""
     found = [reason for rule in RULES for reason in rule(facts)]
-    return [*(found or [_idle(facts)]), *(Reason(*one) for one in facts.of_features)]
+    besides = [*_reflection(facts), *_unreflected(facts)]  # they hold no turn up
+    return [*(found or [_idle(facts)]), *besides, *(Reason(*one) for one in facts.of_features)]
 
 
 def _node(facts: Facts) -> Iterator[Reason]:
@@ -145,7 +163,7 @@ def _owner(facts: Facts) -> Iterator[Reason]:
 
 
 def _attachment(facts: Facts) -> Iterator[Reason]:
-    if facts.box is not None and not facts.box.attached:
+    if facts.box is not None and not (facts.box.attached or facts.box.paused):
         again = f"`crewlet seat attach {facts.handle}`"
         yield Reason("detached", f"its mailbox is detached: {again}")
     if facts.connected and facts.mail is None:
@@ -181,7 +199,8 @@ def _releasing(facts: Facts) -> Reason:
     if facts.draining:
         hint = f"`crewlet node undrain {facts.node}`"
         return Reason("draining", f"{facts.node} is draining and starts no turns: {hint}")
-    return Reason("moving", f"{facts.node} hands it to another node, once its turn has ended")
+    what = "reflection" if facts.turn is None and facts.reflecting.running else "turn"
+    return Reason("moving", f"{facts.node} hands it to another node, once its {what} has ended")
 
 
 def _hold(facts: Facts, hold: str) -> Reason:
@@ -341,6 +360,40 @@ def _dead(facts: Facts) -> Iterator[Reason]:
             f"shared mailboxes have {counted(facts.dead_shared, 'dead letter')}; a webhook among "
             "them may have been meant for this seat: `crewlet dlq list`",
         )
+
+
+def _reflection(facts: Facts) -> Iterator[Reason]:
+    reflecting = facts.reflecting
+    running = reflecting.running
+    is_leaving = facts.box is not None and facts.box.paused
+    if running is None or (reflecting.running_s < LONG_S and not is_leaving):
+        return
+    text = f"{running} has run for {reflecting.running_s:.0f} s"
+    if is_leaving and running.function:
+        text += f"; the seat waits {DRAIN_S:.0f} s at most, then its next owner gets that turn"
+    elif running.is_overdue:
+        hint = f"`crewlet drain --on {facts.node}` stops the process"
+        text += f", and cannot be stopped; later reflections wait; should it never end, {hint}"
+    yield Reason("reflecting", text)
+
+
+def _unreflected(facts: Facts) -> Iterator[Reason]:
+    reflecting = facts.reflecting
+    is_alone = reflecting.turns == 1 and reflecting.running is not None
+    if not reflecting.turns:
+        return
+    if not reflecting.failure and (is_alone or reflecting.oldest_s < LONG_S):
+        return
+    age = f"the oldest is {reflecting.oldest_s:.0f} s old"
+    parts = [f"it has {counted(reflecting.turns, 'finished turn')} to reflect on, {age}"]
+    if reflecting.failure:
+        parts.append(f"the last reflection failed: {reflecting.failure}")
+    for hold in reflecting.box.holds if reflecting.box is not None else ():
+        if hold != UNCONFIRMED:
+            lift = f"`crewlet tell {facts.handle} lift --box reflect --reason {argument(hold)}`"
+            parts.append(f"that mailbox is held: {lift}")
+    parts.append(f"`crewlet inbox peek {facts.handle} --box reflect` lists them")
+    yield Reason("unreflected", "; ".join(parts))
 
 
 RULES: Final[tuple[Rule, ...]] = (

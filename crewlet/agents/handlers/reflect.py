@@ -1,0 +1,89 @@
+"""Calls a user's `reflect` function: async on the loop, plain in its own thread."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import inspect
+from collections.abc import Callable
+from typing import Any, Final
+
+from crewlet.agents.handlers.overdue import GRACE_S, disown
+from crewlet.events import Event
+from crewlet.user_code import is_async, run_in_thread
+from crewlet.user_code.loops import LoopBorrower
+
+_NO_LOOP: Final = ("no running event loop",)
+"""The arguments of asyncio's RuntimeError for a call that needs the loop's thread."""
+
+
+class ReflectFunction:
+    """The result of a call is ignored, but awaited if it is awaitable."""
+
+    def __init__(self, function: Callable[[Event], object]) -> None:
+        self._function = function
+        self._borrower = LoopBorrower()
+        self._needs_loop = is_async(function)
+        self._tasks: set[asyncio.Task[BaseException | None]] = set()
+        while isinstance(function, functools.partial):
+            function = function.func
+        self.name: str = getattr(function, "__name__", type(function).__name__)
+
+    async def call(
+        self, event: Event, timeout_s: float, on_overdue: Callable[[], None]
+    ) -> BaseException | None:
+        """Return the function's error, if any. At `timeout_s` that is a TimeoutError.
+
+        As with a turn, a call that cannot be cancelled is then awaited, so that calls never pile
+        up. If this coroutine is cancelled, it does not wait for the call."""
+        threads: list[asyncio.Future[Any]] = []
+        task = asyncio.create_task(self._error_of(event, threads), name=f"reflect {event.id}")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        try:
+            await asyncio.wait({task}, timeout=timeout_s)
+        finally:
+            is_late = task.cancel()
+        if not is_late:
+            return RuntimeError("it cancelled itself") if task.cancelled() else task.result()
+        _, running = await asyncio.wait({task, *threads}, timeout=GRACE_S)
+        if running:
+            on_overdue()
+            await asyncio.wait(running)
+        return TimeoutError(f"it did not end within {timeout_s:.0f} s")
+
+    async def stop(self) -> None:
+        """Disown the calls that ignore their cancellation, so that the process can exit."""
+        if self._tasks:
+            _, running = await asyncio.wait(self._tasks, timeout=GRACE_S)
+            for task in running:
+                disown(task)
+
+    async def _error_of(
+        self, event: Event, threads: list[asyncio.Future[Any]]
+    ) -> BaseException | None:
+        try:
+            result = None if self._needs_loop else await self._in_thread(event, threads)
+            if self._needs_loop:
+                result = self._function(event)
+            if inspect.isawaitable(result):
+                await result
+        except (Exception, SystemExit) as error:  # asyncio would stop the node for a SystemExit
+            return error
+        return None
+
+    async def _in_thread(self, event: Event, threads: list[asyncio.Future[Any]]) -> object:
+        """A plain function that makes a task, like `lambda event: asyncio.gather(...)`, works only
+        on the node's loop. Its first call shows that."""
+        function = self._borrower.with_loop(self._function)
+        threads.append(thread := run_in_thread(function, event, f"reflect {event.id}"))
+        try:
+            result = await asyncio.shield(thread)  # only this future shows when the thread ends
+        except RuntimeError as error:
+            if error.args != _NO_LOOP:
+                raise
+        else:
+            if not asyncio.isfuture(result) or result.get_loop() is asyncio.get_running_loop():
+                return result
+        self._needs_loop = True
+        return None

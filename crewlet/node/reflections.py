@@ -1,0 +1,110 @@
+"""Handles the reflect mailboxes: gives each finished turn to the features, then to `reflect`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+import structlog
+from msgspec import Struct
+
+from actors.delivery import Ack, Nak, Outcome, Partition
+from actors.ports import Clock, ConsumerSpec
+from crewlet import topics
+from crewlet.agents.handlers.reflect import ReflectFunction
+from crewlet.broker.queue.decode import event_of, read_alone
+from crewlet.company.sections.handler import TURN_TIMEOUT_S
+from crewlet.events import Event
+from crewlet.features.feature import Reflector
+from crewlet.logs import traceback_of
+from crewlet.turns.contract.outcomes import raised
+from crewlet.turns.running_reflection import RunningReflection
+
+DRAIN_S: Final = 60.0
+"""How long a seat that leaves waits for `reflect`. Its calls wait meanwhile."""
+
+log = structlog.get_logger(__name__)
+
+
+class _OfTurn(Struct):
+    turn_id: str = ""
+
+
+def turn_id_in(event: Event) -> str:
+    """The id of the turn in a `turn_completed` event; the event's own id for any other."""
+    return event.value("turn", _OfTurn, _OfTurn()).turn_id or event.id
+
+
+class Reflections:
+    """`running` and `failures` are by seat. A failure is that of its last reflection here."""
+
+    def __init__(
+        self,
+        function: Callable[[Event], object] | None,
+        reflectors: Sequence[Reflector],
+        clock: Clock,
+    ) -> None:
+        self._function = None if function is None else ReflectFunction(function)
+        self._reflectors = reflectors
+        self._clock = clock
+        self.running: dict[str, RunningReflection] = {}
+        self.failures: dict[str, str] = {}
+
+    def reads(self, handle: str) -> bool:
+        """Whether anything on this node reflects on the seat's turns."""
+        return self._function is not None or any(one.reads(handle) for one in self._reflectors)
+
+    def consumer(self, handle: str) -> ConsumerSpec:
+        has_function = self._function is not None
+        return ConsumerSpec(
+            topics.reflect_of(handle),
+            read_alone,
+            partial(self._run, handle),
+            counted=has_function,
+            drain_s=DRAIN_S if has_function else None,
+        )
+
+    def running_s(self, handle: str) -> float | None:
+        """How long the seat's reflection has run; None if none runs."""
+        if (running := self.running.get(handle)) is None:
+            return None
+        return round((self._clock.now() - running.started_at).total_seconds(), 3)
+
+    async def stop(self) -> None:
+        if self._function is not None:
+            await self._function.stop()
+
+    async def _run(self, handle: str, partition: Partition) -> Outcome:
+        event = event_of(partition.letters[0])
+        running = RunningReflection(handle, turn_id_in(event), self._clock.now())
+        self.running[handle] = running
+        try:
+            for reflector in self._reflectors:
+                if reflector.reads(handle):
+                    await reflector.reflect(handle, event)
+            if self._function is None:
+                return Ack()
+            return await self._call(self._function, event, running)
+        finally:
+            if self.running.get(handle) is running:  # the seat may have left and come back
+                del self.running[handle]
+
+    async def _call(
+        self, function: ReflectFunction, event: Event, running: RunningReflection
+    ) -> Outcome:
+        running.function = function.name
+        about = {"seat": running.seat, "turn": running.turn_id, "function": function.name}
+
+        def overdue() -> None:
+            running.is_overdue = True
+            log.error("reflect_overdue", **about, limit_s=TURN_TIMEOUT_S)
+
+        error = await function.call(event, TURN_TIMEOUT_S, overdue)
+        if error is None:
+            self.failures.pop(running.seat, None)
+            return Ack()
+        # As text, because a renderer that gets the exception may print the function's variables.
+        log.warning("reflect_failed", **about, exception=traceback_of(error))
+        reason = self.failures[running.seat] = raised(error).reason
+        return Nak(reason)

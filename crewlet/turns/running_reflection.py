@@ -1,0 +1,22 @@
+"""A reflection that runs on this node, as `why`, `seats` and the alarms see it."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from msgspec import Struct
+
+
+class RunningReflection(Struct):
+    """`function` is the name of the user's, once that runs. `is_overdue`: it has passed its limit
+    and cannot be stopped."""
+
+    seat: str
+    turn_id: str
+    started_at: datetime
+    function: str = ""
+    is_overdue: bool = False
+
+    def __str__(self) -> str:
+        reader = f"the reflect function `{self.function}`" if self.function else "learning"
+        return f"{reader} on turn {self.turn_id}"
