@@ -1,4 +1,7 @@
-"""The last outcome and answer in `schedule ls`."""
+"""The last outcome and answer in `schedule ls`.
+
+Nodes start at 00:00 UTC, and the schedule fires at 00:01, 00:02 and 00:03.
+"""
 
 from asyncio import sleep
 
@@ -23,9 +26,10 @@ async def last(night):
 def test_the_answer_stays_while_later_tasks_wait_and_after_a_revision(after):
     async def test(night):
         assert await last(night) == []
-        await sleep(140)
+        await sleep(140)  # the first two fires have been answered
         await night.first.node.send("dev", "something else")
         await night.first.one("apply", text=scheduled(after))
+        # The third fire waits in the paused seat; a renamed schedule is read before that.
         await pause(night, 20 if "renamed" in after else 80)
         assert await last(night) == [("ack", "At 00:02.")]
 
@@ -72,9 +76,9 @@ def test_a_running_turn_leaves_the_earlier_result_and_an_unread_one_is_named(mon
 
     async def test(night):
         night.handler = handler
-        await sleep(135)
+        await sleep(135)  # the first turn was abandoned, and the second is half done
         assert (len(night.turns), await last(night)) == (2, [("abandon", "no disk")])
-        await sleep(35)
+        await sleep(35)  # the second has ended, and the third fire is not yet due
         assert await last(night) == [("ack", "x" * 2000 + " [3000 more characters]")]
         monkeypatch.setattr(results, "MOST_READ", 0)
         assert not (await night.first.one("schedule.ls"))["results_complete"]
