@@ -9,7 +9,8 @@ from crewlet.company.schedule_entry import Schedule
 from crewlet.features.schedule import events
 from crewlet.features.schedule.claims import Claim, key_of
 from crewlet.features.schedule.fires import ActiveEntry, Fire
-from crewlet.features.schedule.stale import follows, is_same_day, waiting_fire
+from crewlet.features.schedule.stale import follows, is_same_day, pass_start, waiting_fire
+from crewlet.turns.outage import Outage
 
 pytestmark = [pytest.mark.quick, pytest.mark.certifies(2021)]
 
@@ -78,3 +79,26 @@ def test_two_schedules_that_were_both_edited_stay_apart():
     active = [new(name="a", cron="5 * * * *"), new(name="b", cron="6 * * * *")]
     other = replace(POLL, name="other", cron="1 * * * *")
     assert not follows(waiting(other, active, 1 / 60), waiting(POLL, active))
+
+
+@pytest.mark.parametrize(
+    ("first_skip", "outage_since", "began"),
+    [
+        (None, None, 90),
+        (70, None, 70),
+        (60, None, 60),
+        (59, None, None),
+        (59, 59, 90),
+        (59, 10, 90),
+        (59, 80, None),
+    ],
+)
+def test_a_row_of_skips_ends_at_the_tasks_that_waited_at_its_first(first_skip, outage_since, began):
+    """Minutes after nine. The later task was sent at 60, and it is 90 now."""
+
+    def at(minutes):
+        return minutes and NINE + timedelta(minutes=minutes)
+
+    outage = outage_since and Outage(since=at(outage_since), reason="down", at=at(89), wait_s=5)
+    later = waiting(POLL, [old()], hours=1)
+    assert pass_start(later, at(first_skip), at(90), outage) == at(began)

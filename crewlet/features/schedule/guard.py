@@ -1,4 +1,8 @@
-"""Skips a model's task if its schedule was removed, or if a later one of the same day waits."""
+"""Skips a model's task if its schedule was removed, or if a later one of the same day waits.
+
+Behind a long queue a later task always waits, so none would ever run. Hence a row of skips goes
+only as far as the tasks that were waiting at its first skip: one pass through the queue.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,13 @@ from crewlet.features.feature import Host
 from crewlet.features.schedule import skipped_times
 from crewlet.features.schedule.events import REGULAR, SENDER, is_task
 from crewlet.features.schedule.fires import ActiveEntry
-from crewlet.features.schedule.stale import WaitingFire, follows, is_same_day, waiting_fire
+from crewlet.features.schedule.stale import (
+    WaitingFire,
+    follows,
+    is_same_day,
+    pass_start,
+    waiting_fire,
+)
 from crewlet.features.schedule.state import ScheduleState, ScheduleStateStore
 from crewlet.features.skipping import skip_message
 from crewlet.storage.history.arguments import EventsArgs, SeriesArgs
@@ -72,7 +82,12 @@ async def _skip_if_stale(host: Host, work: PendingTurn, message: ReceivedMessage
             return
         why = "the schedule was removed"
     elif later := await _replacement(host, fire, message.delivery, active):
-        await skipped_times.pass_on(host.store, fire, later)
+        outage = host.vitals.outages.known(work.seat.handle)
+        first_skip = await skipped_times.first_skip(host.store, fire)
+        began = pass_start(later, first_skip, host.clock.now(), outage)
+        if began is None:
+            return
+        await skipped_times.pass_on(host.store, fire, later, began)
         why = f"the one for {later.task.label} waits"
     else:
         return

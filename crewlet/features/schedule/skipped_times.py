@@ -1,11 +1,13 @@
 """Tells a model which times its task replaces, so that "sum up the last hour" loses no hour.
 
 A skipped task passes its time, and those that it got, to the next: `HANDLE.skipped.DIGEST`.
+The time of the first of these skips has a row of its own, because released nodes read a plain list.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 from typing import Final
 
 import msgspec
@@ -21,13 +23,21 @@ LISTED: Final = 24
 """Of more times, a model reads the first and the last."""
 
 
-async def pass_on(store: Store, fire: WaitingFire, later: WaitingFire) -> None:
+async def pass_on(store: Store, fire: WaitingFire, later: WaitingFire, began: datetime) -> None:
     """Raises StoreUnavailable. It is safe to repeat."""
     own = _key(fire.task.handle, fire.event.id)
     following = _key(later.task.handle, later.event.id)
     labels = {fire.task.label, *await _read(store, own), *await _read(store, following)}
     first, *rest = sorted(labels, key=time_of)
+    began = min(began, await first_skip(store, later) or began)
+    await store.put(CONVERSATIONS, _first_skip_key(later), msgspec.json.encode(began))
     await store.put(CONVERSATIONS, following, msgspec.json.encode([first, *rest[-LISTED:]]))
+
+
+async def first_skip(store: Store, fire: WaitingFire) -> datetime | None:
+    """None if the task replaces no other. Raises StoreUnavailable."""
+    entry = await store.get(CONVERSATIONS, _first_skip_key(fire))
+    return None if entry is None else msgspec.json.decode(entry.value, type=datetime)
 
 
 async def with_skipped_times(store: Store, turn: Turn) -> Turn:
@@ -49,6 +59,10 @@ def _notice(labels: Sequence[str]) -> str:
 async def _read(store: Store, key: str) -> list[str]:
     entry = await store.get(CONVERSATIONS, key)
     return [] if entry is None else msgspec.json.decode(entry.value, type=list[str])
+
+
+def _first_skip_key(fire: WaitingFire) -> str:
+    return _key(fire.task.handle, f"first skip {fire.event.id}")
 
 
 def _key(handle: str, task_id: str) -> str:

@@ -17,6 +17,7 @@ from crewlet.events import Event
 from crewlet.events.bodies import ScheduledTask
 from crewlet.features.schedule.events import task_of_fire, time_of
 from crewlet.features.schedule.fires import ActiveEntry
+from crewlet.turns.outage import Outage
 
 
 class WaitingFire(Struct, frozen=True):
@@ -59,6 +60,18 @@ def is_same_day(later: WaitingFire, fire: WaitingFire) -> bool:
     """It counts in the zone that their schedule has now."""
     zone = ZoneInfo(fire.schedules[0].zone)
     return later.at.astimezone(zone).date() == fire.at.astimezone(zone).date()
+
+
+def pass_start(
+    later: WaitingFire, first_skip: datetime | None, now: datetime, outage: Outage | None
+) -> datetime | None:
+    """When the pass through the queue began, if a task may be skipped for `later`; else None.
+
+    `first_skip` is when the first of the tasks that it replaces was skipped. If the seat's outage
+    is older than that, the queue has not moved since, and the pass only begins now."""
+    if first_skip is None or (outage is not None and outage.since <= first_skip):
+        return now
+    return first_skip if later.event.timestamp <= first_skip else None
 
 
 def _is_for(entry: Schedule, task: ScheduledTask) -> bool:
