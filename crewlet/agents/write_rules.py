@@ -16,6 +16,9 @@ from crewlet.turns.contract.tool import Tool
 MAX_WRITES: Final = 20
 """Writing calls in one turn, in all its attempts."""
 
+FINISHING_WRITES: Final = 5
+"""The further calls with which a turn can hand in its work."""
+
 
 class Make(Struct, frozen=True):
     """Make the call. `key` is that of an earlier equal call with an unknown outcome, or empty.
@@ -72,14 +75,35 @@ def decide_write(
     # Only the caller can find out whether the write happened. Once told, it may call again.
     if unknown and not was_told(unknown[-1]):
         return ReportUnknown(unknown[-1])
+    tools = list(tools)
     exempt = {one.name for one in tools if one.private and one.max_calls}
     counted = sum(one.tool not in exempt for one in writes)
     if max_writes is not None and tool.name not in exempt and counted >= max_writes:
-        return OverLimit(f"this turn has reached its limit of {max_writes} writing calls")
+        return OverLimit(_write_limit(max_writes, counted, tools))
     made = sum(one.tool == tool.name and one.status != "failed" for one in writes)
     if 0 < tool.max_calls <= made:
         return OverLimit(call_limit(tool))
     return Make(unknown[-1].key if unknown else "")
+
+
+def max_writes_for(tool: Tool, arguments: Mapping[str, Any], own_item: str) -> int:
+    """The turn's limit for this call. `own_item` is the key of the turn's item, or empty."""
+    finishes = tool.finishes
+    if tool.item_argument:
+        named = str(arguments.get(tool.item_argument)).strip().upper()
+        finishes = finishes and bool(own_item) and named == own_item.upper()
+    return MAX_WRITES + FINISHING_WRITES if finishes else MAX_WRITES
+
+
+def _write_limit(max_writes: int, counted: int, tools: Iterable[Tool]) -> str:
+    reason = f"this turn has reached its limit of {max_writes} writing calls"
+    left = MAX_WRITES + FINISHING_WRITES - counted
+    names = sorted(
+        f"{one.name} on your own item" if one.item_argument else one.name
+        for one in tools
+        if one.finishes
+    )
+    return f"{reason}; {left} more may be: {', '.join(names)}" if names and left > 0 else reason
 
 
 def call_limit(tool: Tool) -> str:

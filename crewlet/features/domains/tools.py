@@ -189,4 +189,6 @@ def described(tool: DomainTool, has_areas: bool = False) -> Tool:
         operation=tool.writes,
         exact_argument=EXACT,
         outline=outline,
+        finishes=bool(tool.item_argument),
+        item_argument=tool.item_argument,
     )

@@ -28,6 +28,8 @@ class Tool(Struct, frozen=True, kw_only=True):
     - `instructions`: what that server says about the use of all its tools. See `instructions_of`.
     - `needed`: set for a tool that is of use only at times. The model loop offers it only if this
       is true, but always accepts its call.
+    - `finishes`: a turn needs it to hand in its work, so a few calls may pass the turn's limit.
+    - `item_argument`: names an item. If set, `finishes` holds only for the turn's own item.
     """
 
     name: str
@@ -46,6 +48,8 @@ class Tool(Struct, frozen=True, kw_only=True):
     server: str = ""
     instructions: str = ""
     needed: bool | None = None
+    finishes: bool = False
+    item_argument: str = ""
 
 
 class Image(Struct, frozen=True):
@@ -64,6 +68,8 @@ class ToolResult(Struct, frozen=True):
     `whole`: the text has a limit of its own, so a model gets it uncut.
     `withheld`: the call was not made, because the model must read this text first.
     `exit_code`: that of a command which the call has run. Unless it is 0, the step shows a failure.
+    `uncut`: the whole of a text that the tool has shortened, which `read_more` then serves.
+    `masked`: the lines of the text in which `***` stands for a secret.
     """
 
     text: str
@@ -75,6 +81,8 @@ class ToolResult(Struct, frozen=True):
     whole: bool = False
     withheld: bool = False
     exit_code: int = 0
+    uncut: str = ""
+    masked: frozenset[str] = frozenset()
 
 
 class ToolsUnavailable(SeatBlocked):
