@@ -26,6 +26,15 @@ READ_MORE: Final = Tool(
 )
 
 
+def name_of(text: str) -> str:
+    """Named by content, so that a name from an earlier attempt never means another text."""
+    return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:8]
+
+
+def call_for(name: str, start: int) -> str:
+    return f'read_more(result="{name}", start={start})'
+
+
 class LongResults:
     """The whole text of one attempt's long results."""
 
@@ -35,8 +44,7 @@ class LongResults:
     def first_page(self, text: str) -> str:
         if len(text) <= PAGE_CHARS:
             return text
-        # Named by content, so that a name from an earlier attempt never means another text.
-        name = hashlib.sha256(text.encode(errors="replace")).hexdigest()[:8]
+        name = name_of(text)
         self.keep(name, text)
         return self._page(name, 0)
 
@@ -63,5 +71,5 @@ class LongResults:
         end = start + PAGE_CHARS
         if end >= len(text):
             return text[start:]
-        more = f'[{len(text) - end} more: read_more(result="{name}", start={end})]'
+        more = f"[{len(text) - end} more: {call_for(name, end)}]"
         return f"{text[start:end]}\n{more}"

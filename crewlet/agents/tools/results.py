@@ -10,6 +10,7 @@ from typing import Any
 
 from mcp import types
 
+from crewlet.agents.masks import masked_lines
 from crewlet.agents.tools.images import MAX_IMAGES, image_of
 from crewlet.agents.tools.limits import MAX_RESULT_CHARS, cut
 from crewlet.redaction import redacted
@@ -51,8 +52,12 @@ class _Parts:
         self._images: list[Image] = []
 
     def result(self, texts: Iterable[str], *, failed: bool = False) -> ToolResult:
-        text = cut(redacted("\n".join(filter(None, texts))), MAX_RESULT_CHARS)
-        return ToolResult(text, failed=failed, images=tuple(self._images))
+        blocks = [text for text in texts if text]
+        whole = "\n".join(blocks)
+        hidden = redacted(whole)
+        masked = frozenset[str]() if hidden == whole else masked_lines(blocks)
+        text = cut(hidden, MAX_RESULT_CHARS)
+        return ToolResult(text, failed=failed, images=tuple(self._images), masked=masked)
 
     def block(self, block: types.ContentBlock) -> str:
         match block:

@@ -12,6 +12,7 @@ from difflib import unified_diff
 from pathlib import Path
 from typing import Final
 
+from crewlet.agents.masks import MASK_NOTICE
 from crewlet.features.coding.source_text import UTF_8, SourceText
 from crewlet.redaction import HIDDEN, redacted_for_storage
 from crewlet.wording import counted
@@ -22,7 +23,7 @@ MAX_CHARS: Final = 7500
 MAX_READ_CHARS: Final = 30_000
 EDITED_CHARS: Final = 1000
 
-HAS_SECRET: Final = f"\n[{HIDDEN} stands for a secret, which is hidden from you]"
+HAS_SECRET: Final = f"\n{MASK_NOTICE}"
 KEEP_SECRET: Final = (
     f"Nothing was written: {HIDDEN} stands for a hidden secret, which would be lost. "
     "Edit only the text before or after it."

@@ -11,6 +11,7 @@ from typing import Final, Literal
 from msgspec import structs
 
 from crewlet.agents.job import Job, job_of
+from crewlet.agents.long_results import call_for
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.processes.run import Ended, run_process
 from crewlet.agents.runaway import KILLED, watched
@@ -18,11 +19,15 @@ from crewlet.agents.turn_workspace import has_sandbox, sandboxed
 from crewlet.agents.workspaces.toolchains import PROJECT_BIN, tool_variables
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.coding.files import MAX_CHARS, masked
-from crewlet.redaction import redacted_for_storage
+from crewlet.redaction import known_secrets, redacted_for_storage
 from crewlet.turns.contract.turn import Turn
 
 _KEPT_BYTES: Final = 64 * 1024
+COMMAND_BYTES: Final = 512 * 1024
+"""What `read_more` has of the start of a model's command, and again of its end."""
 _HEAD_CHARS: Final = 2000
+_TOKEN_CHARS: Final = 150
+"""More than one of crewlet's own tokens has."""
 
 _VARIABLES: Final = {
     "GIT_TERMINAL_PROMPT": "0",
@@ -59,6 +64,7 @@ class Shell:
         *args: str,
         timeout_s: float,
         by: Literal["agent", "setup", "node"] = "agent",
+        kept_bytes: int = _KEPT_BYTES,
     ) -> Ended:
         """Run a script with these arguments. Its errors go to stdout too.
 
@@ -90,8 +96,8 @@ class Shell:
                 variables,
                 self._checkout,
                 timeout_s=timeout_s,
-                head=_KEPT_BYTES,
-                tail=_KEPT_BYTES,
+                head=kept_bytes,
+                tail=kept_bytes,
                 stop=command.stop,
             )
         if command.note:
@@ -111,13 +117,32 @@ def may_run(spec: WorkspaceSpec) -> bool:
 
 def output_of(ended: Ended) -> str:
     """The start and the end of the output, because errors and summaries come last."""
-    text, note = masked((ended.stdout + ended.tail).decode("utf-8", "replace"))
-    text = f"{text}\n{redacted_for_storage(ended.stderr)}".strip("\n")  # of bwrap or the shell
+    text, note = all_output(ended)
+    return without_middle(text, ended.dropped) + note
+
+
+def all_output(ended: Ended) -> tuple[str, str]:
+    """Return the kept output without secrets, and a note if it had any."""
+    if ended.dropped:
+        head, head_note = masked(ended.stdout.decode("utf-8", "replace"))
+        tail, tail_note = masked(ended.tail.decode("utf-8", "replace"))
+        # A secret that is cut is not recognised, so the text next to the cut goes too.
+        margin = max(map(len, known_secrets()), default=0) + _TOKEN_CHARS
+        gap = f"[about {ended.dropped} bytes were not kept]"
+        text, note = f"{head[:-margin]}\n{gap}\n{tail[margin:]}", head_note or tail_note
+    else:
+        text, note = masked((ended.stdout + ended.tail).decode("utf-8", "replace"))
+    stderr = redacted_for_storage(ended.stderr)  # of bwrap or the shell
+    return f"{text}\n{stderr}".strip("\n"), note
+
+
+def without_middle(text: str, dropped: int = 0, name: str = "") -> str:
+    """`name` is that under which `read_more` has the whole text, if it does."""
     if len(text) <= MAX_CHARS:
-        return text + note
-    missing = len(text) - MAX_CHARS + ended.dropped
-    gap = f"[{missing} characters left out; send the output to a file to read all]"
-    return f"{text[:_HEAD_CHARS]}\n{gap}\n{text[_HEAD_CHARS - MAX_CHARS :]}{note}"
+        return text
+    how = f": {call_for(name, _HEAD_CHARS)}" if name else ""
+    gap = f"[{len(text) - MAX_CHARS + dropped} characters left out{how}]"
+    return f"{text[:_HEAD_CHARS]}\n{gap}\n{text[_HEAD_CHARS - MAX_CHARS :]}"
 
 
 def last_words(output: str, limit: int) -> str:

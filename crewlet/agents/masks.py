@@ -1,0 +1,107 @@
+"""Keeps a model from writing `***` back in the place of a secret. No I/O.
+
+A model reads a record from a tool server, adds a sentence, and saves it. If the node has hidden a
+value in that record, the write would destroy the value at the server. So the model is told of the
+mask, and a write that repeats such a line is refused.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from crewlet.redaction import HIDDEN, known_secrets, redacted
+from crewlet.turns.contract.tool import ToolResult
+
+MASK_NOTICE: Final = f"[{HIDDEN} stands for a secret, which is hidden from you]"
+
+KEEP_SECRET: Final = (
+    f"Not called: {HIDDEN} stands for a hidden secret, which this write would destroy. "
+    "Leave that field as it is, and put your addition elsewhere, such as into a comment. "
+    "If you only quote the line, leave out the stars."
+)
+
+
+class MaskedLines:
+    """The lines that one turn's model has seen with a mask."""
+
+    def __init__(self, earlier_results: Iterable[str] = ()) -> None:
+        self._lines = {line for result in earlier_results for line in _lines_shown(result)}
+
+    def note(self, result: ToolResult) -> ToolResult:
+        """Remember the result's lines, and return it as a model gets it."""
+        self._lines |= result.masked
+        if not result.masked or MASK_NOTICE in result.text:
+            return result
+        return replace(result, notice=f"{MASK_NOTICE} {result.notice}".rstrip())
+
+    def are_repeated_in(self, arguments: Mapping[str, Any]) -> bool:
+        """Whether an argument has such a line, perhaps with an addition or without its label."""
+        return bool(self._lines) and any(map(self._repeats, _strings(dict(arguments))))
+
+    def _repeats(self, value: str) -> bool:
+        # Stars alone are also a rule in Markdown, so they count only as a whole value.
+        if value.strip() == HIDDEN:
+            return any(line.endswith(HIDDEN) for line in self._lines)
+        return any(
+            written in line or line in written
+            for written in filter(_has_text, lines_with_mask(value))
+            for line in filter(_has_text, self._lines)
+        )
+
+
+def lines_with_mask(text: str) -> frozenset[str]:
+    return frozenset(line.strip() for line in text.split("\n") if HIDDEN in line)
+
+
+def masked_lines(texts: Iterable[str]) -> frozenset[str]:
+    """The lines of a result's blocks that have a secret, as the model sees them."""
+    secrets = known_secrets()
+
+    def hidden_in(value: str) -> frozenset[str]:
+        return lines_with_mask(redacted(value, secrets)) - lines_with_mask(value)
+
+    found: set[str] = set()
+    for text in texts:
+        # A secret in JSON may also be a key or a number.
+        found |= {line for value in _values(text) for line in hidden_in(value)} or hidden_in(text)
+    return frozenset(found)
+
+
+def _lines_shown(result: str) -> frozenset[str]:
+    """The same for a result from the log, in which stars of its own cannot be told from a mask."""
+    text, notice, _ = result.partition(f"\n{MASK_NOTICE}")
+    values = _values(text) if notice else ()
+    return frozenset(line for value in values for line in lines_with_mask(value))
+
+
+def _values(text: str) -> Iterator[str]:
+    """The text, or its strings if it is JSON: a model writes those back without their escapes."""
+    data = _parsed(text)
+    return iter([text]) if data is None else _strings(data)
+
+
+def _parsed(text: str) -> Any:
+    try:
+        return json.loads(text) if text.lstrip().startswith(("{", "[")) else None
+    except (ValueError, RecursionError):
+        return None
+
+
+def _strings(data: Any) -> Iterator[str]:
+    unread = [data]
+    while unread:
+        match unread.pop():
+            case str(text):
+                yield text
+            case dict(fields):
+                unread += fields.values()
+            case list(items):
+                unread += items
+
+
+def _has_text(line: str) -> bool:
+    return bool(line.strip("* "))
