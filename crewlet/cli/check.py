@@ -74,7 +74,7 @@ def check(
     beside the file, and handlers are looked up as in `crewlet up`. Nothing is started or changed,
     and without --import none of the company's code runs.
     """
-    from crewlet.agents import changed_defaults
+    from crewlet.agents import changed_defaults, tool_notes
     from crewlet.company import env_file
     from crewlet.company.node_file import read_node_settings
     from crewlet.company.openings import openings
@@ -109,7 +109,8 @@ def check(
         if not errors:
             changed = changed_defaults.notes(read.accepted(), Path(file).parent, settings)
             split = _fleet_notes(read.accepted(), settings)
-            for line in (*openings(read.accepted()), *changed, *split):
+            of_tools = tool_notes.notes(read.accepted(), Path(file).parent)
+            for line in (*openings(read.accepted()), *changed, *of_tools, *split):
                 click.echo(f"note: {line}", err=True)
     return FAILED if errors else OK
 

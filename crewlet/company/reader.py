@@ -303,7 +303,8 @@ class SectionReader:
         for word, value in node.entries:
             self._entry(record, word.text, item, value)
         names = (name for text in record.typed.values() for name in referenced(text))
-        record.variables = {name: Secret(self._env[name]) for name in names if name in self._env}
+        known = (name for name in names if name in self._env)
+        record.variables = {name: Secret(self._env[name], name) for name in known}
         return record
 
     def _lines(self, node: Items, path: str, choices: tuple[str, ...] = ()) -> tuple[str, ...]:

@@ -177,6 +177,10 @@ class ToolServerSpec(Struct, frozen=True, kw_only=True):
         """Return a rule's pattern without the `server__` that printed names have."""
         return pattern.removeprefix(f"{self.name}__")
 
+    def may_write(self, pattern: str) -> bool:
+        """Whether a tool that a rule's pattern names may be in `write`."""
+        return any(_may_overlap(self.own_name(pattern), self.own_name(one)) for one in self.write)
+
 
 ToolServers: TypeAlias = tuple[ToolServerSpec, ...]
 

@@ -1,0 +1,66 @@
+"""Names the settings that would get in the way of a model's tools, for `check` and `doctor`.
+
+These are notes and no warnings, because such a file works. No note has a variable's value.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+from crewlet.agents.write_rules import MAX_WRITES
+from crewlet.company import Company, env_file
+from crewlet.company.sections.tools import ToolServerSpec
+from crewlet.redaction import HIDDEN, MIN_LENGTH, is_secret_name
+
+_WORD: Final = r"[A-Za-z][a-z]{,19}"
+_WORDS: Final = re.compile(rf"(?:{_WORD}|[A-Z]{{1,12}})(?:[-_. ](?:{_WORD}|\d{{1,4}})){{,2}}")
+"""Such as `production` or `eu-west-1`. A pass phrase has more words."""
+
+_PART: Final = r"[\w.~+-]{1,19}"
+_HOST: Final = r"[a-z0-9-]{1,63}(?:\.[a-z0-9-]{1,63})*(?::\d+)?"
+_ADDRESS: Final = re.compile(
+    rf"[a-z][a-z0-9+]*://{_HOST}(?:/{_PART})*/?"
+    rf"|(?:{_PART}@|[a-z0-9-]+\.){_HOST}"
+    rf"|[a-z-]+:\d+"
+    rf"|[.~]*(?:/{_PART})+/?"
+)
+"""A URL, a mail address, a host or a path. A password, a query or a long part may be a secret."""
+
+
+def notes(company: Company, folder: Path) -> list[str]:
+    servers = [server for seat in company.agents() for server in seat.tools]
+    found = [*_of_variables(company, servers, env_file.variables(folder))]
+    found += (note for server in servers for note in _of_max_calls(server))
+    return list(dict.fromkeys(found))
+
+
+def _of_variables(
+    company: Company, servers: list[ToolServerSpec], variables: Mapping[str, str]
+) -> Iterator[str]:
+    passed = {secret.variable for server in servers for secret in server.secrets}
+    used = company.secrets()
+    for name, value in sorted(variables.items()):
+        is_hidden = name in passed or is_secret_name(name)
+        if not is_hidden or len(value) < MIN_LENGTH:
+            continue
+        hidden = f"the value of {name} is shown as {HIDDEN} wherever it occurs"
+        if not is_secret_name(name) and (_ADDRESS.fullmatch(value) or _WORDS.fullmatch(value)):
+            yield (
+                f"{hidden}, and it looks like a setting; if it is no secret, "
+                f"write it into the company file in place of ${{{name}}}"
+            )
+        elif re.fullmatch(_WORD, value):
+            remove = "" if value in used else ", or remove the variable if no seat needs it"
+            yield f"{hidden}, and it is a plain word; choose a random value{remove}"
+
+
+def _of_max_calls(server: ToolServerSpec) -> Iterator[str]:
+    for tool, calls in server.max_calls.items():
+        if calls > MAX_WRITES and server.may_write(tool):
+            yield (
+                f"tool server {server.name}: `max_calls` of {tool} cannot raise a turn's limit of "
+                f"{MAX_WRITES} writing calls; if a tool changes nothing, list it only in `read`"
+            )
