@@ -208,4 +208,4 @@ def test_each_instruction_is_read_or_quoted_or_named(name, more, quotes, named):
     names = preset.instruction_files, preset.own_instructions
     text = run_virtual(lambda: instructions_text(list(files), *names, read))
     assert text.count("Use tabs.") == quotes
-    assert text.partition("before you begin: ")[2] == named
+    assert text.partition("Read and follow")[2].partition(": ")[2] == named
