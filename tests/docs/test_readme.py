@@ -187,6 +187,8 @@ def test_each_step_of_the_readme_works_after_those_before_it(tmp_path, terminal)
                 first.run(line)
         new_item, report = work
         second.run(f"cd {company}")
+        # A copy in .venv would make `make up` run old code after the next change.
+        assert f"{clone}/crewlet/" in second.run("python -c 'import crewlet; print(crewlet)'")
         second.run(new_item)
         first.expect("crewlet approve")
         second.run(re.search(r"crewlet approve \S+", second.run(report))[0])
