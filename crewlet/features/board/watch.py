@@ -204,12 +204,14 @@ class Watch:
         for position, group in groupby(news, lambda act: act.position):
             write = list(group)
             by_person = await self._is_by_person(position)
-            text = wording.note_about(write, item, self._handle, by_person=by_person is not False)
+            text = wording.note_about(write, item, self._handle, by_person=bool(by_person))
             note = Note(id=note_id(position), text=text, by=write[0].by, sent_at=write[0].at)
             if note.id not in read:
                 if not self._notes().add(note):
                     return  # it is passed when the turn has read the earlier ones
-                if not may_teach(text):  # only its own turn makes it a lesson
+                # Only its own turn makes it a lesson, or shows that a person wrote the comment.
+                is_doubtful = by_person is None and any(act.field == "comment" for act in write)
+                if not (may_teach(text) or is_doubtful):
                     self._unread.append(note)
                     self._comments[note.id] = _comments_of(write, item) if by_person else {}
             self._passed = position

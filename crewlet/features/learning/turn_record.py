@@ -10,6 +10,7 @@ from crewlet.agents.exposure import words_in
 from crewlet.agents.insiders import RUN_EVENTS
 from crewlet.agents.log_store import Numbered
 from crewlet.agents.origins import origin_of
+from crewlet.agents.prompt import has_data
 from crewlet.agents.rows import Events, Start
 from crewlet.agents.transcripts.listing import turns_back
 from crewlet.agents.transcripts.service import Transcripts
@@ -30,7 +31,7 @@ async def record_of(host: Host, turn: Turn, completed: TurnCompleted) -> Record:
     rows = await _rows_of(host, turn)
     steps = steps_of(rows, turn.turn_id, [event.id for event in turn.events])
     inputs = [step.text for step in steps if step.kind == "input"]
-    notes = [step.text for step in steps if step.kind == "note"]
+    notes = [step.text for step in steps if step.kind == "note" and not has_data(step.text)]
     events = [row for _, row in rows if isinstance(row, Events)]
     after_outsider = any(isinstance(row, Start) and OUTSIDER in row.notes for _, row in rows)
     return Record(
