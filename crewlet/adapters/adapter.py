@@ -10,12 +10,13 @@ from typing import Any, ClassVar
 import msgspec
 
 from actors.tasks import cancel_and_wait
-from crewlet.adapters.endings import NoAnswer
+from crewlet.adapters.endings import SLIP_ATTEMPTS, NoAnswer
 from crewlet.adapters.run import FrameworkRun, Waits
 from crewlet.agents.briefing import briefing_for
 from crewlet.agents.compaction import halve_earlier
 from crewlet.agents.loop import PHASE, outcome_for
 from crewlet.agents.models.exceptions import classified
+from crewlet.agents.services import agents_of
 from crewlet.agents.session import agent_session
 from crewlet.errors import ConfigError
 from crewlet.turns.contract.turn import Abandon, Ack, Nak, Outcome, Suspend, Turn, state_of
@@ -32,7 +33,7 @@ class Adapter(ABC):
 
     @abstractmethod
     def ending_of(self, error: Exception) -> NoAnswer | None:
-        """None unless the framework has ended the run for good with this error."""
+        """None unless the framework has ended the run with this error."""
 
     async def __call__(self, turn: Turn) -> Outcome:
         session = await agent_session(turn, for_model=True)
@@ -85,29 +86,42 @@ class Adapter(ABC):
         if run.halt is not None:
             return None
         if ending := error if isinstance(error, NoAnswer) else self.ending_of(error):
-            return await _give_up(run, ending)
+            return await _without_answer(run, ending)
         if not run.meter.has_failed:
             return None
         if (found := classified(error)).cause == "unknown":
             await run.session.log.refused(found.kind)
             return None
         if found.kind == "declined":
-            return await _give_up(run, NoAnswer("declined", found.reason))
+            return await _without_answer(run, NoAnswer("declined", found.reason))
         run.phase.fail(found.kind, found.reason)
         await run.session.log.refused(found.kind)
         return outcome_for(found)
 
 
-async def _give_up(run: FrameworkRun, ending: NoAnswer) -> Outcome:
+async def _without_answer(run: FrameworkRun, ending: NoAnswer) -> Outcome:
     """The guard tells this from a handler's deliberate `Abandon`, of which no person hears."""
-    if ending.kind == "limit":
-        state_of(run.turn).guard = "max_iter"
-        run.phase.fail("no_reply", ending.reason)
-        return Abandon(ending.reason) if run.session.wrote else Nak(ending.reason, retry=False)
-    state_of(run.turn).guard = "abandoned"
-    run.phase.fail("declined", ending.reason)
-    await run.session.log.refused(ending.kind)
-    return Abandon(ending.reason)
+    if ending.kind == "blocked" or ending.kind == "declined":
+        state_of(run.turn).guard = "abandoned"
+        run.phase.fail("declined", ending.reason)
+        await run.session.log.refused(ending.kind)
+        return Abandon(ending.reason)
+    run.phase.fail("no_reply", ending.reason)
+    if ending.kind == "slip":
+        slips = await run.slipped(ending.reason)
+        # A replay of the dead letter goes on with the same log, and gets as many attempts.
+        if slips % SLIP_ATTEMPTS or _has_own_attempts(run.turn):
+            return Nak(ending.reason)
+    state_of(run.turn).guard = "max_iter"
+    if ending.kind == "limit" and run.session.wrote:
+        return Abandon(ending.reason)
+    return Nak(ending.reason, retry=False)
+
+
+def _has_own_attempts(turn: Turn) -> bool:
+    agents = agents_of(turn)
+    seat = None if agents is None else agents.company().seat(turn.seat.handle)
+    return seat is not None and seat.sets_attempts
 
 
 def refuse_options(options: Collection[str], own: Iterable[str]) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import re
 import uuid
 from collections.abc import Coroutine, Mapping
 from contextlib import aclosing
@@ -16,7 +15,7 @@ from langchain_core.tools import BaseTool
 from langgraph.pregel import Pregel
 
 from crewlet.adapters.adapter import Adapter
-from crewlet.adapters.endings import Kind, NoAnswer, by_class, check_answer, is_whole
+from crewlet.adapters.endings import DECLINED_REASONS, Kind, NoAnswer, by_class
 from crewlet.adapters.run import FrameworkRun, Message
 from crewlet.agents.models.reply import Call, Usage, count_at
 from crewlet.errors import ConfigError, SeatBlocked
@@ -29,15 +28,13 @@ _ENDINGS: Final[Mapping[str, Kind]] = {
     "GraphRecursionError": "limit",
     "ModelCallLimitExceededError": "limit",
     "ToolCallLimitExceededError": "limit",
-    "StructuredOutputError": "limit",
-    "LengthFinishReasonError": "limit",
+    "StructuredOutputError": "slip",
+    "OutputParserException": "slip",
+    "LengthFinishReasonError": "slip",
 }
 
 _FINISH_KEYS: Final = ("normalized_finish_reason", "finish_reason", "stop_reason")
 """Not every integration of a provider sets the first."""
-
-_MIDDLEWARE: Final = re.compile(r"\.(before|after)_(agent|model):")
-"""LangChain ends the names of a middleware's nodes like this."""
 
 
 class LangGraph(Adapter):
@@ -77,10 +74,11 @@ class LangGraph(Adapter):
                         await _log(run, one)
                         answer = answer if isinstance(one, lc.HumanMessage) else str(one.text)
                 run.raise_if_halted()
-        if state.get("structured_response") is None and answer in reporter.finishes:
-            reason, limit = reporter.finishes[answer]
-            went_on = answer not in reporter.last_answers  # a later node may have done the work
-            check_answer(answer, reason, may_be_empty=went_on or run.may_be_silent, limit=limit)
+        if state.get("structured_response") is None and answer in reporter.answers:
+            last = reporter.answers[answer]
+            run.check_finish(_finish_reason(last))
+            if last.invalid_tool_calls:
+                raise NoAnswer("slip", "the model's call was cut off, or is no valid JSON")
         return state.get("structured_response", answer)
 
     def ending_of(self, error: Exception) -> NoAnswer | None:
@@ -108,22 +106,8 @@ class _Reporter(BaseCallbackHandler):
     def __init__(self, run: FrameworkRun) -> None:
         self._run = run
         self._loop = asyncio.get_running_loop()
-        self._limits: dict[object, int | None] = {}
-        self._started: set[str] = set()
-        self.finishes: dict[str, tuple[str, int | None]] = {}
-        """The finish reason and the limit of each answer without calls. The key is its text,
-        which a graph may copy to a new message."""
-        self.last_answers: set[str] = set()
-        """The answers after which no node has started, in any of the nested graphs."""
-
-    def on_chain_start(
-        self, serialized: Any, inputs: Any, *, metadata: Any = None, **_: Any
-    ) -> None:
-        # The path is `outer:ID|inner:ID`. A node's router and its parts have that of the node.
-        path = (metadata or {}).get("langgraph_checkpoint_ns", "")
-        if path not in self._started and not _MIDDLEWARE.search(path):
-            self._started.add(path)
-            self.last_answers.clear()
+        self.answers: dict[str, Any] = {}
+        """The answers without calls, by their text, which a graph may copy to a new message."""
 
     def on_chat_model_start(
         self, serialized: Any, messages: Any, *, run_id: Any, metadata: Any = None, **more: Any
@@ -133,7 +117,6 @@ class _Reporter(BaseCallbackHandler):
         sent = [*((one.content, getattr(one, "tool_calls", "")) for one in messages[0]), params]
         model = about.get("ls_model_name") or ""
         limit = about.get("ls_max_tokens")
-        self._limits[run_id] = limit
         _from_thread(self._loop, self._run.before_request(run_id, model, sent, limit))
 
     def on_llm_end(self, response: Any, *, run_id: Any, **_: Any) -> None:
@@ -147,8 +130,7 @@ class _Reporter(BaseCallbackHandler):
         )
         calls = bool(getattr(answer, "tool_calls", ()))
         if answer is not None and not calls:
-            self.finishes[str(answer.text)] = (_finish_reason(answer), self._limits.get(run_id))
-            self.last_answers.add(str(answer.text))
+            self.answers[str(answer.text)] = answer
         _from_thread(
             self._loop, self._run.meter.end(run_id, usage, calls=calls, written=_text_of(response))
         )
@@ -223,7 +205,9 @@ def _from_thread(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any]
 async def _log(run: FrameworkRun, one: Any) -> None:
     if isinstance(one, lc.ToolMessage):
         await run.returned(one.tool_call_id, str(one.text), failed=one.status == "error")
-    elif isinstance(one, lc.AIMessage) and (one.tool_calls or is_whole(_finish_reason(one))):
+    elif isinstance(one, lc.AIMessage) and (
+        one.tool_calls or _finish_reason(one) not in DECLINED_REASONS
+    ):
         calls = [
             Call(call["id"], call["name"], json.dumps(call["args"])) for call in one.tool_calls
         ]

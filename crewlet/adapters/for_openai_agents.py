@@ -20,7 +20,7 @@ from agents import (
 from agents.models import get_default_model
 
 from crewlet.adapters.adapter import Adapter, refuse_options
-from crewlet.adapters.endings import CUT, Kind, NoAnswer, by_class, check_answer, is_whole
+from crewlet.adapters.endings import CUT, Kind, NoAnswer, by_class
 from crewlet.adapters.run import FrameworkRun, Message
 from crewlet.agents.models.reply import Call, Json, Usage
 from crewlet.errors import ConfigError, SeatBlocked
@@ -36,7 +36,7 @@ _ENDINGS: Final[Mapping[str, Kind]] = {
     "ToolOutputGuardrailTripwireTriggered": "blocked",
     "ModelRefusalError": "declined",
     "MaxTurnsExceeded": "limit",
-    "ModelBehaviorError": "limit",
+    "ModelBehaviorError": "slip",
 }
 
 
@@ -87,21 +87,16 @@ class OpenAiAgents(Adapter):
             reason = "a tool of the agent has `needs_approval`, which a seat cannot resume"
             raise SeatBlocked(reason, fix="put the tool on a tool server, under `approve`")
         await _log_results(run, result.to_input_list())
-        output = result.final_output
-        # A tool's result is whole, and so is an answer that the SDK could parse.
-        if reporter.finish_reason != "tool_calls" and isinstance(output, str):
-            may_be_empty = run.may_be_silent or reporter.has_hosted_call
-            check_answer(
-                output, reporter.finish_reason, may_be_empty=may_be_empty, limit=reporter.limit
-            )
-        return output
+        if reporter.is_cut and isinstance(result.final_output, str):  # what it parsed is whole
+            run.check_finish("length")
+        return result.final_output
 
     def ending_of(self, error: Exception) -> NoAnswer | None:
         # Only the text tells a provider's failure from an answer that the SDK cannot use.
         if isinstance(error, ModelBehaviorError):
             text = str(error)
             if "reason='max_output_tokens'" in text or "reason='length'" in text:
-                return NoAnswer("limit", CUT)
+                return NoAnswer("slip", f"{CUT}; raise the agent's `max_tokens`")
             if "reason='content_filter'" in text:
                 return NoAnswer("declined", text)
             if "terminal event" in text or "has no choices" in text:
@@ -128,9 +123,8 @@ class _Reporter(RunHooks[Any]):
         self._run = run
         self._config = config
         self._acting: Any = None
-        self.finish_reason = ""
-        self.limit: int | None = None
-        self.has_hosted_call = False
+        self._limit: int | None = None
+        self.is_cut = False
 
     async def on_agent_start(self, context: Any, agent: Any) -> None:
         self._acting = agent
@@ -153,8 +147,8 @@ class _Reporter(RunHooks[Any]):
         name = _model_name(self._config, agent)
         tools = [(one.description, one.params_json_schema) for one in _functions(agent)]
         sent = [system_prompt, *input_items, *tools]
-        self.limit = agent.model_settings.resolve(self._config.model_settings).max_tokens
-        await self._run.before_request(self, name, sent, self.limit)
+        self._limit = agent.model_settings.resolve(self._config.model_settings).max_tokens
+        await self._run.before_request(self, name, sent, self._limit)
 
     async def on_llm_end(self, context: Any, agent: Any, response: Any) -> None:
         used = response.usage
@@ -169,12 +163,8 @@ class _Reporter(RunHooks[Any]):
         text = "".join(ItemHelpers.extract_text(one) or "" for one in output)
         written = text + "".join(call.arguments for call in calls)
         await self._run.meter.end(self, usage, calls=bool(calls), written=written)
-        kinds = {one.type for one in output} - {"function_call"}
-        self.has_hosted_call |= any(kind.endswith("_call") for kind in kinds)
-        is_cut = _is_cut(response, self.limit)
-        self.finish_reason = "tool_calls" if calls else "length" if is_cut else "stop"
-        if is_whole(self.finish_reason):
-            await self._run.answered(text, calls, response.to_input_items())
+        self.is_cut = not calls and _is_cut(response, self._limit)
+        await self._run.answered(text, calls, response.to_input_items())
 
 
 def _is_cut(response: Any, limit: int | None) -> bool:

@@ -12,7 +12,7 @@ from pydantic_ai.agent import AbstractAgent
 from pydantic_ai.capabilities import AbstractCapability, ReinjectSystemPrompt
 
 from crewlet.adapters.adapter import Adapter, refuse_options
-from crewlet.adapters.endings import Kind, NoAnswer, by_class, check_answer, is_whole
+from crewlet.adapters.endings import DECLINED_REASONS, Kind, NoAnswer, by_class
 from crewlet.adapters.run import FrameworkRun, Message
 from crewlet.agents.models.reply import Call, Usage
 from crewlet.errors import ConfigError
@@ -25,7 +25,7 @@ _KEY = "request"
 _ENDINGS: Final[Mapping[str, Kind | None]] = {
     "ContentFilterError": "declined",
     "UsageLimitExceeded": "limit",
-    "UnexpectedModelBehavior": "limit",
+    "UnexpectedModelBehavior": "slip",
     "ModelAPIError": None,  # an unreadable response is both, and the next may be readable
     "RunCancelled": "limit",
     "RunTimedOut": None,
@@ -65,9 +65,7 @@ class PydanticAi(Adapter):
             if (usage := reporter.usage) is not None:
                 run.meter.add_rest(run.meter.model, usage.input_tokens, usage.output_tokens)
         await _log_results(run, result.all_messages())
-        check_answer(
-            result.output, result.response.finish_reason, may_be_empty=True, limit=reporter.limit
-        )
+        run.check_finish(result.response.finish_reason)
         return result.output
 
     def ending_of(self, error: Exception) -> NoAnswer | None:
@@ -78,7 +76,6 @@ class _Reporter(AbstractCapability[Any]):
     def __init__(self, run: FrameworkRun) -> None:
         self._run = run
         self.usage: Any = None
-        self.limit: int | None = None
 
     async def prepare_model_request(self, ctx: Any, request_context: Any) -> Any:
         self.usage = ctx.usage
@@ -87,8 +84,7 @@ class _Reporter(AbstractCapability[Any]):
         settings = {**(model.settings or {}), **(request_context.model_settings or {})}
         sent = [*(one.parts for one in request_context.messages)]
         sent.append(request_context.model_request_parameters)
-        self.limit = settings.get("max_tokens")
-        await self._run.before_request(_KEY, model.model_name, sent, self.limit)
+        await self._run.before_request(_KEY, model.model_name, sent, settings.get("max_tokens"))
         return request_context
 
     async def after_model_request(self, ctx: Any, *, request_context: Any, response: Any) -> Any:
@@ -103,7 +99,7 @@ class _Reporter(AbstractCapability[Any]):
         written = (response.text or "") + "".join(call.arguments for call in calls)
         await self._run.meter.end(_KEY, usage, calls=bool(calls), written=written)
         (native,) = parts.ModelMessagesTypeAdapter.dump_python([response], mode="json")
-        if calls or is_whole(response.finish_reason):
+        if calls or response.finish_reason not in DECLINED_REASONS:
             await self._run.answered(response.text or "", calls, native)
         return response
 

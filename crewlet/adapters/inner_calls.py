@@ -29,7 +29,6 @@ class _Noted(Struct, frozen=True):
     start: int
     lines: list[str]
     omitted: int
-    tools: frozenset[str] = frozenset()
 
 
 class InnerCalls:
@@ -38,14 +37,11 @@ class InnerCalls:
     def __init__(self, log: ConversationLog) -> None:
         self._log = log
         self._calls: dict[object, tuple[str, str]] = {}
-        self.tools: set[str] = set()
-        """The names of those that were called, also by the attempt that `tell` describes."""
 
     async def begin(self, key: object, call: Call) -> None:
         """A call that the log has is ignored."""
         if self._log.state.open_call(call.id) is None:
             self._calls[key] = (f"{call.name} {shortened(call.arguments, CHARS)}", UNKNOWN)
-            self.tools.add(call.name)
             await self._save()
 
     async def end(self, key: object, result: str | None) -> None:
@@ -64,7 +60,6 @@ class InnerCalls:
             return
         noted = msgspec.json.decode(note, type=_Noted)
         if noted.start == self._log.start and noted.lines:
-            self.tools |= noted.tools
             gap = [f"[{noted.omitted} earlier calls are not listed.]", self._log.writes_text()]
             text = "\n".join([*noted.lines, *(gap if noted.omitted else ())])
             await self._log.set_note(EXPOSED, "1")  # a result may hold a stranger's text
@@ -75,5 +70,5 @@ class InnerCalls:
     async def _save(self) -> None:
         lines = [f"- {call}: {result}" for call, result in list(self._calls.values())[-KEPT:]]
         lines = [line.encode(errors="replace").decode() for line in lines]
-        noted = _Noted(self._log.start, lines, len(self._calls) - len(lines), frozenset(self.tools))
+        noted = _Noted(self._log.start, lines, len(self._calls) - len(lines))
         await self._log.write(Note(key=NOTE, text=msgspec.json.encode(noted).decode()))

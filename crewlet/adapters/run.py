@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from msgspec import Struct, structs
 
+from crewlet.adapters.endings import CUT, CUT_REASONS, DECLINED_REASONS, EMPTY, NoAnswer
 from crewlet.adapters.inner_calls import InnerCalls
 from crewlet.adapters.meter import Meter
 from crewlet.agents import prompt
@@ -32,7 +33,7 @@ from crewlet.agents.session import STORED_RESULT_CHARS, AgentSession, remarks_on
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.phases import Phase
 from crewlet.turns.contract.tool import Tool, instructions_of
-from crewlet.turns.contract.turn import Ack, Turn
+from crewlet.turns.contract.turn import Ack, Turn, state_of
 
 HOW: Final = prompt.TRUST
 
@@ -40,9 +41,11 @@ INTERRUPTED: Final = (
     "Outcome unknown: the turn was interrupted during this call, which may have taken effect."
 )
 NOT_YET: Final = "Not called yet: the turn waits."
+SLIPPED: Final = "The run ended with this error, and now goes on."
+OTHER_CALLS: Final = "A call that the error does not explain may have taken effect."
 
-HANDOFF: Final = "transfer_to_"
-"""Frameworks begin the name of a handoff's tool with this."""
+SLIPS: Final = "slips"
+"""The log's note of the turn's position and its number of slips."""
 
 
 class Waits(Exception):
@@ -84,6 +87,7 @@ class FrameworkRun:
         self._log = session.log
         self._briefing = briefing
         self._postponed: set[str] = set()
+        self._remark = ""
 
     @property
     def instructions(self) -> str:
@@ -92,21 +96,10 @@ class FrameworkRun:
         how = "\n".join(filter(None, (HOW, posted, instructions_of(self.tools))))
         return prompt.system_text(self.turn, "", (), how)
 
-    @property
-    def may_be_silent(self) -> bool:
-        """Tools may have done the work. Only those of the seat say whether they write."""
-        if self._briefing.posts or self.session.wrote:
-            return True
-        logged = self._log.messages[self._log.turn_index :]
-        failed = {one.get("tool_call_id") for one in logged if one.get(MARK, {}).get("failed")}
-        called = {call.name for one in logged for call in calls_of(one) if call.id not in failed}
-        own = (called | self.inner_calls.tools) - {READ_MORE.name, *self.session.tool_names}
-        return any(not name.startswith(HANDOFF) for name in own)
-
     async def resume(self) -> None:
         """Finish the calls that an earlier attempt left open. Raises Waits."""
         for call in self._log.open_calls():
-            if call.name in (READ_MORE.name, *self.session.tool_names):
+            if self._is_of_the_seat(call):
                 await self.call(call)
                 self.raise_if_halted()
             else:
@@ -118,6 +111,22 @@ class FrameworkRun:
             await self._log.append(message, with_next=True)
         if self._log.messages[-1]["role"] == "assistant":
             await self._log.append(hint(prompt.GO_ON), with_next=True)
+
+    async def slipped(self, reason: str) -> int:
+        """Log the error for the next attempt, and return the number of this turn's slips."""
+        text = f"{SLIPPED}\n{prompt.fenced(reason)}"
+        calls = [call for call in self._log.open_calls() if not self._is_of_the_seat(call)]
+        for call in calls:
+            await self._log.append(tool_message(call, f"{text}\n{OTHER_CALLS}", failed=True))
+        if not calls:
+            await self._log.append(hint(text), with_next=True)
+        start, _, count = self._log.note(SLIPS).partition(" ")
+        slips = int(count) + 1 if start == str(self._log.start) else 1
+        await self._log.set_note(SLIPS, f"{self._log.start} {slips}")
+        return slips
+
+    def _is_of_the_seat(self, call: Call) -> bool:
+        return call.name in (READ_MORE.name, *self.session.tool_names)
 
     def history(self) -> list[Message]:
         """The conversation so far. It ends with a user's message or a result."""
@@ -201,7 +210,14 @@ class FrameworkRun:
         await self._log.append(tool_message(call, text, failed=result.failed))  # if still open
         return text
 
+    def check_finish(self, reason: str | None) -> None:
+        """Take the finish reason of the last answer. Raises NoAnswer."""
+        if reason in DECLINED_REASONS:
+            raise NoAnswer("declined", f"the model declined to answer: {reason}")
+        self._remark = CUT if reason in CUT_REASONS else ""
+
     async def finish(self, answer: str) -> Ack:
+        state_of(self.turn).remark = self._remark or ("" if answer.strip() else EMPTY)
         last = self._log.messages[-1]
         if answer and (last["role"], last["content"]) != ("assistant", answer):
             await self.answered(answer, (), None)

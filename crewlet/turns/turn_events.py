@@ -158,4 +158,5 @@ def _traceback(attempt: Attempt) -> str:
 
 
 def _noted(attempt: Attempt) -> str:
-    return "; ".join(dict.fromkeys(note for note in attempt.notes if note))
+    notes = [attempt.context.state.remark, *attempt.notes]
+    return "; ".join(dict.fromkeys(filter(None, notes)))

@@ -1,21 +1,24 @@
 """How an adapter ends a turn. tests/real has the same with the frameworks."""
 
 from asyncio import sleep
+from contextlib import suppress
 from datetime import UTC, datetime
 
 import pytest
 
 from actors.system import run_virtual
+from crewlet import testing
 from crewlet.adapters import inner_calls
 from crewlet.adapters.adapter import Adapter
-from crewlet.adapters.endings import NoAnswer, by_class, check_answer
+from crewlet.adapters.endings import CUT, EMPTY, NoAnswer, by_class
 from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.models.reply import Call
 from crewlet.agents.rows import Start
-from crewlet.errors import TaskFailed
+from crewlet.company import parse_company
+from crewlet.errors import SeatBlocked, TaskFailed
 from tests.report.night import play
 
-pytestmark = pytest.mark.quick
+HANDLER = None
 
 
 class Guarded(Adapter):
@@ -36,6 +39,7 @@ class Guarded(Adapter):
         return by_class(error, {"OSError": "blocked", "ConnectionError": None})
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(2023)
 def test_a_tripped_guardrail_costs_one_attempt_and_the_next_message_works():
     async def test(night):
@@ -51,34 +55,69 @@ def test_a_tripped_guardrail_costs_one_attempt_and_the_next_message_works():
     play(test)
 
 
+class Scripted(Adapter):
+    """Each attempt takes the next step: an error, or an answer with its finish reason."""
+
+    name = "scripted"
+
+    def __init__(self, *steps):
+        self.steps = list(steps)
+
+    async def drive(self, run):
+        step = self.steps.pop(0) if len(self.steps) > 1 else self.steps[0]
+        if isinstance(step, Exception):
+            raise step
+        run.check_finish(step[1])
+        return step[0]
+
+    def ending_of(self, error):
+        return None
+
+
+SLIP = NoAnswer("slip", "no such tool")
+DOWN = SeatBlocked("the provider is down")
+
+
+def turns_of(*steps, retry=""):
+    """The records of the attempts of one task."""
+    global HANDLER
+    HANDLER = Scripted(*steps)
+    role = f"{{name: Desk, handler: {{python: '{__name__}:HANDLER'}}, retry: {{first_s: 2}}}}"
+
+    async def main():
+        async with testing.company(parse_company(f"name: Shop\n{retry}\nroles: [{role}]")) as co:
+            with suppress(TaskFailed):
+                await co.request("desk", "go", timeout_s=3600)
+            await co.idle(failures=True)
+            return [one for one in co.turns if one.outcome != "unavailable"]
+
+    return run_virtual(main)
+
+
 @pytest.mark.certifies(2024)
 @pytest.mark.parametrize(
-    ("output", "finish", "may_be_empty", "kind"),
+    ("steps", "retry", "outcomes"),
     [
-        ("Whole.", "stop", False, None),
-        ([], None, False, None),
-        ("", "stop", True, None),
-        (" \n", "stop", False, "limit"),
-        ("Ha", "length", True, "limit"),
-        ("Ha", "max_tokens", False, "limit"),
-        ("", "content_filter", True, "declined"),
+        ([SLIP], "", ["nak"] * 3),
+        ([SLIP], "retry: {attempts: 2}", ["nak"] * 2),
+        pytest.param([SLIP], "retry: {attempts: 25}", ["nak"] * 25, marks=pytest.mark.slow),
+        ([SLIP, DOWN, DOWN, SLIP, ("Whole.", "stop")], "", ["nak", "nak", "ack"]),
+        ([NoAnswer("limit", "ten rounds")], "retry: {attempts: 5}", ["nak"]),
+        ([("", "content_filter")], "", ["abandon"]),
     ],
 )
-def test_what_counts_as_an_answer(output, finish, may_be_empty, kind):
-    found = None
-    try:
-        check_answer(output, finish, may_be_empty=may_be_empty)
-    except NoAnswer as ending:
-        found = ending.kind
-    assert found == kind
+def test_only_a_slip_is_tried_again(steps, retry, outcomes):
+    assert [one.outcome for one in turns_of(*steps, retry=retry)] == outcomes
 
 
 @pytest.mark.certifies(2024)
-@pytest.mark.parametrize(("output", "limit"), [("spam", 6), ("It is", 5), ("", 1)])
-def test_only_one_word_under_a_tiny_limit_may_be_cut(output, limit):
-    check_answer("spam", "length", may_be_empty=False, limit=5)
-    with pytest.raises(NoAnswer):
-        check_answer(output, "length", may_be_empty=True, limit=limit)
+@pytest.mark.parametrize(
+    ("answer", "finish", "remark"),
+    [("Whole.", "stop", ""), (" ", "stop", EMPTY), ("Ha", "max_tokens", CUT), ("", "length", CUT)],
+)
+def test_empty_or_cut_prose_is_an_answer_that_the_record_names(answer, finish, remark):
+    (turn,) = turns_of((answer, finish))
+    assert (turn.outcome, turn.reason) == ("ack", remark)
 
 
 @pytest.mark.certifies(2025)

@@ -57,6 +57,11 @@ def read_retry(
     return RetryPolicy(attempts, Backoff(float(min(first_s, most_s)), float(most_s)))
 
 
+def sets_attempts(record: SectionValues) -> bool:
+    retry = record.record("retry")
+    return retry is not None and retry.has("attempts")
+
+
 def _key(default: str) -> Section:
     about = "Attempts of a failing message, and the waits between them."
     return {"retry": Key(shape="table", of="retry", default=default, about=about)}
