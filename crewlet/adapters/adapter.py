@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable
+from functools import partial
 from typing import Any, ClassVar
 
 import msgspec
@@ -16,8 +17,9 @@ from crewlet.agents.briefing import briefing_for
 from crewlet.agents.compaction import halve_earlier
 from crewlet.agents.loop import PHASE, outcome_for
 from crewlet.agents.models.exceptions import classified
+from crewlet.agents.safety_stop import unless_stopped
 from crewlet.agents.services import agents_of
-from crewlet.agents.session import agent_session
+from crewlet.agents.session import AgentSession, agent_session
 from crewlet.errors import ConfigError
 from crewlet.turns.contract.turn import Abandon, Ack, Nak, Outcome, Suspend, Turn, state_of
 
@@ -39,6 +41,9 @@ class Adapter(ABC):
         session = await agent_session(turn, for_model=True)
         if (answer := session.log.answer) is not None:
             return Ack(answer or None)
+        return await unless_stopped(turn, session.log, partial(self._work, turn, session))
+
+    async def _work(self, turn: Turn, session: AgentSession) -> Outcome:
         briefing = await briefing_for(turn, session, "", tools=True, asks_people=False)
         async with turn.phase(PHASE) as phase:
             run = FrameworkRun(self.name, turn, session, briefing, phase)
@@ -83,7 +88,7 @@ class Adapter(ABC):
         """None if the error is the agent's own, which the node reports with its traceback."""
         if isinstance(error, Waits):
             return Suspend(error.run_id)
-        if run.halt is not None:
+        if run.meter.note_stop(error) or run.halt is not None:
             return None
         if ending := error if isinstance(error, NoAnswer) else self.ending_of(error):
             return await _without_answer(run, ending)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from crewlet.agents.models.ending import Ending, was_sent
+from crewlet.agents.models.exceptions import safety_stop_in
 from crewlet.agents.models.model import OUTPUT_TOKENS
 from crewlet.agents.models.payment import Payment, Request
 from crewlet.agents.models.prices import PriceList, price_list_of
@@ -12,7 +13,7 @@ from crewlet.agents.models.reply import BYTES_PER_TOKEN, Usage
 from crewlet.agents.services import agents_of
 from crewlet.errors import TurnStopped
 from crewlet.turns.contract.phases import Phase
-from crewlet.turns.contract.turn import Turn
+from crewlet.turns.contract.turn import Turn, state_of
 
 
 class Meter:
@@ -30,8 +31,16 @@ class Meter:
         """Whether the latest request got no answer."""
         return self._failed or bool(self._open)
 
+    def note_stop(self, error: BaseException | None) -> bool:
+        """Note a provider's safety stop in the error. True after any such stop of this attempt."""
+        if error is not None and (stop := safety_stop_in(error)):
+            state_of(self._turn).safety_stop = stop.reason
+        return bool(state_of(self._turn).safety_stop)
+
     async def begin(self, key: object, model: str, size_bytes: int, limit: int | None) -> None:
         """Raises BudgetExhausted. `limit` is the agent's own for an answer, in tokens."""
+        if words := state_of(self._turn).safety_stop:  # the agent's own retry or fallback
+            raise TurnStopped(words)
         await self.fail(key)
         request = Request(
             model=model,
@@ -60,6 +69,7 @@ class Meter:
         self, key: object, error: BaseException | None = None, written: str = ""
     ) -> None:
         """`written` is what had arrived of the answer."""
+        self.note_stop(error)
         if (payment := self._open.pop(key, None)) is not None:
             self._failed = True
             size = len(written.encode(errors="replace"))

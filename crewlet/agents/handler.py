@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import TYPE_CHECKING
 
 from crewlet.agents.briefing import briefing_for, keep_system, keep_tools
@@ -10,7 +11,8 @@ from crewlet.agents.limits import Limits
 from crewlet.agents.loop import PHASE, LoopSettings, ModelLoop, definitions_for
 from crewlet.agents.models import ModelChain
 from crewlet.agents.models.prices import price_list
-from crewlet.agents.session import agent_session
+from crewlet.agents.safety_stop import unless_stopped
+from crewlet.agents.session import AgentSession, agent_session
 from crewlet.company.sections.agent import ROUNDS, AgentSpec
 from crewlet.company.sections.models import ModelSpec
 from crewlet.errors import ConfigError
@@ -35,6 +37,9 @@ class LoopHandler:
         if (answer := session.log.answer) is not None:
             return Ack(answer or None)
         state_of(turn).context_tokens = lambda: self._chain.context_tokens
+        return await unless_stopped(turn, session.log, partial(self._work, turn, session))
+
+    async def _work(self, turn: Turn, session: AgentSession) -> Outcome:
         settings = self._settings
         briefing = await briefing_for(
             turn,

@@ -63,7 +63,7 @@ async def _until_accepted(
             break
         await log.append(hint(objection))
         again = await call(turn)
-        if isinstance(again, Nak | Abandon):
+        if isinstance(again, Nak | Abandon) and not state.safety_stop:
             # For example, no round was left. The answer that it had given is reviewed again.
             state.guard = None
         else:

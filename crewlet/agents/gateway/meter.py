@@ -88,8 +88,8 @@ class Allowance:
 class Meter:
     """After one refusal it admits nothing more, and `stopped` is done.
 
-    `refusal` is then the budget's error, or None if the run has spent its allowance. `on_round`
-    is called with each round. `is_detached`: it keeps them for the node that adopts the run.
+    `refusal` is then the budget's error, or None for any other cause. `on_round` is called
+    with each round. `is_detached`: it keeps them for the node that adopts the run.
     """
 
     def __init__(
@@ -164,6 +164,11 @@ class Meter:
         # A fall in these counts means a compaction, so an estimate must not be among them.
         if parts is not None and parts.has_tools and made.input_tokens and not made.estimated:
             self.inputs.append(made.input_tokens)
+
+    def stop_as_unsafe(self, words: str) -> None:
+        """Take the provider's safety stop. A program would retry, and would not print the code."""
+        state_of(self._turn).safety_stop = words
+        self._stop(words)
 
     def _stop(self, reason: str) -> None:
         if not self.stopped.done():

@@ -28,9 +28,10 @@ from crewlet.agents.gateway.requests import (
     with_limit,
 )
 from crewlet.agents.gateway.upstream import NotSent, Upstream, passed_on
+from crewlet.agents.models.errors import error_inside
 from crewlet.agents.models.parts import thinking_budget
 from crewlet.agents.models.payment import Payment
-from crewlet.agents.models.reply import Json
+from crewlet.agents.models.reply import Json, ModelError, decoded
 from crewlet.redaction import redacted
 
 MAX_REQUEST_BYTES: Final = 32 * 1024 * 1024
@@ -170,7 +171,7 @@ class ModelRoute:
             if not response.is_success:
                 if paid is not None:
                     await paid[0].end(REFUSED)
-                chunks = _error(response)
+                chunks = self._error(response)
             elif paid is not None:
                 chunks = self._metered(chunks, *paid)
             # A redirect would lead the program past the meter.
@@ -186,11 +187,26 @@ class ModelRoute:
                 reader.feed(chunk)
             except ValueError as error:
                 raise Refusal(502, str(error)) from None
+            self._note(reader.error)
             if reader.is_over:
                 await payment.end(reader.ending())
             yield chunk
         reader.end()
+        self._note(reader.error)
         await payment.end(reader.ending())
+
+    async def _error(self, response: httpx.Response) -> AsyncIterator[bytes]:
+        """Some providers repeat a key that they refuse."""
+        text = b""
+        async for chunk in response.aiter_bytes():
+            if len(text := text + chunk) > MAX_ERROR_BYTES:
+                break
+        self._note(error_inside(decoded(text)))
+        yield redacted(text.decode(errors="replace")).encode()
+
+    def _note(self, error: ModelError | None) -> None:
+        if error is not None and error.is_safety_stop:
+            self._meter.stop_as_unsafe(error.reason)
 
 
 def escaped(text: str) -> str:
@@ -200,12 +216,3 @@ def escaped(text: str) -> str:
 def unescaped(body: bytes) -> bytes:
     """Undo `escaped` in the JSON of a request."""
     return body.replace(_ESCAPED_AT, b"@")
-
-
-async def _error(response: httpx.Response) -> AsyncIterator[bytes]:
-    """Some providers repeat a key that they refuse."""
-    text = b""
-    async for chunk in response.aiter_bytes():
-        if len(text := text + chunk) > MAX_ERROR_BYTES:
-            break
-    yield redacted(text.decode(errors="replace")).encode()

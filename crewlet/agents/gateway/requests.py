@@ -11,8 +11,9 @@ from msgspec import structs
 
 from crewlet.agents.gateway.providers import Api
 from crewlet.agents.models.ending import Arrival, Ending
+from crewlet.agents.models.errors import error_inside
 from crewlet.agents.models.parts import Parts as Parts
-from crewlet.agents.models.reply import Json, Usage, count_at
+from crewlet.agents.models.reply import Json, ModelError, Usage, count_at
 from crewlet.agents.models.streams import EventReader, is_stream, object_in
 
 MAX_ANSWER_BYTES: Final = 64 * 1024 * 1024
@@ -67,6 +68,7 @@ class UsageReader:
     def __init__(self, api: Api) -> None:
         self.is_over = False
         self.failed = False
+        self.error: ModelError | None = None
         self._api = api
         self._arrival = Arrival()
         self._events: EventReader | None = None
@@ -116,9 +118,9 @@ class UsageReader:
     def _add(self, event: Json) -> None:
         self._arrival.add(event)
         kind = event.get("type")
-        self.failed = (
-            self.failed or kind in ("response.failed", "error") or bool(event.get("error"))
-        )
+        if not self.failed and (kind in ("response.failed", "error") or event.get("error")):
+            self.failed = True
+            self.error = error_inside(event.get("response") or event)
         self.is_over = self.is_over or kind in self._api.last_events
 
 

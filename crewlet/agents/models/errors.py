@@ -17,7 +17,7 @@ from typing import Final, Literal
 
 from msgspec import Struct, structs
 
-from crewlet.agents.models.reply import RETRY_AFTER_S, ErrorKind, ModelError, decoded
+from crewlet.agents.models.reply import RETRY_AFTER_S, SAFETY_STOP, ErrorKind, ModelError, decoded
 from crewlet.agents.processes.stderr import printable
 
 MAX_MESSAGE: Final = 200
@@ -133,7 +133,10 @@ _WAIT: Final = re.compile(r"(?:retryDelay |(?:retry|try again) in )(\d{1,9}(?:\.
 
 _LABELS: Final = ("code", "type", "param", "status", "reason")
 _FIGURES: Final = ("n_ctx", "retryDelay")
-_NESTED: Final = ("error", "message", "detail", "msg", "metadata", "raw", "details", "errors")
+_NESTED: Final = (
+    *("error", "message", "detail", "msg", "metadata", "raw", "details", "errors"),
+    *("misalignment", "detailed_explanation"),
+)
 
 _LATER: Final = (
     r"rate.?limit|overloaded|capacity|try (again|later)|timed? ?out|server_error|unavail"
@@ -183,6 +186,8 @@ def error_inside(found: object, settings: Collection[str] = (), status: int = 40
 def _classified(
     status: int, prefix: str, error: _VendorError, settings: Collection[str]
 ) -> ModelError:
+    if SAFETY_STOP in error.labels.split():
+        return ModelError("declined", error.message or SAFETY_STOP, category=SAFETY_STOP)
     reason = f"{prefix}: {error.message}" if error.message else prefix
     words = f"{error.labels} {error.message}"
     later = status >= 500 or status in RETRY_STATUS

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -10,7 +11,7 @@ import msgspec
 
 from crewlet import network
 from crewlet.agents.models.errors import FIX_KEY, FIX_SETTING, cut, error_inside, trouble
-from crewlet.agents.models.reply import Failed, ModelError
+from crewlet.agents.models.reply import SAFETY_STOP, Failed, ModelError
 
 _FIX_LOGIN: Final = "give the node the cloud's credentials, and restart it"
 
@@ -24,6 +25,11 @@ _SETUP_FIXES: Final = {
     "NoRegionError": "set AWS_DEFAULT_REGION and restart the node",
 }
 _UNREACHABLE: Final = ("Connection", "Transport", "Timeout", "OSError")
+
+_STOP_CODE: Final = re.compile(rf"""code['"]?[=:] ?['"]?{SAFETY_STOP}""")
+_STOP_TEXT: Final = re.compile(
+    r"""(message|detailed_explanation)['"]?[=:] ?(?:(['"])(.*?)(?<!\\)\2|(?!None)([^;]+))"""
+)
 
 
 def classified(
@@ -51,6 +57,16 @@ def classified(
         return ModelError("outage", reason, "check `base_url`")
     reason = f"the request failed: {name}: {cut(str(causes[-1]))}"
     return ModelError("rejected", reason, cause="unknown")
+
+
+def safety_stop_in(error: BaseException) -> ModelError | None:
+    """Frameworks keep only the printed form of an error that has come with status 200."""
+    for cause in _causes(error):
+        printed = f"{getattr(cause, 'body', None) or ''} {cause}"
+        if _STOP_CODE.search(printed):
+            texts = {one[1]: one[3] or one[4] for one in _STOP_TEXT.finditer(printed)}
+            return error_inside({"code": SAFETY_STOP, **texts})
+    return None
 
 
 def _causes(error: BaseException | None) -> Iterator[BaseException]:

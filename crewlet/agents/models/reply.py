@@ -16,6 +16,9 @@ RETRY_AFTER_S: Final = 5.0
 
 BYTES_PER_TOKEN: Final = 4
 
+SAFETY_STOP: Final = "misalignment_policy_violation"
+"""OpenAI's code for a conversation that it has stopped as unsafe. It forbids automatic retries."""
+
 
 class Usage(Struct, frozen=True):
     """Tokens of one request; 0 if the endpoint does not say.
@@ -83,6 +86,10 @@ class ModelError(Struct, frozen=True):
     context_tokens: int = 0
     try_smaller: bool = False
     secrets: tuple[str, ...] = ()
+
+    @property
+    def is_safety_stop(self) -> bool:
+        return self.category == SAFETY_STOP
 
 
 class Failed(Exception):

@@ -25,6 +25,7 @@ from crewlet.agents.programs.sessions import NOTE, ProgramSession, noted, resuma
 from crewlet.agents.programs.start import Stage, Start
 from crewlet.agents.programs.turn_run import Left, TurnRun
 from crewlet.agents.prompt import NOTHING_WRITTEN, mail_text
+from crewlet.agents.safety_stop import unless_stopped
 from crewlet.agents.session import AgentSession, agent_session
 from crewlet.agents.turn_workspace import open_workspace
 from crewlet.errors import BudgetExhausted, TurnStopped
@@ -65,6 +66,9 @@ class ProgramTurn:
         session = await agent_session(self._turn, render=mail_text)
         if session.log.answer is not None:
             return Ack(session.log.answer)
+        return await unless_stopped(self._turn, session.log, partial(self._attend, session))
+
+    async def _attend(self, session: AgentSession) -> Outcome:
         adopted = self._launcher.adoptable()
         if self._run.row is None:
             # This lists the tools, so no money is spent while a tool server is down.

@@ -85,6 +85,11 @@ async def starting(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> AsyncIter
                 if row.state == "merged" and started.tip:
                     await _tell_if_taken_out(turn, spec, row, started.tip)
         yield
+        if state_of(turn).safety_stop and spec.merges:
+            with suppress(inputs.Stale):
+                branch = workspace.branch
+                row = await upgrade.row_of_branch(keeper, branch, item_of(turn), spec.repo)
+                await keeper.apply(row, inputs.Flagged())
 
 
 async def _tell_if_taken_out(turn: Turn, spec: WorkspaceSpec, row: Landing, base: str) -> None:

@@ -1,0 +1,88 @@
+"""Keeps a conversation stopped that its provider has stopped as unsafe, until a person writes.
+
+The code that sees the provider's answer sets `AttemptState.safety_stop`. From then on the attempt
+makes no request and no tool call. The report tells a person, and the branch needs a yes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from datetime import datetime
+from typing import Final
+
+import msgspec
+import structlog
+from msgspec import Struct
+
+from crewlet.agents.exposure import message_in, words_of_verdict
+from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.memory.handover import PROGRAM_SESSION
+from crewlet.agents.services import agents_of
+from crewlet.company import Company
+from crewlet.sources import native
+from crewlet.storage.statelog.envelope import OPERATOR
+from crewlet.turns.context import now_of
+from crewlet.turns.contract.outcomes import reason_of
+from crewlet.turns.contract.turn import Abandon, Outcome, Turn, TurnEvent, state_of
+
+NOTE: Final = "safety_stop"
+
+STOPPED: Final = "the provider has stopped this conversation as unsafe, until a person writes in it"
+
+log = structlog.get_logger(__name__)
+
+
+class Stop(Struct, frozen=True):
+    """The log's note. `words` are the provider's, and `events` those of the stopped turn."""
+
+    words: str
+    at: datetime
+    events: tuple[str, ...]
+
+
+def stop_in(note: str) -> Stop | None:
+    return msgspec.json.decode(note, type=Stop) if note else None
+
+
+def ends(stop: Stop, event: TurnEvent, company: Company) -> bool:
+    """Whether a person has written, or has changed the item, after the stop."""
+    if event.timestamp < stop.at or event.id in stop.events:
+        return False
+    if message_in(event, company) or words_of_verdict(event):
+        return True
+    about = event.metadata
+    is_by_hand = about.get("author_role") == OPERATOR and not about.get(native.BY_MACHINE)
+    return native.is_native(event.source) and is_by_hand and about.get("reason") != native.UNBLOCKED
+
+
+async def unless_stopped(
+    turn: Turn, conversation: ConversationLog, work: Callable[[], Awaitable[Outcome]]
+) -> Outcome:
+    """Do a model's `work` on the turn. A stop before it or during it abandons the turn.
+
+    An abandoned turn leaves only what was said, so the next request has no earlier reasoning."""
+    state = state_of(turn)
+    agents = agents_of(turn)
+    if stop := stop_in(conversation.note(NOTE)):
+        if agents is None or not any(ends(stop, one, agents.company()) for one in turn.events):
+            return _abandoned(turn, stop)
+        await conversation.set_note(NOTE, "")
+    try:
+        outcome = await work()
+        if not state.safety_stop:
+            return outcome
+    except Exception:
+        if not state.safety_stop:
+            raise
+    stop = Stop(reason_of(state.safety_stop), now_of(turn), tuple(conversation.event_ids))
+    log.warning("provider_stopped_conversation", seat=turn.seat.handle, words=stop.words)
+    await conversation.set_note(NOTE, msgspec.json.encode(stop).decode())
+    await conversation.set_note(PROGRAM_SESSION, "")
+    return _abandoned(turn, stop)
+
+
+def _abandoned(turn: Turn, stop: Stop) -> Abandon:
+    state = state_of(turn)
+    state.safety_stop = stop.words
+    state.guard = "abandoned"
+    return Abandon(reason_of(f"{STOPPED}: {stop.words}"))
