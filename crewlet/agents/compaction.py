@@ -120,6 +120,8 @@ class Compactor:
 
     def truncation(self, reply: ModelReply, progress: Progress) -> ModelError | None:
         """Return a `too_long` error if the server has answered a part of the request only."""
+        if not self._chain.may_have_cut_prompt:
+            return None
         if not is_truncated(progress, self._text_bytes(), reply.usage.input_tokens):
             return None
         tokens = max(progress.read_tokens, reply.usage.input_tokens)

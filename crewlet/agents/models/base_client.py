@@ -104,6 +104,10 @@ class BaseClient(ABC):
         """Whether the server has only now loaded the model, and so can state its context size."""
         return False
 
+    @property
+    def is_ollama(self) -> bool:
+        return False
+
     def hold(self) -> None:
         self._users += 1
 

@@ -57,6 +57,11 @@ class ModelChain:
         """The smallest context of the models. Listed sizes are known after `connected`."""
         return min(model.context_tokens for model in self._models)
 
+    @property
+    def may_have_cut_prompt(self) -> bool:
+        """Whether the model that answered last is on a server that may do so without an error."""
+        return self._answered.may_cut_prompts
+
     def learn_context(self, tokens: int) -> None:
         """Take this as the context size of the model that answered last, which cut its input."""
         self._answered.context.learn(tokens, asyncio.get_running_loop().time())

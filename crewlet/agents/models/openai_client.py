@@ -103,6 +103,10 @@ class Client(BaseClient):
     def has_new_context(self) -> bool:
         return self._is_ollama and not self._was_loaded
 
+    @property
+    def is_ollama(self) -> bool:
+        return self._is_ollama
+
     async def _loaded_context(self) -> int | None:
         """Ollama chooses a size when it loads a model, and silently drops what does not fit.
 
