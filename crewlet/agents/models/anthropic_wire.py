@@ -24,7 +24,7 @@ from crewlet.agents.models.streams import extend, mended
 from crewlet.company.model_names import family_of
 from crewlet.company.sections.endpoint import ModelEndpoint
 
-_CACHED: Final = {"cache_control": {"type": "ephemeral"}}
+CACHED: Final = {"cache_control": {"type": "ephemeral"}}
 
 _LEAST_BUDGET: Final = 1024
 _BUDGETS: Final = {"minimal": _LEAST_BUDGET, "low": 2048, "medium": 8192, "high": 24_576}
@@ -45,18 +45,18 @@ def request(
         elif blocks:
             sent.append({"role": role, "content": blocks})
     if sent:  # the clouds refuse the mark at the request's top level
-        sent[-1]["content"][-1] = sent[-1]["content"][-1] | _CACHED
+        sent[-1]["content"][-1] = sent[-1]["content"][-1] | CACHED
     functions = (fitted(one["function"]) for one in tools)
     offered = [
         without(one, "parameters") | {"input_schema": one["parameters"]} for one in functions
     ]
     if offered:  # seats share their tools, but not their system text
-        offered[-1] |= _CACHED
+        offered[-1] |= CACHED
     return {
         "model": endpoint.model,
         "max_tokens": endpoint.max_completion_tokens,
         "stream": endpoint.stream or None,
-        "system": [{"type": "text", "text": system, **_CACHED}] if system.strip() else None,
+        "system": [{"type": "text", "text": system, **CACHED}] if system.strip() else None,
         "messages": sent,
         "tools": offered or None,
         "tool_choice": {"type": "none"} if final else None,

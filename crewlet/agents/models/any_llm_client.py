@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec import structs
 
-from crewlet.agents.models.openai import wire
+from crewlet.agents.models.openai import openrouter, wire
 from crewlet.agents.models.reply import Json
 from crewlet.agents.models.sdk_clients import SdkClient
 from crewlet.company.sections.models import ModelSpec
@@ -44,6 +44,8 @@ class AnyLlmClient(SdkClient):
         return await self._sdk.alist_models()
 
     async def _send(self, fields: Json, stream: bool, heard: Callable[[Json], None]) -> Json:
+        if self._provider == "openrouter":
+            fields = openrouter.with_cache_marks(fields)
         # Not every provider has `tool_choice: none`, and all know `max_tokens`.
         names = {"max_completion_tokens": "max_tokens"}
         asked = {names.get(key, key): one for key, one in fields.items() if key != "tool_choice"}

@@ -15,7 +15,7 @@ from crewlet.agents.models.connections import Connections, too_large
 from crewlet.agents.models.ending import Arrival
 from crewlet.agents.models.errors import trouble
 from crewlet.agents.models.exceptions import classified
-from crewlet.agents.models.openai import responses, wire
+from crewlet.agents.models.openai import openrouter, responses, wire
 from crewlet.agents.models.reply import Failed, Json, ModelError, ModelReply, count_at, decoded
 from crewlet.agents.models.streams import EventReader, is_stream, object_in
 from crewlet.company.sections.endpoint import BASE_URL, OWN_FIELDS, ModelEndpoint
@@ -139,6 +139,8 @@ class Client(BaseClient):
         own = {"return_progress": True} if stream and self._reports_progress else {}
         if self._is_ollama:  # it ignores the newer name, and OpenAI refuses both together
             fields = fields | {"max_tokens": (fields | self._extra).get("max_completion_tokens")}
+        if openrouter.is_openrouter(self._endpoint.base_url) and "cache_control" not in self._extra:
+            fields = openrouter.with_cache_marks(fields)
         body = {key: one for key, one in (fields | own | self._extra).items() if one is not None}
         url = self._url(self._path)
         headers = {"Content-Type": "application/json"}
