@@ -68,6 +68,10 @@ def _check_settings(body, version):
     unsupported = f'"thinking.type.{kind}" is not supported for this model.'
     require(kind != "enabled" or version < (4, 7), unsupported, THINKING)
     require(kind != "adaptive" or not (0, 0) < version < (4, 6), unsupported, THINKING)
+    name = body.get("model", "")
+    always_on = re.search("fable|mythos|(opus|sonnet)-5-5", name)
+    require(kind != "disabled" or not always_on, unsupported, THINKING)
+    require(kind != "between_tools" or version == (5, 5), unsupported, THINKING)
     if kind == "enabled":
         fits = 1024 <= body["thinking"]["budget_tokens"] < body["max_tokens"]
         require(fits, "`max_tokens` must be greater than `thinking.budget_tokens`", API)

@@ -71,13 +71,22 @@ def _thinking(endpoint: ModelEndpoint) -> Json:
     if effort in ("", "auto"):
         return {}
     if effort == "none":
-        return {"thinking": {"type": "disabled"}}
+        return _least_thinking(endpoint.model.lower(), version)
     if family == "claude" and version < (4, 6):
         room = (endpoint.max_completion_tokens or 0) - _LEAST_BUDGET
         budget = max(_LEAST_BUDGET, min(_BUDGETS.get(effort, 32_768), room))
         return {"thinking": {"type": "enabled", "budget_tokens": budget}}
     effort = "low" if effort == "minimal" else effort
     return {"thinking": {"type": "adaptive"}, "output_config": {"effort": effort}}
+
+
+def _least_thinking(model: str, version: tuple[int, int]) -> Json:
+    """The newer models refuse `disabled`. Some of them always think."""
+    if "fable" in model or "mythos" in model or ("opus" in model and version >= (5, 5)):
+        return {"thinking": {"type": "adaptive"}, "output_config": {"effort": "low"}}
+    if "sonnet" in model and version >= (5, 5):
+        return {"thinking": {"type": "between_tools"}}
+    return {"thinking": {"type": "disabled"}}
 
 
 def _converted(messages: Sequence[Json]) -> Iterator[tuple[str, list[Json]]]:
