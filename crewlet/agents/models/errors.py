@@ -86,14 +86,20 @@ _RULES: Final = (
         r"\b(messages\.\d|(messages|input|contents)\W?\[[1-9])",
         cause="conversation",
     ),
+    # Before the credit: OpenAI gives a spend limit the type `insufficient_quota` too.
     _Rule(
-        "setup", FIX_LIMIT, r"usage limits|(spend|spending) (limit|cap)|budget has been exceeded"
+        "setup",
+        FIX_LIMIT,
+        r"spend(ing)?[_ ](limit|cap)|API usage limits|organization_usage_limit|billing_hard_limit"
+        r"|budget has been exceeded|key limit exceeded",
+        always=True,
     ),
+    _Rule("setup", FIX_LIMIT, r"usage limits"),
     _Rule(
         "setup",
         FIX_CREDIT,
         r"insufficient[_ ](quota|credit|balance|funds)|credit balance|out of credit|no credit"
-        r"|billing_(hard_limit|not_active)",
+        r"|billing_not_active",
         always=True,
     ),
     _Rule("setup", FIX_TOOLS, r"--jinja|--enable-auto-tool-choice", always=True),
@@ -131,7 +137,7 @@ _CONTEXT_SIZE: Final = re.compile(
 )
 _WAIT: Final = re.compile(r"(?:retryDelay |(?:retry|try again) in )(\d{1,9}(?:\.\d+)?) ?s", re.I)
 
-_LABELS: Final = ("code", "type", "param", "status", "reason")
+_LABELS: Final = ("code", "error_code", "type", "param", "status", "reason")
 _FIGURES: Final = ("n_ctx", "retryDelay")
 _NESTED: Final = (
     *("error", "message", "detail", "msg", "metadata", "raw", "details", "errors"),

@@ -9,7 +9,7 @@ from typing import Final, Literal
 import msgspec
 
 from crewlet import network
-from crewlet.agents.models.errors import FIX_CREDIT, error_inside, trouble
+from crewlet.agents.models.errors import FIX_CREDIT, FIX_LIMIT, error_inside, trouble
 from crewlet.agents.models.reply import ModelError
 from crewlet.agents.programs import runner
 from crewlet.agents.programs.preset import Preset, Report
@@ -61,8 +61,8 @@ def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
             return Misconfigured(reason, "set `api` beside `acp`, and `key`")
         fix = f"set `key`, or run `crewlet secret set {argument(preset.key_variable)}`"
         return Misconfigured(reason, fix, secrets=(preset.key_variable,))
-    if _NO_CREDIT.search(report.error):
-        return Misconfigured(reason, FIX_CREDIT)
+    if _NO_CREDIT.search(report.error):  # Codex has these words for both causes
+        return Misconfigured(reason, f"{FIX_CREDIT}, or {FIX_LIMIT}")
     if _NETWORK_SETUP.search(report.error):
         reason, _, fix = reason.partition("; ")
         return Misconfigured(reason, fix or network.FIX_TRUST)
