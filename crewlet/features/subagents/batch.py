@@ -16,13 +16,14 @@ from crewlet.agents.memory.history import hint, progress_in, request_messages, t
 from crewlet.agents.memory.log_state import tool_message
 from crewlet.agents.models import ModelChain
 from crewlet.agents.models.markup import is_call_markup
-from crewlet.agents.models.reply import Call, Json, ModelError
+from crewlet.agents.models.reply import Call, Json, ModelError, ModelReply
 from crewlet.agents.session import AgentSession, agent_session
 from crewlet.company.sections.agent import AgentSpec
 from crewlet.company.sections.models import ModelSpec
 from crewlet.errors import SeatBlocked
 from crewlet.events.bodies.learning import SubagentTask
 from crewlet.events.phases import Spend
+from crewlet.features.subagents.room import bytes_of, cut_to, room_bytes
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.tool import Tool, ToolResult, instructions_of
 from crewlet.turns.contract.turn import Turn, state_of
@@ -63,6 +64,10 @@ async def run_batch(
         if isinstance(one, BaseException):
             raise one
     return [one for one in found if isinstance(one, Report)]
+
+
+def _may_be_too_long(reply: ModelReply | ModelError) -> bool:
+    return isinstance(reply, ModelError) and (reply.kind == "too_long" or reply.try_smaller)
 
 
 class _Batch:
@@ -115,14 +120,16 @@ class _Batch:
 
     async def _work(self, task: str) -> tuple[str, str]:
         messages = [hint(task)]
-        definitions = list(self._tools.values())
         for left in reversed(range(MAX_ROUNDS)):
             self._turn.checkpoint()
             if self._is_spent():
                 return "limit", "The turn has nearly reached its limit of tokens or cost."
-            messages += [] if left else [hint(LAST)]
-            request = request_messages(self._system, messages)
-            reply = await self._chain.complete(self._turn, request, definitions, final=not left)
+            has_read = any(one["role"] == "tool" for one in messages)
+            is_last = not left or (has_read and bytes_of(messages) > self._room_bytes())
+            reply = await (self._ask_for_report if is_last else self._ask)(messages)
+            if has_read and not is_last and _may_be_too_long(reply):
+                is_last = True
+                reply = await self._ask_for_report(messages, was_refused=True)
             if isinstance(reply, ModelError):
                 return "failed", reply.reason
             if not reply.calls and is_call_markup(reply.text, self._tools):
@@ -131,14 +138,37 @@ class _Batch:
             if reply.finish_reason == "length" or not reply.calls:
                 text = text_of(reply.message) + CUT * (reply.finish_reason == "length")
                 return ("done", text) if text_of(reply.message) else ("failed", "No report came.")
+            if is_last:
+                break
             messages.append(reply.message)
-            for call in reply.calls if left else ():
+            for call in reply.calls:
                 result = await self._result(call, messages)
                 if isinstance(result, Parked):
                     self._parked = result
                     return "parked", ""
                 messages.append(tool_message(call, result.text, result.images))
-        return "limit", f"No report came in {MAX_ROUNDS} rounds."
+        return "limit", "No report came in the last round."
+
+    def _room_bytes(self) -> float:
+        fixed = len(self._system.encode()) + bytes_of(list(self._tools.values()))
+        return room_bytes(self._chain.context_tokens) - fixed
+
+    async def _ask(self, messages: Sequence[Json], final: bool = False) -> ModelReply | ModelError:
+        request = request_messages(self._system, messages)
+        tools = list(self._tools.values())
+        return await self._chain.complete(self._turn, request, tools, final=final)
+
+    async def _ask_for_report(
+        self, messages: Sequence[Json], was_refused: bool = False
+    ) -> ModelReply | ModelError:
+        """The context's size may be unknown, so each refusal halves the results."""
+        sent = cut_to(messages, min(self._room_bytes(), bytes_of(messages) / (1 + was_refused)))
+        while _may_be_too_long(reply := await self._ask([*sent, hint(LAST)], final=True)):
+            if bytes_of(shorter := cut_to(messages, bytes_of(sent) / 2)) >= bytes_of(sent):
+                break
+            self._turn.checkpoint()
+            sent = shorter
+        return reply
 
     async def _result(self, call: Call, messages: Sequence[Json]) -> ToolResult | Parked:
         if self._parked is not None:  # a turn can wait for one answer only

@@ -1,0 +1,35 @@
+"""A sub-agent reports before its context is full."""
+
+import pytest
+
+from tests.learning.school import attend, calls, text_of
+
+from .test_subagents import DELEGATING, playing, statuses
+
+pytestmark = pytest.mark.certifies(2226)
+
+STATED = DELEGATING.replace("openai: main,", "openai: main, context_tokens: 16000,")
+
+
+@pytest.mark.parametrize(
+    ("company", "at_once"),
+    [(STATED, 1), (STATED, 8), (DELEGATING, 1), (DELEGATING, 8)],
+    ids=["one by one", "in one round", "unknown size", "unknown size, one round"],
+)
+def test_a_helper_that_reads_long_results_still_reports(company, at_once):
+    def helper(asked):
+        if not asked.may_call:
+            return f"I have read {text_of(asked).count('Page:')} pages."
+        return calls(*[("fetch", {"n": n, "result": "Page: " + "word " * 900}) for n in range(2)])
+
+    def in_one_round(asked):
+        return calls(*helper(asked).calls * at_once) if asked.may_call else helper(asked)
+
+    async def test(school):
+        school.main.context_tokens, school.main.expected = 16_000, "context"
+        await school.send("go", *playing(in_one_round, "read"))
+        assert [status for status, _ in await statuses(school)] == ["done"]
+        assert company is DELEGATING or not school.main.refused
+        assert int(school.main.seen[-1].messages[-1]["text"].split()[-2]) >= 4
+
+    attend(test, company)
