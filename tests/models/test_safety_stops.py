@@ -8,9 +8,10 @@ import pytest
 
 from crewlet.agents.gateway import providers
 from crewlet.agents.gateway.requests import UsageReader
+from crewlet.agents.models.exceptions import safety_stop_in
 from crewlet.errors import TaskFailed
 from tests.doubles import Answer, Failure, Vendor
-from tests.doubles.monitor import FORMS, WHY, WORDS, stop
+from tests.doubles.monitor import ERROR, FORMS, WHY, WORDS, stop
 from tests.models.rig import HELLO, answered, asking, by_host, chain_of
 from tests.report.night import COMPANY, NOTIFY, play
 from tests.wakes.scene import ADA, seat
@@ -18,6 +19,7 @@ from tests.wakes.scene import ADA, seat
 pytestmark = pytest.mark.certifies(2220)
 
 MAIN, SPARE = (f"openai: gpt-6, api: responses, base_url: 'http://{at}/v1'" for at in ("a", "b"))
+CODE = ERROR["code"]
 LIST = Answer(calls=[("work_list", {})])
 
 
@@ -41,6 +43,21 @@ def test_the_gateway_finds_it_in_a_stream(form):
     reader = UsageReader(providers.OPENAI)
     reader.feed(stop(form).content)
     assert WORDS in reader.error.reason and reader.error.is_safety_stop
+
+
+@pytest.mark.parametrize(
+    ("printed", "words"),
+    [
+        (f"Error code: 403 - { ({'error': ERROR}) }", f"{WORDS}: {WHY}"),
+        (f"error=ResponseError(code='{CODE}', message=\"Don't.\", misalignment=None)", "Don't."),
+        (f"terminal event `error`. code={CODE}; message=Stop here", "Stop here"),
+        (f"{CODE}: Stop here", "Stop here"),
+        (f"Tool {CODE} not found", None),
+    ],
+)
+def test_it_is_found_in_the_errors_that_frameworks_print(printed, words):
+    found = safety_stop_in(ValueError(printed))
+    assert (found and found.reason) == words
 
 
 def with_vendor(test, *script, **options):
@@ -81,7 +98,7 @@ def test_only_a_persons_later_message_goes_on_with_a_chat():
             return night.first.node.request("dev", text, conversation="kim", **options)
 
         await ask("First look")
-        for text, options in (("Tidy up", {}), ("Try again", {"by_machine": True})):
+        for text, options in (("Tidy up", {}), ("Try again", {"outsider": True})):
             with pytest.raises(TaskFailed, match=WORDS):
                 await ask(text, **options)
         assert len(vendor.seen) == 3

@@ -57,7 +57,7 @@ def test_a_frameworks_conversation_waits_for_a_person(make, form):
     async def main():
         script = call(("stock", {"item": "a"})), partial(stop, form), "Hello."
         async with shop(make, *script) as (co, vendor):
-            for options in ({}, {"by_machine": True}):
+            for options in ({}, {"outsider": True}):
                 with pytest.raises(TaskFailed, match=WORDS):
                     await co.node.request("support", "count", conversation="kim", **options)
             assert len(vendor.seen) == 2

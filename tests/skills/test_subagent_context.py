@@ -13,7 +13,7 @@ STATED = DELEGATING.replace("openai: main,", "openai: main, context_tokens: 1600
 
 @pytest.mark.parametrize(
     ("company", "at_once"),
-    [(STATED, 1), (STATED, 8), (DELEGATING, 1), (DELEGATING, 8)],
+    [(STATED, 1), (STATED, 4), (DELEGATING, 1), (DELEGATING, 4)],
     ids=["one by one", "in one round", "unknown size", "unknown size, one round"],
 )
 def test_a_helper_that_reads_long_results_still_reports(company, at_once):

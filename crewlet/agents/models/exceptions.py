@@ -62,6 +62,9 @@ def classified(
 def safety_stop_in(error: BaseException) -> ModelError | None:
     """Frameworks keep only the printed form of an error that has come with status 200."""
     for cause in _causes(error):
+        code, _, message = str(cause).partition(": ")
+        if code == SAFETY_STOP:
+            return error_inside({"code": code, "message": message})
         printed = f"{getattr(cause, 'body', None) or ''} {cause}"
         if _STOP_CODE.search(printed):
             texts = {one[1]: one[3] or one[4] for one in _STOP_TEXT.finditer(printed)}
