@@ -75,6 +75,28 @@ def test_only_a_lost_history_counts_as_a_rewind(case):
     run_virtual(main)
 
 
+@pytest.mark.parametrize("answers", range(1, 5))
+@pytest.mark.parametrize("news", ["write", "delivery"])
+@pytest.mark.parametrize("case", CASES)
+def test_what_arrives_during_a_check_does_not_change_its_result(case, news, answers):
+    stream, lost = CASES[case]
+    seen = Seen()
+    seen.delivered, seen.receipt = 5, f"$JS.ACK.stream.watch.1.5.1.{50 * 10**9}.0"
+    seen.written, seen.write_id = 6, "mine"
+    asked = []
+
+    class Busy:
+        def __getattr__(self, method):
+            asked.append(method)
+            if len(asked) == answers and news == "write":
+                seen.written, seen.write_id = 20, "later"
+            elif len(asked) == answers:
+                seen.delivered, seen.receipt = 20, f"$JS.ACK.stream.watch.1.20.2.{99 * 10**9}.0"
+            return getattr(stream, method)
+
+    assert run_virtual(lambda: is_lost(Busy(), seen)) is lost
+
+
 def with_a_far_client(tmp_path, test):
     """Run `test(servers, link, far)`. The client `far` reaches the server through `link`."""
 

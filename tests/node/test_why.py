@@ -17,11 +17,12 @@ from crewlet import topics
 from crewlet.broker.port import DeadLetter, Waiting
 from crewlet.features.todo import Todo
 from crewlet.node.pauses import PAUSED, Pause
-from crewlet.node.verbs.why_rules import Facts, reasons
+from crewlet.node.verbs.why_rules import Facts, Reflecting, reasons
 from crewlet.turns.context import OpenQuestion
 from crewlet.turns.outage import Outage
 from crewlet.turns.provider_health import PROVIDER
 from crewlet.turns.running import RunningTurn, Waker
+from crewlet.turns.running_reflection import RunningReflection
 from crewlet.turns.runs.active import RUN
 from crewlet.turns.steps import NO_HANDLER
 
@@ -62,6 +63,7 @@ def box(**changed: Any) -> BoxState:
 AT = datetime(2026, 12, 1, 3, 0, tzinfo=UTC)
 TURN = RunningTurn("t1", "dev", "a conversation", AT)
 STUCK = msgspec.structs.replace(TURN, overdue="timeout after 60 s")
+REFLECTION = RunningReflection("dev", "t1", AT, "audit", is_overdue=True)
 OUTAGE = Outage(since=AT, reason="503", at=AT, wait_s=5.0)
 QUESTION = OpenQuestion("a2a-1", "qa", 9.0)
 HELD = box(holds=(PAUSED, UNCONFIRMED, PROVIDER, "setup", "budget", RUN, NO_HANDLER, "new key"))
@@ -93,6 +95,7 @@ SITUATIONS = (
     seen(box=box(paused=True), draining=True),
     seen(box=HELD, pause=Pause(paused=True, by="ann", at=AT), outage=OUTAGE),
     seen(turn=STUCK),
+    seen(reflecting=Reflecting(running=REFLECTION, running_s=2000, turns=3, oldest_s=2000)),
     seen(dead=(DeadLetter("1", topics.inbox_of("dev"), "no", 25, AT, "m1", b""),), dead_shared=1),
     seen(turn=TURN, waker=Waker("qa", 99, 100)),
     seen(mail=states(in_flight=1), oldest=Waiting(1, AT, "m1", b"", True), asked=(QUESTION,)),

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import random
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime, timedelta
@@ -57,6 +58,7 @@ class Seen:
 
 async def is_lost(api: Api, seen: Seen) -> bool:
     """Whether the stream has lost what was `seen`. Raises Unavailable, NotLive or ApiError."""
+    seen = copy.copy(seen)  # answers to earlier writes, and deliveries, change it meanwhile
     try:
         info = await api.call(f"STREAM.INFO.{STREAM}", wait_s=ASK_S)
     except ApiError as error:

@@ -12,6 +12,7 @@ from actors.messages import BoxState
 from actors.ports import MailboxState
 from crewlet.broker.health import Trouble
 from crewlet.broker.port import DeadLetter, Waiting
+from crewlet.company.sections.handler import TURN_TIMEOUT_S
 from crewlet.features.todo import Todo, command_of
 from crewlet.node.pauses import PAUSED, Pause
 from crewlet.node.reflections import DRAIN_S
@@ -374,6 +375,8 @@ def _reflection(facts: Facts) -> Iterator[Reason]:
     elif running.is_overdue:
         hint = f"`crewlet drain --on {facts.node}` stops the process"
         text += f", and cannot be stopped; later reflections wait; should it never end, {hint}"
+    elif running.function:
+        text += f"; it fails by itself after {TURN_TIMEOUT_S / 60:.0f} minutes"
     yield Reason("reflecting", text)
 
 
