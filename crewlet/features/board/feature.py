@@ -58,9 +58,12 @@ async def _watch(host: Host, call: Call, turn: Turn) -> Outcome | Stopped:
         return await call(turn)
     if not _governs(host, turn.seat.handle, context.runs_model):
         return await call(turn)
+    from crewlet.features.board.parts import wait_for_reasons
     from crewlet.features.board.watch import Watch
 
     key = item.id if item.backend == TRACKER else await _item_of_branch(turn)
+    if any(event.event_type == "item.unblocked" for event in turn.events):
+        await wait_for_reasons(host, key)
     return await (Watch(host, turn, context, key).run(call) if key else call(turn))
 
 

@@ -1,4 +1,4 @@
-"""Reads the results of closed parts, for the turn of their parent."""
+"""Reads the results of closed parts for the turn of their parent, and waits for late ones."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
+from crewlet.errors import CrewletError
 from crewlet.features.board import wording
 from crewlet.features.board.board import Board
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 from crewlet.features.stalls.seats import states_of
+from crewlet.features.tracker.lookup import read_surroundings
 from crewlet.features.tracker.queries import Show
 from crewlet.features.tracker.questions import SHOW
 from crewlet.sources.native import TRACKER
@@ -39,6 +41,17 @@ async def results(host: Host, key: str, closed: Sequence[str]) -> str:
             landings = await LandingStore(host.store).of_item(answer.value.id)
             texts.append(wording.result_of(answer.value, landings))
     return "\n\n".join([*texts, wording.parts_of(await board.detail(key))])
+
+
+async def wait_for_reasons(host: Host, key: str) -> None:
+    """An agent that drops a blocker without a comment gives its reason in the answer after it."""
+    with suppress(CrewletError, TimeoutError):  # the turn is then told that there is no reason
+        around = await read_surroundings(host.state_logs, key)
+        drops = around.drops if around else ()
+        if silent := [one for one in drops if one.turn and not one.reason]:
+            conversations = {f"{TRACKER}:{one.key}" for one in silent}
+            async with asyncio.timeout(ANSWER_S):
+                await _until_answered(host, {one.by for one in silent}, conversations)
 
 
 async def _until_answered(host: Host, workers: set[str], conversations: set[str]) -> None:

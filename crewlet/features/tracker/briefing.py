@@ -3,23 +3,45 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from crewlet.agents.prompt import Told
 from crewlet.company import Company
+from crewlet.features.tracker.lookup import item_of
 from crewlet.sources.native import PART, TRACKER, UNBLOCKED, UNCLAIMED
 from crewlet.turns.contract.turn import Turn, state_of
 
+if TYPE_CHECKING:
+    from crewlet.features.tracker.surroundings import Surroundings
 
-def item_told(company: Company, turn: Turn, people: Sequence[str] = ()) -> Told:
+
+def item_told(
+    company: Company, turn: Turn, people: Sequence[str] = (), around: Surroundings | None = None
+) -> Told:
     """`people` are those to ask, if they are not the seat's approvers."""
     handle = turn.seat.handle
+    notes = Told()
+    if around is not None:
+        from crewlet.features.tracker.item_notes import notes_on  # only with a `project`
+
+        notes = notes_on(item_of(turn), around, company)
     source, _, key = turn.conversation.conversation_identity.partition(":")
     if source != TRACKER or company.work_tools.get(handle) in ("read", "none"):
-        return Told()
-    text = "" if state_of(turn).reviews else _task(company, turn, key)
+        return notes
+    is_about_parts = all(PART in event.metadata for event in turn.events)
+    must_wait = around is not None and bool(around.waits_for) and not is_about_parts
+    sentences = [] if state_of(turn).reviews or must_wait else [_task(company, turn, key)]
+    sentences.append(notes.instructions)
+    if around and around.has_open_parts and not is_about_parts:
+        sentences.append(
+            f"Running parts do not see a comment on {key} or an edit of it until their next turn. "
+            "If one changes a part, comment on that part."
+        )
     if people := people or company.approvers_of(handle):
-        text += f' To ask a person, call `work_comment` with ask "{people[0]}", and end your turn.'
-    return Told(text.lstrip())
+        sentences.append(
+            f'To ask a person, call `work_comment` with ask "{people[0]}", and end your turn.'
+        )
+    return Told(" ".join(filter(None, sentences)), notes.data)
 
 
 def _task(company: Company, turn: Turn, key: str) -> str:

@@ -10,6 +10,7 @@ from crewlet.features.tracker.commands import COMMANDS
 from crewlet.features.tracker.progress import CLOSED, OPEN
 from crewlet.features.tracker.questions import QUESTIONS
 from crewlet.features.tracker.schema import CORPUS, NAME, SCHEMA, STREAM
+from crewlet.features.tracker.surroundings import SURROUNDINGS
 from crewlet.storage.statelog.domain import Domain
 
 TRACKER: Final = Domain(
@@ -20,6 +21,6 @@ TRACKER: Final = Domain(
     schema=SCHEMA,
     apply=apply,
     commands=COMMANDS,
-    questions=(*QUESTIONS, OPEN, CLOSED, UNSHARED),
+    questions=(*QUESTIONS, OPEN, CLOSED, SURROUNDINGS, UNSHARED),
     corpus=CORPUS,
 )

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from actors.delivery import ReceivedMessage
 from crewlet.agents.prompt import Told
-from crewlet.errors import CrewletError
+from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.features.domains.parts import DomainParts
 from crewlet.features.domains.register import StateLog, log_spec
 from crewlet.features.feature import Host, Parts, with_log
@@ -17,7 +17,7 @@ from crewlet.features.tracker.answers import ItemComments
 from crewlet.features.tracker.briefing import item_told
 from crewlet.features.tracker.costs import ItemCosts
 from crewlet.features.tracker.earlier_comments import earlier_comments
-from crewlet.features.tracker.lookup import item_of
+from crewlet.features.tracker.lookup import item_of, read_surroundings
 from crewlet.features.tracker.lost_costs import LostCosts
 from crewlet.features.tracker.requesters import people_to_ask
 from crewlet.features.wakes.singleton import WakeSingleton
@@ -69,10 +69,16 @@ async def setup(host: Host) -> Parts:
 
     async def told(turn: Turn) -> Told:
         people: tuple[str, ...] = ()
+        around = None
         if key := item_of(turn):
             with suppress(CrewletError):  # the approvers are asked then
                 people = await people_to_ask(host, turn.seat.handle, key)
-        return item_told(host.company(), turn, people)
+            try:
+                around = await read_surroundings(host.state_logs, key)
+            except StoreUnavailable:
+                if host.is_agent_or_program(turn.seat.handle):  # its merge counts on this text
+                    raise
+        return item_told(host.company(), turn, people, around)
 
     hooks = TurnHooks(head_starts=(head_starts,), prepare=(costs.prepare,))
     return Parts(

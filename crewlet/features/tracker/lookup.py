@@ -5,14 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from crewlet.agents.workspaces.service import conversation_of
+from crewlet.errors import StoreUnavailable
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.refusals import LogRefusal
 from crewlet.storage.statelog.service import StateLogService
 from crewlet.turns.contract.turn import Turn
 
 if TYPE_CHECKING:
     from crewlet.features.tracker.results import Detail
+    from crewlet.features.tracker.surroundings import Surroundings
 
 
 def item_of(turn: Turn) -> str:
@@ -42,3 +45,25 @@ async def read_item(logs: StateLogService, key: str, *, stale: bool = False) -> 
         return (await logs.read(questions.SHOW, asked, surface="rest", freshness=known)).value
     except (Rejected, ValueError):
         return None
+
+
+async def read_surroundings(logs: StateLogService, key: str) -> Surroundings | None:
+    """For a part, the read includes every confirmed write: its merge counts them as told.
+
+    Raises StoreUnavailable."""
+    from crewlet.features.tracker.queries import OneItem
+    from crewlet.features.tracker.surroundings import SURROUNDINGS
+
+    if all(domain.name != TRACKER for domain in logs.domains()):
+        return None
+    known = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
+    try:
+        asked = OneItem(key=key)
+        found = (await logs.read(SURROUNDINGS, asked, surface="rest", freshness=known)).value
+        if not found.is_part:
+            return found
+        return (await logs.read(SURROUNDINGS, asked, surface="seat")).value
+    except (Rejected, ValueError):  # it was purged, or only older nodes have the data
+        return None
+    except LogRefusal as error:
+        raise StoreUnavailable(f"cannot read {key}: {error}") from error
