@@ -132,6 +132,7 @@ TOOLS: Final = (
         args=Update,
         run=operations.update,
         writes=True,
+        item_argument="key",
         clears=dict.fromkeys(("assignee", "body", "due", "parent", *_LISTS)),
         offers={
             "key": _KEY,
@@ -146,6 +147,7 @@ TOOLS: Final = (
         args=Comment,
         run=operations.comment,
         writes=True,
+        item_argument="key",
         offers={
             "key": _KEY,
             "text": "Markdown",
