@@ -39,6 +39,7 @@ class HandoffDrills:
         self.faults = faults
         self._handoffs = next(one for one in fleet.checkers if isinstance(one, Handoffs))
         self._moved = fleet.world.now
+        self._on_grant: Callable[[], object] | None = None
         self._confirmed: dict[str, float] = {}
         self._completed: set[str] = set()
         fleet.history.hear(self._on_record, ("grant", "confirmed", "complete_ok"))
@@ -46,6 +47,9 @@ class HandoffDrills:
     def _on_record(self, record: Record) -> None:
         if record.kind == "grant":
             self._moved = record.t
+            act, self._on_grant = self._on_grant, None
+            if act is not None:
+                act()
         elif record.kind == "confirmed":
             self._confirmed[record.node] = record.t
         else:
@@ -61,6 +65,9 @@ class HandoffDrills:
             self._lose_replies,
             self._lose_release,
             self._cut_off,
+            self._pause_claim,
+            self._fail_to_prepare,
+            self._wipe,
             self._restart,
             self._stop,
         ):
@@ -102,8 +109,43 @@ class HandoffDrills:
             self._move_to(seat, self._others(host)[0])
         length_s = self.fleet.timing.ttl_s + 5.0
         self._cut(host, "both", length_s)
-        await asyncio.sleep(length_s + self.fleet.timing.renew_s)
+        mended = self.fleet.world.now + length_s
+        await asyncio.sleep(length_s + self.fleet.timing.renew_s + 1.0)
+        if self._confirmed[host.name] < mended:
+            self.fleet.fail("L4", f"{host.name} has no session after it was cut off")
         await self._serve(seats, "its node was cut off")
+        await self._move_back(seats[:2], host)
+
+    async def _pause_claim(self, host: Host) -> None:
+        """L4, L9: a node's session ends while it claims or establishes a seat."""
+        fleet = self.fleet
+        seat, target = fleet.seats_of(host)[0], self._others(host)[0]
+        length_s = fleet.timing.ttl_s + PROMPT_S
+        pause = partial(fleet.pause, target, length_s, 0)
+        after_s = fleet.chance.choice((0.0, 0.005))
+        self._on_grant = lambda: fleet.world.call_later(after_s, pause)
+        self._move_to(seat, target)
+        await asyncio.sleep(length_s + PROMPT_S)
+        await self._move_back([seat], target)
+
+    async def _fail_to_prepare(self, host: Host) -> None:
+        """L4: a node that cannot establish a seat leaves it to the others."""
+        seat, target = self.fleet.seats_of(host)[0], self._others(host)[0]
+        target.unprepared.add(seat)
+        self._move_to(seat, target)
+        await asyncio.sleep(PROMPT_S)
+        await self._serve([seat], f"{target.name} failed to establish it")
+        await asyncio.sleep(self.fleet.timing.ttl_s)  # that node tries it no earlier
+        target.unprepared.clear()
+
+    async def _wipe(self, host: Host) -> None:
+        """S29: after the leases were deleted, no node takes a seat while its turn runs."""
+        seats = self.fleet.seats_of(host)[:1]
+        await self._renewed(host)
+        await self._start_turns(seats, LONG)
+        self.faults.drill(Decision(0.0, "wipe"))
+        await asyncio.sleep(self.fleet.timing.ttl_s + self.fleet.timing.sweep_s)
+        await self._serve(seats, "the leases were deleted")
 
     async def _restart(self, host: Host) -> None:
         """L4: a killed node comes back at once. With a seal, it need not wait for a TTL."""
@@ -144,6 +186,16 @@ class HandoffDrills:
         self._note("move", seat=seat, node=target.name)
         self._move_to(seat, target)
         await asyncio.sleep(1.0)
+
+    async def _move_back(self, seats: Sequence[str], host: Host) -> None:
+        """Nothing is left over that keeps the node from having these seats again."""
+        await self._balanced()
+        for seat in seats:
+            self._note("move", seat=seat, node=host.name)
+            self._move_to(seat, host)
+        await asyncio.sleep(PROMPT_S)
+        self._note("due")
+        await self._serve(seats, f"it came back to {host.name}")
 
     def _move_to(self, seat: str, target: Host) -> None:
         place = self.fleet.site.seats.index(seat)

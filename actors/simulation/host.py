@@ -50,7 +50,7 @@ class ProcessBroker(LeasingBroker, Protocol):
 
 class Host:
     """`inc` counts the node's processes. `points` has the armed failpoints, each with the passes
-    left and the restart delay."""
+    left and the restart delay. The node fails to establish the `unprepared` seats."""
 
     def __init__(self, name: str, index: int, random: Random) -> None:
         self.name = name
@@ -69,6 +69,7 @@ class Host:
         self.crash: Callable[[float, str], None] = _nothing
         self.history: History
         self.leaving = False
+        self.unprepared: set[str] = set()
 
     @property
     def id(self) -> str:

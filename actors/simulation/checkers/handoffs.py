@@ -21,7 +21,7 @@ class _Process(Struct):
 
     turns: dict[tuple[str, int, str], bool] = field(default_factory=dict)
     confirmed: float = NEVER
-    leaving: float | None = None
+    leaving: float = float("inf")
     paused: bool = False
     resumed: float = NEVER
 
@@ -33,8 +33,10 @@ class Handoffs(Checker):
     def __init__(self, rules: Rules, fail: Fail) -> None:
         super().__init__(rules, fail)
         self._processes: dict[str, _Process] = {}
+        self._calm = False
         self._wiped = NEVER
-        self._holders: dict[str, str] = {}
+        self._unknown_until = NEVER
+        self._grants: dict[str, Record] = {}
         self._moves: dict[str, str] = {}
         self._stopping: dict[str, None] = {}
 
@@ -52,6 +54,11 @@ class Handoffs(Checker):
 
     def on_wiped(self, record: Record) -> None:
         self._wiped = record.t
+        if not self._calm:
+            self._unknown_until = record.t + 2 * self.rules.ttl_s
+
+    def on_calm(self, record: Record) -> None:
+        self._calm = True
 
     def on_fault(self, record: Record) -> None:
         match record.code:
@@ -66,9 +73,9 @@ class Handoffs(Checker):
                 self._process(record).resumed = record.t
 
     def _is_excused(self, process: _Process, now: float) -> bool:
-        """A paused process cannot act. After a wipe, a node cannot know who had a seat."""
+        """A paused process cannot act. A node that missed a wipe cannot know who had a seat."""
         asleep = process.paused or now < process.resumed + REACTS_S
-        return asleep or now < self._wiped + 2 * self.rules.ttl_s
+        return asleep or now < self._unknown_until
 
     # -- turns ----------------------------------------------------------------------------
 
@@ -86,15 +93,19 @@ class Handoffs(Checker):
             self.fail("S28", f"{who(record)} cut a turn of {record.seat} under a valid session")
 
     def _may_cut(self, process: _Process, now: float) -> bool:
-        """Whether the session has lapsed, or the time of a drain has run out."""
-        slow = 1 - 2 * self.rules.drift
-        if process.leaving is not None and now >= process.leaving + self.rules.drain_s * slow:
-            return True
-        return now >= process.confirmed + self.rules.valid_s * slow
+        """Whether the session has lapsed or was deleted, or the time of a drain has run out."""
+        lapsed = now >= process.confirmed + self.rules.valid_s * (1 - 2 * self.rules.drift)
+        return lapsed or now < self._wiped + self.rules.ttl_s or self._has_drained(process, now)
+
+    def _has_drained(self, process: _Process, now: float) -> bool:
+        return now >= process.leaving + self.rules.drain_s * (1 - 2 * self.rules.drift)
 
     def on_release(self, record: Record) -> None:
-        turns = self._process(record).turns
-        if any(seat == record.seat and not outrun for (seat, *_), outrun in turns.items()):
+        """A drain whose time has run out does not wait for the turn that it has cut."""
+        process = self._process(record)
+        held = record.seat, self._grants.get(record.seat, record).fence
+        running = any((seat, fence) == held for seat, fence, _ in process.turns)
+        if running and not self._has_drained(process, record.t):
             self.fail("S28", f"{who(record)} released {record.seat} during its turn")
 
     def on_grant(self, record: Record) -> None:
@@ -102,8 +113,8 @@ class Handoffs(Checker):
             for turn in [turn for turn in process.turns if turn[0] == record.seat]:
                 if self.rules.scripted and not self._is_excused(process, record.t):
                     self.fail("S29", f"{who(record)} took {record.seat} during a turn of {name}")
-                process.turns[turn] = record.t >= self._wiped + 2 * self.rules.ttl_s
-        self._holders[record.seat] = record.node
+                process.turns[turn] = record.t >= self._unknown_until
+        self._grants[record.seat] = record
         if (target := self._moves.get(record.seat, record.node)) != record.node:
             self.fail("L9", f"{record.seat} was moved to {target}, and {who(record)} took it")
 
@@ -125,7 +136,7 @@ class Handoffs(Checker):
                 self._moves.clear()
             case "due":
                 for seat, target in self._moves.items():
-                    if self._holders.get(seat) != target:
+                    if self._grants.get(seat, record).node != target:
                         self.fail("L9", f"{seat} was moved to {target}, and has not arrived")
                 for node in self._stopping:
                     self.fail("L10", f"{node} was stopped, and has not ended its session in time")
