@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from crewlet.errors import TurnStopped
     from crewlet.node import Node
     from crewlet.storage.statelog.domain import Rejected
+    from crewlet.task_status import DelayedTask, TaskStatus
     from crewlet.turns.contract.turn import (
         Abandon,
         Ack,
@@ -39,6 +40,7 @@ _MODULE_OF = {
     "Client": "crewlet.client",
     "Company": "crewlet.company",
     "Defer": "crewlet.turn",
+    "DelayedTask": "crewlet.task_status",
     "Misconfigured": "crewlet.turn",
     "Nak": "crewlet.turn",
     "Node": "crewlet.node",
@@ -46,6 +48,7 @@ _MODULE_OF = {
     "Outcome": "crewlet.turn",
     "Rejected": "crewlet.storage.statelog.domain",
     "Suspend": "crewlet.turn",
+    "TaskStatus": "crewlet.task_status",
     "Turn": "crewlet.turn",
     "TurnEvent": "crewlet.turn",
     "TurnStopped": "crewlet.errors",
@@ -61,6 +64,7 @@ __all__ = [
     "Client",
     "Company",
     "Defer",
+    "DelayedTask",
     "Misconfigured",
     "Nak",
     "Node",
@@ -68,6 +72,7 @@ __all__ = [
     "Outcome",
     "Rejected",
     "Suspend",
+    "TaskStatus",
     "Turn",
     "TurnEvent",
     "TurnStopped",

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
+import reprlib
 from contextlib import suppress
-from typing import Final
+from typing import Final, cast
 
 import msgspec
 
@@ -16,6 +17,16 @@ MAX_NAME: Final = 200
 
 MAX_ID: Final = 200
 
+MAX_WAIT_S: Final = 30 * 24 * 3600
+"""The longest `delay_s`, and the longest `expires_s`."""
+
+_SECONDS: Final = f"a number of seconds from 0 to {MAX_WAIT_S} (30 days)"
+
+MAX_DELAYED: Final = 20_000
+MAX_DELAYED_BYTES: Final = 64 * 1024
+"""How many delayed tasks a company may have, and the size of each. The scheduler reads them all
+when it starts."""
+
 
 def check_task(
     handle: object,
@@ -25,23 +36,39 @@ def check_task(
     conversation: object,
     id: object,
     outsider: object = False,
+    delay_s: object = 0,
+    expires_s: object = None,
 ) -> None:
     """Raise NodeRefused for a wrong argument of `send` or `request`.
 
     `text` may be any JSON value. `sender` may be None, or a value that JSON writes as a string,
     such as a UUID."""
-    if not isinstance(handle, str):
-        raise NodeRefused(f"a seat's handle is a str, not {type(handle).__name__}")
-    _encoded("handle", str(handle))
+    check_handle(handle)
     _encoded("text", text)
     if sender is not None and not _encoded("sender", sender).startswith(b'"'):
         raise _wrong_type("sender", sender)
     if not _is_name(conversation):
         raise NodeRefused(f"a conversation's name has up to {MAX_NAME} letters, digits and _:.@-")
-    if id is not None and not _is_id(id):
-        raise NodeRefused(f"a task's id is a text of 1 to {MAX_ID} printable characters")
+    if id is not None:
+        check_id(id)
     if not isinstance(outsider, bool):
         raise NodeRefused(f"`outsider` is True or False, not {type(outsider).__name__}")
+    if not _is_wait(delay_s):
+        raise NodeRefused(f"delay_s={reprlib.repr(delay_s)} must be {_SECONDS}")
+    if expires_s is not None and not (_is_wait(expires_s) and expires_s):
+        raise NodeRefused(f"expires_s={reprlib.repr(expires_s)} must be {_SECONDS}, and not 0")
+
+
+def check_handle(handle: object) -> None:
+    if not isinstance(handle, str):
+        raise NodeRefused(f"a seat's handle is a str, not {type(handle).__name__}")
+    _encoded("handle", str(handle))
+
+
+def check_id(id: object) -> None:
+    if not _is_id(id):
+        rule = f"a task's id is a text of 1 to {MAX_ID} printable characters"
+        raise NodeRefused(f"{rule}, not {reprlib.repr(id)}")
 
 
 def seconds(name: str, value: float) -> float:
@@ -65,6 +92,11 @@ def _encoded(name: str, value: object) -> bytes:
 
 def _wrong_type(name: str, value: object) -> NodeRefused:
     return NodeRefused(f"a task's {name} is a str, not {type(value).__name__}: convert it")
+
+
+def _is_wait(value: object) -> bool:
+    is_number = isinstance(value, int | float) and not isinstance(value, bool)
+    return is_number and 0 <= cast(float, value) <= MAX_WAIT_S
 
 
 def _is_name(name: object) -> bool:

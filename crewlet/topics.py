@@ -101,6 +101,11 @@ def node_control(node_id: str) -> str:
     return _checked(f"crewlet.control.{node_id}")
 
 
+def node_tasks(node_id: str) -> str:
+    """The subject of questions about the tasks of a node's seats. No stream stores it."""
+    return f"{node_control(node_id)}.tasks"
+
+
 def state_subjects(domain: str) -> str:
     """The pattern that covers a domain's state log."""
     return f"{_state(domain)}.>"

@@ -8,18 +8,27 @@ from collections.abc import Mapping
 from contextlib import aclosing, closing, suppress
 from email.utils import parsedate_to_datetime
 from typing import Any, Final
+from urllib.parse import quote
 
 import httpx
 import msgspec
 
 from actors.admin.protocol import MAX_FRAME_BYTES
 from crewlet import network
-from crewlet.client.transport import Cause, Miss, Reply, Verb, miss_of
+from crewlet.client.transport import TOO_OLD, Cause, Miss, Reply, Verb, miss_of
 from crewlet.events.trace import current_headers
 
 CONNECT_S: Final = 2.5
 
 _TOO_LONG: Final = Miss(Cause.UNFIT, f"a reply of more than {MAX_FRAME_BYTES} bytes")
+
+
+_QUESTIONS: Final[Mapping[Verb, str]] = {
+    "answer": "/answers/{event_id}?timeout_s={timeout_s}",
+    "task.show": "/tasks/{handle}?id={id}",
+    "task.delayed": "/delayed-tasks?handle={handle}",
+}
+"""The other verbs are acts."""
 
 
 class _Body(msgspec.Struct):
@@ -66,7 +75,7 @@ class HttpTransport:
                         raise TimeoutError
         except (httpx.HTTPError, OSError) as error:
             return self._miss(error)
-        return self._reply(response, body)
+        return self._reply(verb, response, body)
 
     async def acall(self, verb: Verb, args: Mapping[str, Any], within_s: float) -> Reply:
         request = self._request(verb, args, within_s)
@@ -83,13 +92,13 @@ class HttpTransport:
                         return _TOO_LONG
         except (httpx.HTTPError, OSError) as error:
             return self._miss(error)
-        return self._reply(response, body)
+        return self._reply(verb, response, body)
 
     def _request(self, verb: Verb, args: Mapping[str, Any], within_s: float) -> httpx.Request:
         timeout = httpx.Timeout(within_s, connect=min(CONNECT_S, within_s))
         limits = {"timeout": timeout.as_dict()}
-        if verb == "answer":
-            url = f"{self.name}/answers/{args['event_id']}?timeout_s={args['timeout_s']}"
+        if path := _QUESTIONS.get(verb):
+            url = self.name + path.format_map({k: quote(str(v), safe="") for k, v in args.items()})
             return httpx.Request("GET", url, headers=self._headers, extensions=limits)
         return httpx.Request(
             "POST",
@@ -99,7 +108,7 @@ class HttpTransport:
             extensions=limits,
         )
 
-    def _reply(self, response: httpx.Response, content: bytearray) -> Reply:
+    def _reply(self, verb: Verb, response: httpx.Response, content: bytearray) -> Reply:
         try:
             body = msgspec.json.decode(content, type=_Body)
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
@@ -110,6 +119,8 @@ class HttpTransport:
         status = response.status_code
         temporary = response.is_server_error or status in (408, 429)
         wait_s = _seconds_in(response.headers.get("retry-after", ""))
+        if body.error and body.message and status == 404 and verb.startswith("task."):
+            return Miss(Cause.REFUSED, body.message) if body.error == "unknown_seat" else TOO_OLD
         if body.error and body.message and status != 404:
             return miss_of(body.error, body.message, temporary=temporary, retry_after_s=wait_s)
         reason = f"HTTP {status} {response.reason_phrase}{self._through}, not from a node's API"

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from crewlet.errors import StorageFull
 
-Verb = Literal["send", "answer"]
+Verb = Literal["send", "answer", "task.show", "task.cancel", "task.delayed"]
 
 
 class Cause(Enum):
@@ -36,6 +36,8 @@ class Miss(Struct, frozen=True):
     reason: str
     retry_after_s: float = 0.0
 
+
+TOO_OLD: Final = Miss(Cause.UNFIT, "the node is older than 0.9.0 and lacks this call: upgrade it")
 
 Reply = list[Any] | Miss
 
@@ -67,5 +69,7 @@ def miss_of(code: str, message: str, *, temporary: bool, retry_after_s: float = 
         return Miss(Cause.UNFIT, "the node is older than 0.5.0 and takes no id: upgrade it")
     if code == "bad_args" and (new := _NEW_ARGUMENT.search(message)):
         return Miss(Cause.UNFIT, f"the node is older than 0.9.0 and takes no {new[1]}: upgrade it")
+    if code == "unknown_verb" and "task." in message.partition(";")[0]:
+        return TOO_OLD
     cause = _CAUSES.get(code, Cause.FAILING if temporary else Cause.REFUSED)
     return Miss(cause, message, retry_after_s)

@@ -19,6 +19,7 @@ DECLARED: Final[dict[str, EventType]] = {
 
 # A new type needs no constant here: use the `TYPE` of its body.
 TASK_ASSIGNED: Final = bodies.TaskAssigned.TYPE
+TASK_ENDED: Final = bodies.TaskEnded.TYPE
 SCHEDULED_TASK_FIRED: Final = bodies.ScheduledTaskFired.TYPE
 RUN_STARTED: Final = bodies.RunStarted.TYPE
 RUN_CLARIFICATION_REQUESTED: Final = bodies.RunAsked.TYPE

@@ -241,5 +241,5 @@ class Answers:
             worked = await self._ledger.with_result(task.handle, waiter.event_id)
         except StoreUnavailable:  # the next round reads the rows again
             return None
-        is_outdated = task.replayed and heard.outcome == "dead_letter"
+        is_outdated = (task.replayed or task.cancelled) and heard.outcome == "dead_letter"
         return final_row(task, worked) or (None if is_outdated else heard)

@@ -14,6 +14,7 @@ from crewlet.broker.port import CompanyBroker
 from crewlet.broker.queue import Publisher
 from crewlet.company import Company, NodeSettings
 from crewlet.node.current_company import CurrentCompany
+from crewlet.node.timer_rows import TimerRows
 from crewlet.turns.running import TurnRegistry
 
 SENDS_AT_ONCE: Final = 64
@@ -35,6 +36,7 @@ class NodeCore:
     stopping: asyncio.Event
     broker: CompanyBroker
     queue: Publisher
+    timers: TimerRows
     sending: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(SENDS_AT_ONCE))
 
     @property

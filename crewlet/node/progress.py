@@ -18,6 +18,7 @@ WATCHED: Final = (
     types.AGENT_TURN_COMPLETED,
     types.DEAD_LETTER_STORED,
     types.TURN_GUARD_BREACH,
+    types.TASK_ENDED,
 )
 
 FINAL: Final = ("ack", "stopped", "abandon", "dead_letter", "timeout")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from datetime import timedelta
 from typing import Final, TypeVar
 
 from msgspec import UNSET
@@ -12,14 +13,16 @@ from actors.ports import NotLive, Receipt
 from crewlet import topics
 from crewlet.broker.queue import Published
 from crewlet.broker.queue.decode import CONVERSATION_IDENTITY, PARTITION_KEY
+from crewlet.company import Company
 from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import TaskAssigned
-from crewlet.events.ids import is_named, named_id
+from crewlet.events.bodies.tasks import DUE_AT, EXPIRES_AT, TASK_ID, task_id_of
+from crewlet.events.ids import is_named, named_id, new_id
 from crewlet.node.core import NodeCore
 from crewlet.node.ingress import check_storage
 from crewlet.node.task_rows import TaskRow, TaskRows
-from crewlet.task_arguments import check_task
+from crewlet.task_arguments import check_handle, check_task
 
 T = TypeVar("T")
 
@@ -39,25 +42,41 @@ def new_task(
     id: str | None = None,
     traceparent: str = "",
     outsider: bool = False,
+    delay_s: float = 0,
+    expires_s: float | None = None,
 ) -> Event:
     """Build a task's event. Raises NodeRefused for a wrong seat or argument.
 
-    A conversation always starts with `chat:`, so a task cannot pose as part of a vendor's."""
-    check_task(handle, text, sender=sender, conversation=conversation, id=id, outsider=outsider)
-    seat = core.company.seat(handle)
-    if seat is None or not seat.is_agent:
-        known = ", ".join(s.handle for s in core.company.agents()[:20])
-        what = "a human seat, which runs no turns" if seat else "not a seat of this company"
-        raise NodeRefused(f"{handle!r} is {what}; agent seats: {known}")
+    A conversation always starts with `chat:`, so a task cannot pose as part of a vendor's. A task
+    with a delay or an expiry always gets an id, so that it can be listed and cancelled."""
+    check_task(
+        handle,
+        text,
+        sender=sender,
+        conversation=conversation,
+        id=id,
+        outsider=outsider,
+        delay_s=delay_s,
+        expires_s=expires_s,
+    )
+    check_seat(core.company, handle)
+    due_at = core.clock.now() + timedelta(seconds=delay_s)
+    if id is None and (delay_s or expires_s):
+        id = new_id()
+    own: dict[str, object] = {} if id is None else {TASK_ID: id}
+    if delay_s:
+        own[DUE_AT] = due_at
+    if expires_s:
+        own[EXPIRES_AT] = due_at + timedelta(seconds=expires_s)
     key = CHAT + conversation.removeprefix(CHAT)
     place = {PARTITION_KEY: key, CONVERSATION_IDENTITY: key} if conversation else {}
     return Event.new(
         types.TASK_ASSIGNED,
         id="" if id is None else named_id(handle, id),
-        at=core.clock.now(),
+        at=due_at,
         trace=Trace.joined(traceparent) if traceparent else Trace.below_current(),
         source=sender,
-        payload={"recipient_handle": handle, **place},
+        payload={"recipient_handle": handle, **place, **own},
         body=TaskAssigned(
             handle=handle,
             text=text,
@@ -66,6 +85,16 @@ def new_task(
             outsider=outsider or UNSET,
         ),
     )
+
+
+def check_seat(company: Company, handle: str) -> None:
+    """Raise NodeRefused unless this is an agent seat."""
+    check_handle(handle)
+    seat = company.seat(handle)
+    if seat is None or not seat.is_agent:
+        known = ", ".join(s.handle for s in company.agents()[:20])
+        what = "a human seat, which runs no turns" if seat else "not a seat of this company"
+        raise NodeRefused(f"{handle!r} is {what}; agent seats: {known}")
 
 
 async def store_task(core: NodeCore, handle: str, task: Event, within_s: float) -> Published:
@@ -82,11 +111,25 @@ async def _publish_once(core: NodeCore, handle: str, task: Event, within_s: floa
     rows = TaskRows(core.broker.store)
     if row := await _until_answered(lambda: rows.get(task.id)):
         return Published(task.stamped(core.node_id), Receipt(row.position, duplicate=True))
+    if DUE_AT in task.payload:
+        return await _delay(core, rows, handle, task)
     sent = await _publish(core, handle, task, within_s)
+    await _until_answered(lambda: core.timers.add_expiry(handle, task))
     # The row comes second: without a task it would turn every repeat away, while a second copy of
     # a task is skipped.
-    await _until_answered(lambda: rows.add(task.id, TaskRow(handle, sent.receipt.position)))
+    row = TaskRow(handle, sent.receipt.position, id=task_id_of(task))
+    await _until_answered(lambda: rows.add(task.id, row))
     return sent
+
+
+async def _delay(core: NodeCore, rows: TaskRows, handle: str, task: Event) -> Published:
+    check_storage(core.trouble())
+    # The node that publishes it records it, so the stored event names no node.
+    timer, is_new = await _until_answered(lambda: core.timers.add_task(handle, task))
+    row = TaskRow(handle, id=timer.id, due_at=timer.at)
+    delay_s = max(0.0, (timer.at - core.clock.now()).total_seconds())
+    await _until_answered(lambda: rows.add(task.id, row, delay_s))
+    return Published(task.stamped(core.node_id), Receipt(0, duplicate=not is_new))
 
 
 async def _publish(core: NodeCore, handle: str, task: Event, within_s: float) -> Published:

@@ -6,7 +6,9 @@ in the completion ledger (docs/internals/adr/0037).
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
+from datetime import datetime
 from typing import Final
 
 import msgspec
@@ -22,12 +24,18 @@ TRIES: Final = 5
 
 
 class TaskRow(Struct, frozen=True, omit_defaults=True):
-    """`dead_letter` is the summary of its dead letter, until a person has `replayed` that."""
+    """`dead_letter` is the summary of its dead letter, until a person has `replayed` that.
+
+    `id` is the sender's own. `due_at` is set while the task is delayed. A task is never both
+    `cancelled` and a dead letter."""
 
     handle: str
     position: int = 0
     dead_letter: str = ""
     replayed: bool = False
+    id: str = ""
+    due_at: datetime | None = None
+    cancelled: bool = False
 
 
 class TaskRows:
@@ -39,10 +47,28 @@ class TaskRows:
     async def get(self, event_id: str) -> TaskRow | None:
         return _decoded(await self._store.get(TASKS, event_id))
 
-    async def add(self, event_id: str, row: TaskRow) -> None:
-        """An existing row stays."""
+    async def add(self, event_id: str, row: TaskRow, delay_s: float = 0.0) -> None:
+        """An existing row stays. The row's seven days begin after `delay_s`."""
+        bucket = structs.replace(TASKS, age_s=delay_s + (TASKS.age_s or 0)) if delay_s else TASKS
         with suppress(Conflict):
-            await self._store.create(TASKS, event_id, msgspec.json.encode(row))
+            await self._store.create(bucket, event_id, msgspec.json.encode(row))
+
+    async def mark_released(self, handle: str, event_id: str, position: int, id: str) -> None:
+        """A delayed task is in the inbox."""
+        await self._update(
+            handle,
+            event_id,
+            lambda row: structs.replace(row, position=position, id=id, due_at=None),
+        )
+
+    async def mark_cancelled(self, handle: str, event_id: str) -> bool:
+        """Return False for a dead letter, which stays as it is."""
+
+        def cancel(row: TaskRow) -> TaskRow | None:
+            is_settled = row.dead_letter or row.cancelled
+            return None if is_settled else structs.replace(row, cancelled=True, due_at=None)
+
+        return (await self._update(handle, event_id, cancel)).cancelled
 
     async def mark_dead(self, handle: str, message: Event, summary: str) -> None:
         await self._change(handle, message, dead_letter=summary, replayed=False)
@@ -58,11 +84,24 @@ class TaskRows:
         return tuple(dict.fromkeys((*triggers, *callers)))
 
     async def _change(self, handle: str, message: Event, **fields: object) -> None:
-        def change(entry: Entry | None) -> tuple[TaskRow, bool]:
-            return structs.replace(_decoded(entry) or TaskRow(handle), **fields), True
+        def change(row: TaskRow) -> TaskRow | None:
+            return None if row.cancelled else structs.replace(row, **fields)
 
         for id in filter(is_named, await self.waiting_on(handle, message)):
-            await update_row(self._store, TASKS, id, change, tries=TRIES, what=f"the task {id}")
+            await self._update(handle, id, change)
+
+    async def _update(
+        self, handle: str, event_id: str, change: Callable[[TaskRow], TaskRow | None]
+    ) -> TaskRow:
+        """`change` returns None to leave the row as it is."""
+
+        def apply(entry: Entry | None) -> tuple[TaskRow, bool]:
+            before = _decoded(entry) or TaskRow(handle)
+            after = change(before)
+            return after or before, after is not None
+
+        what = f"the task {event_id}"
+        return (await update_row(self._store, TASKS, event_id, apply, tries=TRIES, what=what)).value
 
 
 def _decoded(entry: Entry | None) -> TaskRow | None:

@@ -15,6 +15,7 @@ from crewlet.broker.queue.decode import conversation_identity, event_of, partiti
 from crewlet.company import Seat
 from crewlet.events import Trace, types
 from crewlet.events.bodies import Basis, WorkItem
+from crewlet.events.bodies.tasks import task_id_of
 from crewlet.events.ids import new_id
 from crewlet.sources.native import POSITION, TRACKER, is_native
 from crewlet.turns.coalesce import Trigger
@@ -111,12 +112,15 @@ def build_turn(
     deadline: datetime | None,
     turn_id: str = "",
     timeout_s: float = 0.0,
+    resumed_ids: Sequence[str] = (),
 ) -> Turn:
     """Build one turn from the ordered messages of a conversation and their trigger."""
     first = event_of(messages[0])
     stated = [message.headroom for message in messages if message.headroom is not None]
     charge = charge_of(trigger.constituents)
     pairs = zip(messages, trigger.constituents, strict=True)
+    events = tuple(turn_event(one, message) for message, one in pairs)
+    own_ids = (event.task_id for event in events if event.task_id)
     return Turn(
         turn_id=turn_id or new_turn_id(),
         seat=SeatView(handle=seat.handle, name=seat.name, unit=seat.unit, goal=seat.goal),
@@ -125,7 +129,7 @@ def build_turn(
             partition_key=partition_key(first),
             conversation_identity=conversation_identity(first),
         ),
-        events=tuple(turn_event(one, message) for message, one in pairs),
+        events=events,
         work_item=charge.work_item,
         work_item_basis=charge.basis,
         digest=trigger.digest,
@@ -139,6 +143,7 @@ def build_turn(
         traceparent=trace.traceparent,
         deadline=deadline,
         timeout_s=timeout_s,
+        task_ids=tuple(dict.fromkeys((*resumed_ids, *own_ids))),
     )
 
 
@@ -176,6 +181,7 @@ def turn_event(one: Constituent, message: ReceivedMessage | None = None) -> Turn
         headroom=None if message is None else message.headroom,
         trigger_position=None if message is None else _position(message, one),
         description=one.description,
+        task_id="" if message is None else task_id_of(event_of(message)),
     )
 
 

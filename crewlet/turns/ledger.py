@@ -46,6 +46,10 @@ class Result(Struct, frozen=True, omit_defaults=True):
     verdict: str = ""
 
 
+TAKEN: Final = Result("ack", reason="taken as the answer to a question")
+"""The result of a task that needs no turn, such as a person's yes."""
+
+
 class Worked(Struct, frozen=True, omit_defaults=True):
     """Which turn handled a trigger, and when. `event_id` may be a `message_key` or `resumed_key`.
 
@@ -111,11 +115,9 @@ class Ledger:
     async def with_result(self, seat: str, event_id: str) -> Worked | None:
         """The row with a named task's result, else its own row. Raises StoreUnavailable."""
         row = await self._row(seat, event_id)
-        if row is None or row.result is not None:
-            return row
-        if not row.result_in:
+        if row is None or not (row.result or row.result_in):
             row = await self._row(seat, resumed_key(event_id)) or row
-        return await self._row(seat, row.result_in) if row.result_in else row
+        return await self._row(seat, row.result_in) if row and row.result_in else row
 
     async def _row(self, seat: str, event_id: str) -> Worked | None:
         entry = await self._store.get(LEDGER, ledger_key(seat, event_id))

@@ -8,10 +8,11 @@ from typing import Protocol, TypeAlias
 
 from msgspec import Struct
 
-from actors.delivery import Outcome, PartialOutcome, Partition
+from actors.delivery import Defer, Outcome, PartialOutcome, Partition, ReceivedMessage
 from crewlet.company import Seat
 from crewlet.turns.coalesce import Trigger
 from crewlet.turns.contract.handler import Handler
+from crewlet.turns.running import RunningTurn, TurnRegistry
 
 
 class SeatHandler(Struct, frozen=True):
@@ -35,12 +36,20 @@ class HoldControl(Protocol):
         """Lift the hold. False if the seat is not on this node."""
 
 
+class StopRequest(Struct, frozen=True):
+    """Who has cancelled a turn's tasks, and the reason in their result."""
+
+    by: str
+    reason: str
+
+
 class PendingTurn:
     """The messages of a partition that still need a turn, and those that are already done.
 
     `trigger` is set once the remaining messages have been merged. `adopted_turn` is the id of
     their earlier turn, if its program still has a run. Closing `slot` frees the turn's slot of the
-    node.
+    node. `running` is set once the turn has started, and `cancel` once its tasks are cancelled.
+    `resumed_ids` are the own ids of the tasks that it continues.
     """
 
     def __init__(self, partition: Partition, at: SeatHandler) -> None:
@@ -53,6 +62,9 @@ class PendingTurn:
         self.trigger: Trigger | None = None
         self.adopted_turn = ""
         self.slot = AsyncExitStack()
+        self.running: RunningTurn | None = None
+        self.cancel: StopRequest | None = None
+        self.resumed_ids: tuple[str, ...] = ()
         self._done: list[str] = []
         self._postponed: list[str] = []
 
@@ -61,10 +73,19 @@ class PendingTurn:
         """Whether the model loop or an agent program answers, and not a user's code."""
         return self.runs_model or bool(getattr(self.handler, "program", ""))
 
+    def stop(self, cancel: StopRequest, turns: TurnRegistry) -> None:
+        """Stop the turn as an operator does, also if it is about to start."""
+        self.cancel = self.cancel or cancel
+        if self.running is not None and turns.is_running(self.running.turn_id):
+            turns.stop_turn(self.running, cancel.by, cancel.reason)
+
     def finish(self, ids: Collection[str]) -> None:
         """Mark these messages as done: they are acked whatever happens to the rest."""
         self._done += [message.id for message in self.messages if message.id in ids]
         self.messages = tuple(message for message in self.messages if message.id not in ids)
+
+    def is_done(self, id: str) -> bool:
+        return id in self._done
 
     def postpone(self, ids: Collection[str]) -> None:
         """Leave these messages to a later turn. They use no delivery."""
@@ -76,6 +97,16 @@ class PendingTurn:
         if self._postponed or (self._done and self.messages):
             return PartialOutcome(tuple(self._done), rest, tuple(self._postponed))
         return rest
+
+
+class TaskGate(Protocol):
+    """Keeps cancelled and expired tasks from their turns. `crewlet.node.tasks.owner` has it."""
+
+    async def drop_ended(self, work: PendingTurn) -> Defer | None: ...
+
+    async def end_answers(self, work: PendingTurn, taken: Collection[ReceivedMessage]) -> None: ...
+
+    async def serve(self, work: PendingTurn, run: Callable[[], Awaitable[Outcome]]) -> Outcome: ...
 
 
 Step: TypeAlias = Callable[[PendingTurn], Awaitable[Outcome | None]]

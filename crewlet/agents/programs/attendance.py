@@ -80,7 +80,13 @@ class Attendance:
         self._requests_at_hook: int | None = None
         rows = session.log if run.shows_steps else None
         stderr = Lines(self._log_stderr)
-        self.output = Follower(run.folder.path, start.id, preset, rows, stderr, run.progressed)
+        self.output = Follower(
+            run.folder.path, start.id, preset, rows, stderr, run.progressed, self._use_tool
+        )
+
+    def _use_tool(self, call: str, tool: str) -> None:
+        if (context := node_context(self._turn)) is not None:
+            context.use_tool(call, tool)
 
     @property
     def has_called(self) -> bool:

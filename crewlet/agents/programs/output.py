@@ -52,7 +52,8 @@ def stored(row: Output) -> Output:
 class Follower:
     """Follows the start `start_id` of a program. Methods raise the errors of the log.
 
-    Without `log`, no row is written. `on_output` is called when there is new output.
+    Without `log`, no row is written. `on_output` is called when there is new output, and
+    `on_tool` with the id of a call and its tool, or with '' once it has its result.
     """
 
     def __init__(
@@ -63,7 +64,9 @@ class Follower:
         log: ConversationLog | None,
         stderr: Lines,
         on_output: Callable[[], None],
+        on_tool: Callable[[str, str], None] = lambda call, tool: None,
     ) -> None:
+        self._on_tool = on_tool
         self.stderr = stderr
         self._stdout = _Growing(folder / runner.STDOUT)
         self._stderr = _Growing(folder / runner.STDERR)
@@ -128,10 +131,14 @@ class Follower:
         was_open = row.call in self._open
         if row.kind == "result":
             self._open.pop(row.call, None)
+            self._on_tool(row.call, "")
             return was_open
         self._open[row.call] = None
+        self._on_tool(row.call, stored(row).tool)
         if len(self._open) > _OPEN_CALLS:
-            del self._open[next(iter(self._open))]
+            oldest = next(iter(self._open))
+            del self._open[oldest]
+            self._on_tool(oldest, "")
         return not was_open
 
     def _numbered(self, row: Output) -> Output:

@@ -158,6 +158,7 @@ class TurnEvent(Struct, frozen=True, kw_only=True):
     `headroom` is the number of deliveries left: 0 on the last one, None if unknown.
     `trigger_position` is the log position of a change in the tracker or the pages, else None.
     `description` is the text of the issue or pull request that it is about, if its source sent it.
+    `task_id` is the id that a task's sender gave it, else empty.
     """
 
     id: str
@@ -176,6 +177,7 @@ class TurnEvent(Struct, frozen=True, kw_only=True):
     headroom: int | None = None
     trigger_position: str | None = None
     description: str = ""
+    task_id: str = ""
 
 
 class ItemCost(Struct, frozen=True, kw_only=True):
@@ -233,6 +235,9 @@ class AttemptContext(ABC):
     def take_notes(self, phase: str, round: int) -> Sequence[Note]:
         """See `Turn.notes`. Thread-safe."""
 
+    def set_progress(self, text: str) -> None:  # noqa: B027 - only a node has readers
+        """See `Turn.progress`. Thread-safe."""
+
     @abstractmethod
     def phase_recorder(self, turn: Turn) -> PhaseRecorder | None:
         """None if the node has no agent services."""
@@ -257,6 +262,7 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
       seconds, or 0.
     - `mission`, `vision` and `policies` are the company's. `units` lists the seat's units,
       outermost first.
+    - `task_ids` are the ids that senders gave the turn's tasks, also those that it resumes.
     """
 
     turn_id: str
@@ -282,6 +288,7 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
     policies: tuple[str, ...] = ()
     units: tuple[UnitView, ...] = ()
     work_item_cost: ItemCost | None = None
+    task_ids: tuple[str, ...] = ()
 
     @property
     def text(self) -> str:
@@ -319,6 +326,15 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
             await asyncio.get_running_loop().create_future()
         else:
             await self.desk.stopping()
+
+    def progress(self, text: str) -> None:
+        """Tell those who read the status of the turn's tasks what it does now.
+
+        It does not block, and any thread may call it. The first 1,000 characters are kept, until
+        the attempt ends. Outside a node it does nothing.
+        """
+        if isinstance(context := self.desk, AttemptContext):
+            context.set_progress(str(text))
 
     def notes(self, phase: str = "", round: int = 0) -> Sequence[Note]:
         """Return the notes that people sent since the last call. Any thread may call it.

@@ -1,0 +1,116 @@
+"""Ends a task outside a turn: records its result, closes what it waits for, and tells its callers.
+
+Each step may be repeated, also by the seat's next owner. The first result in the ledger stands.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from actors.delivery import Fence, Nak
+from crewlet.events import Event, Trace
+from crewlet.events.bodies import TaskEnded
+from crewlet.events.ids import derived_id
+from crewlet.node.tasks.host import TaskHost
+from crewlet.node.timer_rows import key_of
+from crewlet.turns.inquiry import Inquiry, TurnEnd, after_turn
+from crewlet.turns.inquiry_store import InquiryStore
+from crewlet.turns.ledger import Result, resumed_key
+from crewlet.turns.runs.active import NoRun
+from crewlet.turns.runs.publication import MERGE
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import IllegalInput, Run, Used
+
+WITHDRAWN: Final = "withdrawn"
+
+
+def messages_of(task: str, inquiries: Sequence[Inquiry]) -> set[str]:
+    """The task, and the colleagues' replies that continue it."""
+    return {task}.union(*(one.replies for one in inquiries))
+
+
+def open_runs(host: TaskHost, handle: str, messages: Collection[str]) -> list[Run]:
+    """The runs that keep the turn of one of these messages waiting. A merge has no such turn."""
+    return [
+        run
+        for run in host.runs.of(handle)
+        if not run.over
+        and any(id in messages for id in run.origin.triggers)
+        and (run.request is None or (run.request.tool != MERGE and run.request.kind != "loop"))
+    ]
+
+
+class TaskEnder:
+    """Methods raise Fenced, and StoreUnavailable or a BrokerError if the result is unknown."""
+
+    def __init__(self, host: TaskHost) -> None:
+        self._host = host
+        self._timers = host.timers
+        self._inquiries = InquiryStore(host.store)
+
+    async def record(
+        self, handle: str, task: str, id: str, result: Result, fence: Fence | None
+    ) -> None:
+        """Give the task this result, unless it has one. `task` is its event's id."""
+        worked = await self._host.ledger.with_result(handle, task)
+        if worked is None:
+            await self._write(handle, task, result, fence)
+            await self._announce(handle, task, id, result)
+        elif worked.result is None:
+            await self.record_beside(handle, task, id, result, fence)
+
+    async def record_beside(
+        self, handle: str, task: str, id: str, result: Result, fence: Fence | None
+    ) -> None:
+        """Like `record`, for a task whose own row belongs to its suspended turn, or to a run."""
+        await self._write(handle, resumed_key(task), result, fence)
+        await self._announce(handle, task, id, result)
+
+    async def _write(self, handle: str, key: str, result: Result, fence: Fence | None) -> None:
+        host = self._host
+        now = host.clock.now()
+        await host.ledger.record(
+            handle, [key], turn_id="", node=host.node_id, at=now, fence=fence, result=result
+        )
+
+    async def _announce(self, handle: str, task: str, id: str, result: Result) -> None:
+        body = TaskEnded(
+            agent_role=handle,
+            task_id=id,
+            triggers=(task,),
+            outcome=result.outcome,
+            reason=result.reason,
+        )
+        at = self._host.clock.now()
+        event_id = derived_id(task, body.TYPE)
+        await self._host.queue.record(
+            Event.new(body.TYPE, id=event_id, at=at, trace=Trace.root(), body=body)
+        )
+
+    async def close(self, handle: str, task: str, result: Result, by: str) -> None:
+        """End the task's questions, requests, runs and timers."""
+        inquiries = await self._inquiries.of(handle, [task])
+        for run in open_runs(self._host, handle, messages_of(task, inquiries)):
+            await self._end_run(run, result.reason, by)
+        for one in inquiries:
+            end = TurnEnd(turn_id="", messages=tuple(one.messages), result=result)
+            await self._inquiries.change(one, partial(after_turn, end=end))
+        await self._timers.delete(key_of("due", handle, task))
+        await self._timers.delete(key_of("expiry", handle, task))
+
+    async def _end_run(self, run: Run, reason: str, by: str) -> None:
+        runs = self._host.runs
+        why = f"its task was {reason}"
+        if run.process is not None:
+            await runs.programs.after_turn(run.handle, run.origin.turn_id, Nak(why))
+        elif run.request is None:
+            await runs.failed(run.handle, run.run_id, why)
+        else:
+            verdict = Verdict(answer="no", at=self._host.clock.now(), by=by, is_withdrawal=True)
+            with suppress(NoRun, IllegalInput):
+                await runs.decide(run, verdict, f"The request was withdrawn: {why}.")
+                # No later call gets this verdict, so another task asks anew for the same call.
+                await runs.apply(run, Used(WITHDRAWN, WITHDRAWN))

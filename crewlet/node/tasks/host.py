@@ -1,0 +1,33 @@
+"""The parts of a node that the control of tasks uses."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec import Struct
+
+from actors.ports import Clock
+from crewlet.broker.coordination.store import Store
+from crewlet.broker.port import CompanyBroker
+from crewlet.broker.queue import Publisher
+from crewlet.company import Company
+from crewlet.node.timer_rows import TimerRows
+from crewlet.turns.ledger import Ledger
+from crewlet.turns.running import TurnRegistry
+from crewlet.turns.runs.runs import Runs
+
+
+class TaskHost(Struct, frozen=True, kw_only=True):
+    """`owner_of` returns the node of a seat, or None if it has none."""
+
+    node_id: str
+    company: Callable[[], Company]
+    owner_of: Callable[[str], str | None]
+    broker: CompanyBroker
+    store: Store
+    queue: Publisher
+    clock: Clock
+    timers: TimerRows
+    ledger: Ledger
+    runs: Runs
+    turns: TurnRegistry

@@ -1,0 +1,311 @@
+"""The seat's owner decides what a cancel or an expiry does to a task.
+
+A turn first enters `_serving` and then looks for cancels. A cancel is first stored and then looks
+for a turn. So one of them always sees the other, without a lock.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
+from datetime import datetime
+from typing import Final
+
+import structlog
+
+from actors.consumer.leased_mailbox import is_leased
+from actors.delivery import Ack, Defer, FreeDefer, Outcome, ReceivedMessage
+from actors.fleet.lease import Fenced, SeatLease
+from actors.ports import BrokerError
+from crewlet import topics
+from crewlet.broker.queue.decode import event_of
+from crewlet.errors import CrewletError, StoreUnavailable
+from crewlet.events import types
+from crewlet.events.bodies.tasks import expiry_of, task_id_of
+from crewlet.events.ids import is_derived, is_named
+from crewlet.node.task_rows import TaskRows
+from crewlet.node.tasks.cancels import KEPT, Cancel, SeatCancels
+from crewlet.node.tasks.ending import TaskEnder, messages_of, open_runs
+from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.state import Activity, has_expired, tasks_among
+from crewlet.node.timer_rows import key_of
+from crewlet.turns.attempt import STOPPED
+from crewlet.turns.inquiry import Inquiry
+from crewlet.turns.inquiry_store import InquiryStore
+from crewlet.turns.ledger import TAKEN, Result
+from crewlet.turns.pending import PendingTurn, StopRequest
+from crewlet.turns.runs.events import ENDS, triggers_of
+from crewlet.turns.runs.state_machine import Run, waits_for
+
+AGAIN_S: Final = 1.0
+SWEEP_S: Final = 600.0
+
+EXPIRED: Final = Result(STOPPED, reason="expired before it began")
+
+HOST: Final = "the host"
+"""Who has stopped a turn, if the caller of `cancel` has no name."""
+
+_CONTINUING: Final = frozenset({types.A2A_MESSAGE, *ENDS})
+
+UNKNOWN: Final = (CrewletError, BrokerError, TimeoutError)
+
+log = structlog.get_logger(__name__)
+
+
+class TaskOwner:
+    """A `task` is the id of its event. Methods for one task raise UNKNOWN, and may be repeated."""
+
+    def __init__(self, host: TaskHost) -> None:
+        self._host = host
+        self._timers = host.timers
+        self._ender = TaskEnder(host)
+        self._rows = TaskRows(host.store)
+        self._inquiries = InquiryStore(host.store)
+        self._seats: dict[str, SeatCancels] = {}
+        self._serving: dict[PendingTurn, None] = {}
+
+    def seat(self, handle: str) -> SeatCancels | None:
+        """None unless this node has the seat. That includes a hand-off that waits for a turn."""
+        seat = self._seats.get(handle)
+        is_owner = seat is not None and seat.lease.may_settle(self._host.clock.monotonic())
+        return seat if is_owner else None
+
+    def _seat_under(self, handle: str, lease: SeatLease) -> SeatCancels:
+        seat = self._seats.get(handle)
+        if seat is None or seat.lease.fence != lease.fence:
+            seat = SeatCancels(self._host.store, handle, lease)
+            if lease.may_settle(self._host.clock.monotonic()):
+                self._seats[handle] = seat
+        return seat
+
+    # -- asked by any node --------------------------------------------------------------
+
+    async def look(self, seat: SeatCancels, task: str) -> Activity:
+        inquiries = [one for one in await self._inquiries.of(seat.handle, [task]) if not one.result]
+        messages = messages_of(task, inquiries)
+        turns = self._turns_of(seat.handle, messages)
+        runs = open_runs(self._host, seat.handle, messages)
+        served = [id for work in turns for id in _triggers(work)]
+        served += [id for run in runs for id in run.origin.triggers]
+        served += [id for one in inquiries for id in one.callers]
+        return Activity(
+            is_running=bool(served),
+            is_shared=bool(tasks_among(served) - {task} - seat.rows.keys()),
+            progress=_progress(turns, runs, inquiries),
+        )
+
+    async def cancel(self, seat: SeatCancels, task: str, cancel: Cancel) -> None:
+        await seat.remove_if_outdated(task, cancel.at)
+        await seat.add(task, cancel)
+        await self._carry_out(seat, task)
+
+    async def expire(self, seat: SeatCancels, task: str, id: str, at: datetime) -> bool:
+        """End the task if it has not begun by `at`. False if that cannot be told yet."""
+        is_open = self._host.clock.now() < at or bool(self._turns_of(seat.handle, {task}))
+        if await self._host.ledger.has(seat.handle, _begun_key(task)):
+            return True
+        if is_open:
+            return False
+        row = await self._rows.get(task)
+        if row is None or not row.dead_letter:
+            await self._ender.record(seat.handle, task, id, EXPIRED, seat.lease.fence)
+        return True
+
+    def _turns_of(self, handle: str, messages: Collection[str]) -> list[PendingTurn]:
+        own = (work for work in self._serving if work.seat.handle == handle)
+        return [work for work in own if any(id in messages for id in _triggers(work))]
+
+    async def _carry_out(self, seat: SeatCancels, task: str) -> None:
+        """Stop the task's turn, or end the task if it has none."""
+        if task not in seat.unfinished:
+            return
+        cancel = seat.rows[task]
+        if cancel.is_outdated(self._host.clock.now()):  # new rows would keep its id taken
+            seat.unfinished.discard(task)
+            return
+        if not await self._rows.mark_cancelled(seat.handle, task):
+            await seat.remove(task)  # it has just become a dead letter
+            return
+        inquiries = await self._inquiries.of(seat.handle, [task])
+        turns = self._turns_of(seat.handle, messages_of(task, inquiries))
+        for work in turns:
+            if tasks_among(_triggers(work)) <= seat.rows.keys():
+                work.stop(StopRequest(cancel.by or HOST, cancel.result.reason), self._host.turns)
+        if not turns:
+            await self._ender.record(seat.handle, task, cancel.id, cancel.result, seat.lease.fence)
+            await self._ender.close(seat.handle, task, cancel.result, cancel.by or HOST)
+            seat.unfinished.discard(task)
+
+    # -- beside the seat's turns --------------------------------------------------------
+
+    async def attend(self, handle: str, lease: SeatLease) -> None:
+        """Finish the cancels that a crash or an outage has left, also while the seat is held."""
+        seat = self._seat_under(handle, lease)
+        sweep_at = 0.0
+        while True:
+            seat.changed.clear()
+            try:
+                await seat.load()
+                for task in sorted(seat.unfinished):
+                    await self._carry_out(seat, task)
+                if seat.rows and self._host.clock.monotonic() >= sweep_at:
+                    await self._sweep(seat)
+                    sweep_at = self._host.clock.monotonic() + SWEEP_S
+            except UNKNOWN as error:
+                log.info("cancels_postponed", seat=handle, error=str(error))
+            if seat.is_current and not seat.unfinished:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(SWEEP_S if seat.rows else None):
+                        await seat.changed.wait()
+            await asyncio.sleep(AGAIN_S)
+
+    async def _sweep(self, seat: SeatCancels) -> None:
+        """Delete the cancels that are older than any message which they could concern."""
+        now = self._host.clock.now()
+        old = [task for task, one in seat.rows.items() if one.at + KEPT < now]
+        if not old:
+            return
+        oldest = await self._host.broker.peek(topics.inbox_of(seat.handle), 1)
+        since = min([now, *(message.at for message in oldest)])
+        for task in old:
+            cancel = seat.rows.get(task)
+            if cancel is None or task in seat.unfinished or cancel.at + KEPT >= since:
+                continue
+            has_asked = bool(await self._inquiries.of(seat.handle, [task]))
+            if not has_asked or cancel.is_outdated(since):
+                await seat.remove(task)
+
+    # -- in the pipeline ----------------------------------------------------------------
+
+    async def drop_ended(self, work: PendingTurn) -> Defer | None:
+        """Take out the messages of cancelled and expired tasks. Usually does no I/O."""
+        return await self._checked(work, self._drop)
+
+    async def serve(self, work: PendingTurn, run: Callable[[], Awaitable[Outcome]]) -> Outcome:
+        """Look again, and call `run` for the messages that are left."""
+        if (seat := self._seat_of(work)) is None:
+            return await run()
+        self._serving[work] = None
+        try:
+            outcome = await self._checked(work, self._begin)
+            outcome = outcome or (await run() if work.messages else Ack())
+        finally:
+            del self._serving[work]
+        if not seat.unfinished:
+            return outcome
+        deferral = await self._checked(work, self._drop)  # a cancel has come during the turn
+        return outcome if work.messages or isinstance(outcome, Ack) else deferral or Ack()
+
+    async def end_answers(self, work: PendingTurn, taken: Collection[ReceivedMessage]) -> None:
+        """A task that has answered a question gets no turn, so it is done."""
+        handle = work.seat.handle
+        for message in (one for one in taken if is_named(one.id)):
+            with suppress(*UNKNOWN):
+                id = task_id_of(event_of(message))
+                await self._ender.record_beside(handle, message.id, id, TAKEN, work.partition.fence)
+
+    def _seat_of(self, work: PendingTurn) -> SeatCancels | None:
+        """None if no message can be of a task with an id."""
+        lease = work.partition.right
+        if not isinstance(lease, SeatLease) or not any(map(_may_be_of_task, work.messages)):
+            return None
+        return self._seat_under(work.seat.handle, lease)
+
+    async def _checked(
+        self, work: PendingTurn, step: Callable[[SeatCancels, PendingTurn], Awaitable[None]]
+    ) -> Defer | None:
+        if (seat := self._seat_of(work)) is None:
+            return None
+        first = work.messages[0]
+        try:
+            await seat.load()
+            await step(seat, work)
+        except Fenced:
+            raise
+        except UNKNOWN as error:
+            defer = FreeDefer if is_leased(first.delivery) else Defer
+            return defer(f"could not tell whether the task may still run: {error}", AGAIN_S)
+        return None
+
+    async def _drop(self, seat: SeatCancels, work: PendingTurn) -> None:
+        for message in work.messages:
+            await seat.remove_if_outdated(message.id, event_of(message).timestamp)
+            tasks = await self._tasks_of(seat.handle, message) if seat.rows else set()
+            if tasks and tasks <= seat.rows.keys():
+                work.finish([message.id])
+                for task in sorted(tasks):
+                    await self._carry_out(seat, task)
+            elif await self._is_expired(seat.handle, message):
+                id = task_id_of(event_of(message))
+                await self._ender.record(seat.handle, message.id, id, EXPIRED, seat.lease.fence)
+                work.finish([message.id])
+
+    async def _begin(self, seat: SeatCancels, work: PendingTurn) -> None:
+        """Record the start of each task that can expire, so that its later attempts still run."""
+        await self._drop(seat, work)
+        work.resumed_ids = await self._resumed_ids(work)
+        host = self._host
+        expiring = [one.id for one in work.messages if expiry_of(event_of(one)) is not None]
+        if expiring:
+            await host.ledger.record(
+                seat.handle,
+                [_begun_key(task) for task in expiring],
+                turn_id="",
+                node=host.node_id,
+                at=host.clock.now(),
+                fence=seat.lease.fence,
+            )
+        for task in expiring:
+            await self._timers.delete(key_of("expiry", seat.handle, task))
+
+    async def _resumed_ids(self, work: PendingTurn) -> tuple[str, ...]:
+        """The own ids of the tasks that the turn continues, as far as the store tells."""
+        ids: list[str] = []
+        with suppress(StoreUnavailable):
+            for message in (one for one in work.messages if not is_named(one.id)):
+                for task in sorted(
+                    filter(is_named, await self._tasks_of(work.seat.handle, message))
+                ):
+                    if (row := await self._rows.get(task)) and row.id:
+                        ids.append(row.id)
+        return tuple(ids)
+
+    async def _is_expired(self, handle: str, message: ReceivedMessage) -> bool:
+        at = expiry_of(event_of(message))
+        now = self._host.clock.now()
+        if not has_expired(at, now, has_begun=False):
+            return False
+        return not await self._host.ledger.has(handle, _begun_key(message.id))
+
+    async def _tasks_of(self, handle: str, message: ReceivedMessage) -> set[str]:
+        """The tasks that the message is, or continues."""
+        if not _may_be_of_task(message):
+            return set()
+        triggers = triggers_of([event_of(message)])
+        replies = [id for id in triggers if is_derived(id) and not is_named(id)]
+        inquiries = await self._inquiries.of(handle, replies)
+        return tasks_among([*triggers, *(id for one in inquiries for id in one.callers)])
+
+
+def _begun_key(task: str) -> str:
+    return f"begun:{task}"
+
+
+def _may_be_of_task(message: ReceivedMessage) -> bool:
+    return is_named(message.id) or event_of(message).type in _CONTINUING
+
+
+def _triggers(work: PendingTurn) -> tuple[str, ...]:
+    return triggers_of([event_of(message) for message in work.messages])
+
+
+def _progress(turns: list[PendingTurn], runs: list[Run], inquiries: list[Inquiry]) -> str:
+    if turns:
+        running = turns[0].running
+        return "" if running is None else running.latest_progress
+    if runs:
+        is_asking = runs[0].question is not None and not runs[0].holds
+        return f"waits for {waits_for(runs[0]) if is_asking else f'the run {runs[0].run_id}'}"
+    colleagues = [handle for one in inquiries for handle in one.awaits]
+    return f"waits for {', '.join(colleagues)}" if colleagues else ""

@@ -1,0 +1,192 @@
+"""`Tasks` answers `status` and `cancel` on any node, with the help of the seat's owner."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from datetime import datetime
+from typing import Final, Literal
+
+import msgspec
+from msgspec import Struct, structs
+
+from actors.fleet.lease import SeatLease
+from actors.ports import BrokerError
+from crewlet import topics
+from crewlet.broker.port import Subscription
+from crewlet.errors import NodeRefused
+from crewlet.events.ids import named_id
+from crewlet.node.send import check_seat
+from crewlet.node.task_rows import TaskRow, TaskRows
+from crewlet.node.tasks.cancels import Cancel, SeatCancels
+from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.owner import UNKNOWN, TaskOwner
+from crewlet.node.tasks.state import Activity, Facts, status_of, why_not_cancelled
+from crewlet.node.tasks.timers import Timers
+from crewlet.node.timer_rows import Timer, key_of
+from crewlet.task_arguments import check_id
+from crewlet.task_status import DelayedTask, TaskStatus
+
+LOOK_S: Final = 1.0
+"""How long `status` waits for the owner. Without it, a running task reads `waiting`."""
+
+ASK_S: Final = 6.0
+AGAIN_S: Final = 0.25
+
+
+class NoOwner(NodeRefused):
+    """The seat's owner did not confirm a cancel in time. A repeat is safe."""
+
+    code = "no_owner"
+
+
+class Question(Struct, frozen=True):
+    """For the seat's owner. `by` is who cancels, and `at` when the task expires."""
+
+    verb: Literal["look", "cancel", "expire"]
+    handle: str
+    id: str
+    by: str = ""
+    at: datetime | None = None
+
+
+class Answer(Struct, frozen=True):
+    """Without `is_done`, ask again. `may_have_acted`: the owner failed part of the way, or was
+    silent. `note` is why a cancel changed nothing."""
+
+    is_done: bool = False
+    may_have_acted: bool = False
+    activity: Activity = Activity()
+    note: str = ""
+
+
+class Tasks:
+    """Joins the parts of this package.
+
+    `owner` goes into the turns' services, `owner.attend` runs beside each seat, and `run_timers`
+    under the scheduler's lease."""
+
+    def __init__(self, host: TaskHost) -> None:
+        self._host = host
+        self._rows = TaskRows(host.store)
+        self.owner = TaskOwner(host)
+        self._served: Subscription | None = None
+
+    async def start(self) -> None:
+        """Start answering other nodes."""
+        subject = topics.node_tasks(self._host.node_id)
+        self._served = await self._host.broker.serve(subject, self._answer_peer)
+
+    async def stop(self) -> None:
+        if self._served is not None:
+            await self._served.close()
+
+    async def run_timers(self, lease: SeatLease) -> None:
+        await Timers(self._host, self._expire, lease).run()
+
+    async def status(self, handle: str, id: str) -> TaskStatus:
+        """Raises NodeRefused for a wrong seat or id, and StoreUnavailable."""
+        self._check(handle, id)
+        facts = await self._facts(handle, id)
+        if (status := status_of(handle, id, facts)).has_ended or status.state == "delayed":
+            return status
+        activity = (await self._ask(Question("look", handle, id), LOOK_S)).activity
+        if not activity.is_running:  # its turn may have ended since the read
+            facts = await self._facts(handle, id)
+        return status_of(handle, id, structs.replace(facts, activity=activity))
+
+    async def cancel(self, handle: str, id: str, *, by: str = "", within_s: float) -> TaskStatus:
+        """Raises as `status`, and NoOwner."""
+        self._check(handle, id)
+        now = self._host.clock.monotonic
+        deadline = now() + within_s
+        status = await self.status(handle, id)
+        if status.has_ended:
+            return structs.replace(status, note=why_not_cancelled(status, Activity()))
+        may_have_acted = False
+        while (left_s := deadline - now()) > 0:
+            answer = await self._ask(Question("cancel", handle, id, by), min(ASK_S, left_s))
+            if answer.is_done:
+                return structs.replace(await self.status(handle, id), note=answer.note)
+            may_have_acted |= answer.may_have_acted
+            await asyncio.sleep(AGAIN_S)
+        if may_have_acted:
+            what = f"the node of {handle} did not confirm the cancel of {id!r}"
+            raise NoOwner(f"{what} within {within_s:g} s; it may be stored, and a repeat is safe")
+        raise NoOwner(
+            f"no node has had {handle} for {within_s:g} s, so the task {id!r} is not cancelled; "
+            f"`crewlet why {handle}` says why"
+        )
+
+    async def delayed(self, handle: str = "") -> list[DelayedTask]:
+        if handle != "":
+            check_seat(self._host.company(), handle)
+        return await self._host.timers.delayed(handle)
+
+    def _check(self, handle: str, id: str) -> None:
+        check_seat(self._host.company(), handle)
+        check_id(id)
+
+    async def _facts(self, handle: str, id: str) -> Facts:
+        task = named_id(handle, id)
+        row = await self._rows.get(task)
+        # The row is missing if the send was cut, or if no node has run for a week past its time.
+        if row is None and (timer := await self._host.timers.get(key_of("due", handle, task))):
+            row = TaskRow(handle, due_at=timer.at)
+        return Facts(task=row, worked=await self._host.ledger.with_result(handle, task))
+
+    async def _expire(self, timer: Timer) -> bool:
+        question = Question("expire", timer.handle, timer.id, at=timer.at)
+        return (await self._ask(question, ASK_S)).is_done
+
+    # -- between a node and the seat's owner --------------------------------------------
+
+    async def _ask(self, question: Question, within_s: float) -> Answer:
+        host = self._host
+        if self.owner.seat(question.handle) is not None:
+            return await self._answer(question)
+        node = host.owner_of(question.handle)
+        if node is None or node == host.node_id:
+            return Answer()
+        began = host.clock.monotonic()
+        body = msgspec.json.encode(question)
+        with suppress(BrokerError, msgspec.MsgspecError):
+            replies = await host.broker.ask(
+                topics.node_tasks(node), body, wanted=1, within_s=within_s
+            )
+            if replies:
+                return msgspec.json.decode(replies[0], type=Answer)
+            if host.clock.monotonic() - began < within_s / 2:
+                return Answer()  # no process listens there
+        return Answer(may_have_acted=True)
+
+    async def _answer_peer(self, body: bytes) -> bytes:
+        try:
+            question = msgspec.json.decode(body, type=Question)
+        except msgspec.MsgspecError:
+            return msgspec.json.encode(Answer())
+        return msgspec.json.encode(await self._answer(question))
+
+    async def _answer(self, question: Question) -> Answer:
+        if (seat := self.owner.seat(question.handle)) is None:
+            return Answer()
+        task = named_id(question.handle, question.id)
+        try:
+            if question.verb == "look":
+                return Answer(is_done=True, activity=await self.owner.look(seat, task))
+            if question.verb == "cancel":
+                return await self._cancel(seat, task, question)
+            assert question.at is not None
+            return Answer(is_done=await self.owner.expire(seat, task, question.id, question.at))
+        except UNKNOWN:
+            return Answer(may_have_acted=True)
+
+    async def _cancel(self, seat: SeatCancels, task: str, question: Question) -> Answer:
+        await seat.load()
+        activity = await self.owner.look(seat, task)
+        facts = structs.replace(await self._facts(seat.handle, question.id), activity=activity)
+        note = why_not_cancelled(status_of(seat.handle, question.id, facts), activity)
+        if not note:
+            cancel = Cancel(question.id, question.by, self._host.clock.now())
+            await self.owner.cancel(seat, task, cancel)
+        return Answer(is_done=True, note=note)

@@ -1,0 +1,165 @@
+"""Acts on each timer at its time, under the scheduler's lease.
+
+The row goes last, so the next scheduler repeats a step that was cut. A second copy of a task is
+skipped, as after a repeated send.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+from collections import deque
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from datetime import datetime
+from typing import Final
+
+import structlog
+
+from actors.fleet.lease import SeatLease
+from actors.ports import NoMailbox
+from crewlet import topics
+from crewlet.broker.coordination.store import Entry, Watch
+from crewlet.errors import StoreUnavailable
+from crewlet.node.task_rows import TaskRows
+from crewlet.node.tasks.ending import TaskEnder
+from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.owner import UNKNOWN
+from crewlet.node.timer_rows import TIMERS, Timer, decoded
+from crewlet.turns.attempt import STOPPED
+from crewlet.turns.ledger import Result
+
+LOOK_S: Final = 1.0
+"""The longest sleep while a timer is set, because the clock may jump, as after a suspend."""
+
+AGAIN_S: Final = 1.0
+PUBLISH_S: Final = 10.0
+
+AT_ONCE: Final = 16
+"""The renewal of the node's session shares their connection."""
+
+SEAT_REMOVED: Final = Result(STOPPED, reason="its seat was removed from the company")
+
+log = structlog.get_logger(__name__)
+
+
+class Timers:
+    """The timers of one kind and seat act in the order of their times, and delay no others.
+
+    `expire` asks the seat's owner, and returns False if it must be asked again."""
+
+    def __init__(
+        self,
+        host: TaskHost,
+        expire: Callable[[Timer], Awaitable[bool]],
+        lease: SeatLease,
+    ) -> None:
+        self._host = host
+        self._rows = host.timers
+        self._tasks = TaskRows(host.store)
+        self._ender = TaskEnder(host)
+        self._expire = expire
+        self._lease = lease
+        self._times: dict[str, datetime] = {}
+        self._heap: list[tuple[datetime, str]] = []
+        self._lines: dict[str, deque[str]] = {}
+        self._changed = asyncio.Event()
+        self._releases = asyncio.Semaphore(AT_ONCE)
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        watch = await self._watch()
+        try:
+            async with asyncio.TaskGroup() as group:
+                while True:
+                    self._changed.clear()
+                    sleep_s = self._start_due(group)
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(sleep_s):
+                            await self._changed.wait()
+        finally:
+            await watch.close()
+
+    async def _watch(self) -> Watch:
+        while True:
+            with suppress(StoreUnavailable):
+                return await self._host.store.watch(TIMERS, "", self._hear)
+            await asyncio.sleep(AGAIN_S)
+
+    def _hear(self, entry: Entry) -> None:
+        if (timer := decoded(entry)) is None:
+            self._times.pop(entry.key, None)
+        elif self._times.get(entry.key) != timer.at:
+            self._times[entry.key] = timer.at
+            heapq.heappush(self._heap, (timer.at, entry.key))
+            self._changed.set()
+        if len(self._heap) > 2 * len(self._times) + 100:  # most are of deleted rows
+            self._heap = sorted((at, key) for key, at in self._times.items())
+
+    def _start_due(self, group: asyncio.TaskGroup) -> float | None:
+        """Return how long to sleep; None if no timer is set."""
+        now = self._host.clock.now()
+        while self._heap and self._heap[0][0] <= now:
+            at, key = heapq.heappop(self._heap)
+            if self._times.get(key) != at:
+                continue
+            del self._times[key]
+            line, _, _ = key.rpartition(".")
+            if line not in self._lines:
+                self._lines[line] = deque()
+                group.create_task(self._work_off(line))
+            self._lines[line].append(key)
+        return min(LOOK_S, (self._heap[0][0] - now).total_seconds()) if self._heap else None
+
+    async def _work_off(self, line: str) -> None:
+        keys = self._lines[line]
+        while keys:
+            try:
+                is_done = await self._act(keys[0])
+            except UNKNOWN as error:
+                log.warning("timer_postponed", timer=keys[0], error=str(error))
+                is_done = False
+            if is_done:
+                keys.popleft()
+            else:
+                await asyncio.sleep(AGAIN_S)
+        del self._lines[line]
+
+    async def _act(self, key: str) -> bool:
+        host = self._host
+        if not self._lease.may_start(host.clock.monotonic()):
+            return False
+        async with self._releases:
+            timer = await self._rows.get(key)
+            if timer is None or timer.at > host.clock.now():
+                return timer is None or key in self._times  # a later row has its own place
+            if timer.kind == "due" and not await self._release(timer):
+                return False
+        if timer.kind == "expiry" and self._has_seat(timer) and not await self._expire(timer):
+            return False
+        await self._rows.delete(key)
+        return True
+
+    async def _release(self, timer: Timer) -> bool:
+        """False while the seat lacks its mailbox."""
+        handle = timer.handle
+        row = await self._tasks.get(timer.event_id)
+        if row is not None and row.due_at is None:
+            return True  # it is in the inbox, or cancelled
+        task = timer.event
+        position = 0
+        try:
+            sent = await self._host.queue.publish(topics.inbox(handle), task, within_s=PUBLISH_S)
+        except NoMailbox:
+            if self._has_seat(timer):
+                return False
+            await self._ender.record(handle, task.id, timer.id, SEAT_REMOVED, fence=None)
+        else:
+            position = sent.receipt.position
+            await self._rows.add_expiry(handle, task)
+        await self._tasks.mark_released(handle, task.id, position, timer.id)
+        return True
+
+    def _has_seat(self, timer: Timer) -> bool:
+        seat = self._host.company().seat(timer.handle)
+        return seat is not None and seat.is_agent

@@ -1,0 +1,156 @@
+"""Stores the times at which the scheduler acts on a task. The rows do not expire.
+
+| key                   | at that time                               |
+|-----------------------|--------------------------------------------|
+| `due.HANDLE.EVENT`    | the row's task goes into the seat's inbox  |
+| `expiry.HANDLE.EVENT` | the task ends, unless it has begun         |
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from datetime import datetime
+from typing import Final, Literal, TypeAlias
+
+import msgspec
+import structlog
+from msgspec import Struct, structs
+
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Entry, Store, Watch
+from crewlet.errors import NodeRefused
+from crewlet.events import Event, decode, encode
+from crewlet.events.bodies.tasks import expiry_of, task_id_of
+from crewlet.task_arguments import MAX_DELAYED, MAX_DELAYED_BYTES
+from crewlet.task_status import DelayedTask
+
+TIMERS: Final = Bucket("timers", log=OWNERSHIP)
+
+_TOMBSTONES: Final = structs.replace(TIMERS, age_s=24 * 3600.0)
+"""A deletion must reach each watch, but need not stay for good."""
+
+Kind: TypeAlias = Literal["due", "expiry"]
+
+TEXT_SHOWN: Final = 200
+
+log = structlog.get_logger(__name__)
+
+
+class Timer(Struct, frozen=True, omit_defaults=True):
+    """`id` is the task's own id. A `due` row has the `task`, as the JSON of its event."""
+
+    kind: Kind
+    handle: str
+    event_id: str
+    id: str
+    at: datetime
+    task: str = ""
+
+    @property
+    def key(self) -> str:
+        return key_of(self.kind, self.handle, self.event_id)
+
+    @property
+    def event(self) -> Event:
+        return decode(self.task.encode())
+
+
+def key_of(kind: Kind, handle: str, event_id: str) -> str:
+    return f"{kind}.{handle}.{event_id}"
+
+
+def decoded(entry: Entry | None) -> Timer | None:
+    if entry is None or entry.gone:
+        return None
+    try:
+        return msgspec.json.decode(entry.value, type=Timer)
+    except msgspec.MsgspecError:
+        log.error("timer_unreadable", key=entry.key)
+        return None
+
+
+class TimerRows:
+    """Every method raises StoreUnavailable, and may then be repeated."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._watch: Watch | None = None
+        self._watching = asyncio.Lock()
+        self._delayed: set[str] = set()
+        """The keys of all `due` rows, from the node's first delayed task on."""
+
+    async def stop(self) -> None:
+        if self._watch is not None:
+            await self._watch.close()
+
+    async def get(self, key: str) -> Timer | None:
+        return decoded(await self._store.get(TIMERS, key))
+
+    async def delete(self, key: str) -> None:
+        await self._store.delete(_TOMBSTONES, key)
+
+    async def add_expiry(self, handle: str, task: Event) -> None:
+        """Does nothing for a task that cannot expire."""
+        if (at := expiry_of(task)) is not None:
+            timer = Timer("expiry", handle, task.id, task_id_of(task), at)
+            with suppress(Conflict):
+                await self._store.create(TIMERS, timer.key, msgspec.json.encode(timer))
+
+    async def add_task(self, handle: str, task: Event) -> tuple[Timer, bool]:
+        """Keep a task until its timestamp. Return its row, and whether this call has written it.
+
+        Raises NodeRefused beyond a limit."""
+        body = encode(task)
+        if len(body) > MAX_DELAYED_BYTES:
+            raise NodeRefused(
+                f"the delayed task has {len(body)} bytes, and the limit is {MAX_DELAYED_BYTES}: "
+                "store the text elsewhere, and send a reference to it"
+            )
+        timer = Timer("due", handle, task.id, task_id_of(task), task.timestamp, body.decode())
+        await self._count()
+        is_counted = timer.key in self._delayed
+        if not is_counted and len(self._delayed) >= MAX_DELAYED:
+            raise NodeRefused(
+                f"the company has {MAX_DELAYED:,} delayed tasks, which is the limit: cancel some "
+                "(`crewlet task ls` lists them), or send this one when some have run"
+            )
+        self._delayed.add(timer.key)  # first, so that concurrent sends count each other
+        try:
+            await self._store.create(TIMERS, timer.key, msgspec.json.encode(timer))
+        except Conflict:
+            stored = await self.get(timer.key) or timer
+            return stored, stored.at == timer.at  # an earlier try of this call has the same time
+        except BaseException:
+            if not is_counted:
+                self._delayed.discard(timer.key)
+            raise
+        return timer, True
+
+    async def delayed(self, handle: str = "") -> list[DelayedTask]:
+        """The delayed tasks of one seat or of all, the next one first."""
+        entries = await self._store.list(TIMERS, f"due.{handle}." if handle else "due.")
+        rows = [_listed(timer) for timer in map(decoded, entries) if timer is not None]
+        return sorted(rows, key=lambda row: (row.due_at, row.handle, row.id))
+
+    async def _count(self) -> None:
+        async with self._watching:
+            if self._watch is None:
+                self._watch = await self._store.watch(TIMERS, "due.", self._hear)
+
+    def _hear(self, entry: Entry) -> None:
+        if entry.gone:
+            self._delayed.discard(entry.key)
+        else:
+            self._delayed.add(entry.key)
+
+
+def _listed(timer: Timer) -> DelayedTask:
+    task = timer.event
+    return DelayedTask(
+        handle=timer.handle,
+        id=timer.id,
+        due_at=timer.at,
+        expires_at=expiry_of(task),
+        sender=task.value("sender", str, ""),
+        text=str(task.value("text", object, ""))[:TEXT_SHOWN],
+    )

@@ -1,0 +1,97 @@
+"""Verbs for a task that has an id: read its status, cancel it, and list the delayed ones."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from msgspec import Struct
+
+from actors.admin import Caller, Refused
+from crewlet.errors import NodeRefused
+from crewlet.features.operation import ACT, Done, OfAnySeat, Rows, Verbs, agent_of, the_handle
+from crewlet.node.parts import NodeParts
+from crewlet.node.tasks.service import NoOwner
+from crewlet.task_status import DelayedTask, TaskStatus
+
+CANCEL_S: Final = 10.0
+"""How long a cancel waits for the seat's owner. Shorter than `dispatcher.PASSED_ON_S`."""
+
+
+class OfTask(Struct, frozen=True, forbid_unknown_fields=True):
+    """`id` is the one that the task's sender gave it."""
+
+    handle: str
+    id: str
+
+
+class SetProgress(Struct, frozen=True, forbid_unknown_fields=True):
+    turn_id: str
+    text: str
+
+
+VERBS: Final = Verbs[NodeParts]()
+
+
+@VERBS.add(
+    "task.show",
+    OfTask,
+    route="GET /tasks/{handle}",
+    about="The status of the task with this `id`",
+    row=TaskStatus,
+)
+async def show(node: NodeParts, args: OfTask, caller: Caller) -> Rows:
+    agent_of(node.company, args.handle)
+    with _refusing():
+        status = await node.tasks.status(args.handle, args.id)
+    yield status
+
+
+@VERBS.add(
+    "task.cancel",
+    OfTask,
+    target=the_handle,
+    people_only=True,
+    route=ACT,
+    about="Cancel a task",
+    row=TaskStatus,
+)
+async def cancel(node: NodeParts, args: OfTask, caller: Caller) -> Rows:
+    agent_of(node.company, args.handle)
+    with _refusing():
+        status = await node.tasks.cancel(args.handle, args.id, by=caller.user, within_s=CANCEL_S)
+    yield status
+
+
+@VERBS.add(
+    "task.delayed",
+    OfAnySeat,
+    route="GET /delayed-tasks",
+    about="The delayed tasks, the next one first",
+    row=DelayedTask,
+)
+async def delayed(node: NodeParts, args: OfAnySeat, caller: Caller) -> Rows:
+    if args.handle:
+        agent_of(node.company, args.handle)
+    for row in await node.tasks.delayed(args.handle):
+        yield row
+
+
+@VERBS.add("task.progress", SetProgress, as_turn=lambda args: args.turn_id)
+async def progress(node: NodeParts, args: SetProgress, caller: Caller) -> Rows:
+    """`turn.progress` for the process of a command handler."""
+    if not node.turns.is_running(args.turn_id):
+        raise Refused("no_turn", "this turn does not run on this node")
+    node.turns.set_progress(args.turn_id, args.text)
+    yield Done(target=args.turn_id, node=node.node_id, changed=True)
+
+
+@contextmanager
+def _refusing() -> Iterator[None]:
+    try:
+        yield
+    except NoOwner as error:
+        raise Refused(error.code, str(error), exit=1) from None
+    except NodeRefused as error:
+        raise Refused("bad_args", str(error), exit=2) from None

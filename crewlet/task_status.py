@@ -1,0 +1,54 @@
+"""What `status`, `cancel` and `delayed` return, on a node and in a client."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Literal, TypeAlias
+
+from msgspec import Struct
+
+__all__ = ["DelayedTask", "TaskState", "TaskStatus"]
+
+TaskState: TypeAlias = Literal["unknown", "delayed", "waiting", "running", "done", "failed"]
+
+
+class TaskStatus(Struct, frozen=True, kw_only=True):
+    """What has become of the task `id` of the seat `handle`.
+
+    - A `delayed` task has its `due_at`.
+    - A `running` task may wait for a person, a run or a colleague. `progress` says what it does.
+    - A task that is `done` has its `answer`. With a workspace it also has the node's line about
+      the `work`, and the `verdict` of the check.
+    - A `failed` task has the `outcome` and `reason` of `TaskFailed`. The outcome of a cancelled or
+      expired task is `stopped`.
+    - `cancel_requested`: a cancel is stored. `note` says why a call of `cancel` changed nothing.
+    """
+
+    handle: str
+    id: str
+    state: TaskState
+    progress: str = ""
+    answer: str | None = None
+    outcome: str = ""
+    reason: str = ""
+    work: str = ""
+    verdict: str = ""
+    due_at: datetime | None = None
+    cancel_requested: bool = False
+    note: str = ""
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the state is `done` or `failed`."""
+        return self.state in ("done", "failed")
+
+
+class DelayedTask(Struct, frozen=True, kw_only=True):
+    """A task that waits for its time. `text` is the start of its text."""
+
+    handle: str
+    id: str
+    due_at: datetime
+    expires_at: datetime | None = None
+    sender: str = ""
+    text: str = ""
