@@ -255,6 +255,22 @@ async def test_a_reader_learns_that_its_mailbox_is_gone(is_reset):
         await owner.attach()
 
 
+@virtual
+async def test_a_deletion_that_overtakes_the_check_for_an_earlier_one_is_noticed():
+    owner = await owner_of(0)
+
+    async def exists(mailbox):
+        if existed := owner.has_mailbox:
+            owner.has_mailbox = False
+            owner.leased.on_deleted(MAILBOX.topic)
+        return existed
+
+    owner.exists = exists
+    owner.leased.on_deleted(MAILBOX.topic)
+    with pytest.raises(NoMailbox):
+        await owner.fetch()
+
+
 @pytest.mark.parametrize("is_inherited", [True, False])
 @virtual
 async def test_only_a_message_that_may_have_crashed_a_node_waits_for_its_count(is_inherited):

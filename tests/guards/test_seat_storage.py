@@ -4,6 +4,7 @@ The server is a double, so that it can lose writes and refuse requests in virtua
 tests/broker/test_seat_stream.py has a real one.
 """
 
+from asyncio import gather, sleep
 from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
 from unittest.mock import AsyncMock, Mock
@@ -186,6 +187,26 @@ async def test_positions_are_forgotten_once_if_they_may_name_other_messages(
     for _ in range(2):
         await stream.start()
         assert stream.leased.on_reset.call_count == resets
+
+
+@virtual
+async def test_a_read_that_overtakes_the_check_after_a_reconnect_is_no_loss():
+    stream = await client(server := with_messages(3))
+    call, page = server.call, server.page
+
+    async def slow_answer(*args, **options):
+        answer = await call(*args, **options)
+        await sleep(0.2)
+        return answer
+
+    async def slow_request(*args):
+        await sleep(0.1)
+        server.put()
+        return await page(*args)
+
+    server.call, server.page = slow_answer, slow_request
+    await gather(stream.read(DEV, 3, 1, leader=False, wait_s=1), stream.start())
+    assert not stream.leased.on_reset.called
 
 
 @pytest.mark.parametrize(

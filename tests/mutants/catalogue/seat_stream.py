@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import datetime
+
 from crewlet.broker.jetstream import announcements, receipts
 from crewlet.broker.jetstream.announcements import Announcements
 from crewlet.broker.jetstream.copies import Copies
@@ -63,7 +65,9 @@ def new_announcer_starts_at_the_end(patch: Patches) -> None:
 def only_a_shorter_stream_is_noticed(patch: Patches) -> None:
     """A lost tail goes unnoticed once other nodes have filled its positions again."""
 
-    async def shorter(stream: SeatStream, known: int, last: int) -> bool:
+    async def shorter(
+        stream: SeatStream, known: int, newest: tuple[int, datetime], last: int
+    ) -> bool:
         return last < known
 
     patch.set(SeatStream, "_lost_writes", shorter)
