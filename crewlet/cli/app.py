@@ -48,7 +48,7 @@ DAILY: Final = (
 
 TOPICS: Final = {
     "Start": "init up demo doctor eval secret check dashboard invite service",
-    "Work": "report todo answer approve refuse work page artifact data chat send",
+    "Work": "report todo answer approve refuse work page artifact data chat send task",
     "Agents": "seats seat why tell ask channel run budget schedule tools workspace lesson skill "
     "mcp",
     "Inspect": "status top ps tree inflight turn events event trace spend usage alarms inbox "

@@ -36,6 +36,7 @@ from crewlet.cli.send import chat, send
 from crewlet.cli.shell_words import split_words
 from crewlet.cli.skill import skill
 from crewlet.cli.spend import spend
+from crewlet.cli.task import task
 from crewlet.cli.todo import answer, approve, refuse, todo
 from crewlet.cli.token import token
 from crewlet.cli.tools import tools
@@ -48,6 +49,7 @@ from crewlet.cli.workspace import workspace
 
 OPERATING: Final = (
     send,
+    task,
     chat,
     report,
     todo,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import secrets
 import shlex
 import sys
@@ -10,22 +11,28 @@ from pathlib import Path
 
 import click
 
+from crewlet.cli.history import SECONDS
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output
+from crewlet.cli.task import checked_id
 from crewlet.cli.task_wait import TIMEOUT_S, TaskWait
 from crewlet.cli.terminal import visible
 from crewlet.cli.terminal_chat import TerminalChat
+from crewlet.task_arguments import MAX_WAIT_S
 
 EPILOG = """\b
 Examples:
   crewlet send dev "Read the README and list what is missing"
   crewlet send dev "What is open?" --wait
   crewlet send dev "Refund order 7" --id refund-7 --wait
+  crewlet send dev "Ask Kim whether it has arrived" --id parcel-7 --delay 2d --expires 1h
+  crewlet send desk - --outsider --conversation user:7 --wait < question.txt
   git log --oneline | crewlet send dev -
   crewlet send dev "Go on" -o json | jq -r .event_id
 \b
 Returns once the task is stored. The seat handles it as soon as it is free.
+`crewlet task` shows or cancels a task that has an id. One with --delay or --expires gets an id.
 \b
 With --wait, the answer is printed, and failed attempts are reported on standard error.
 So is what a seat with a checkout has pushed or left unpushed; in JSON, that is `work`.
@@ -37,6 +44,18 @@ Exit codes: 0 answered, 1 the task or its check failed, or the node stopped, 3 r
 """
 
 
+def _seconds(context: click.Context, option: click.Parameter, text: str | None) -> float | None:
+    if text is None:
+        return None
+    span = re.fullmatch(r"([0-9]*\.?[0-9]+)([smhd]?)", text)
+    seconds = float(span[1]) * SECONDS[span[2] or "s"] if span else -1.0
+    if not 0 <= seconds <= MAX_WAIT_S:
+        raise click.BadParameter(f"{text[:64]!r}: write 90, 90s, 10m, 2h or 1d, and at most 30d")
+    if not seconds and option.name == "expires_s":
+        raise click.BadParameter(f"{text[:64]!r}: the task would never run; write more than 0")
+    return seconds
+
+
 @click.command(epilog=EPILOG)
 @click.argument("handle")
 @click.argument("text")
@@ -45,13 +64,33 @@ Exit codes: 0 answered, 1 the task or its check failed, or the node stopped, 3 r
     "--conversation", metavar="NAME", help="The seat remembers earlier tasks of this name."
 )
 @click.option("--id", metavar="ID", help="For 7 days, the same ID is the same task and answer.")
+@click.option(
+    "--delay",
+    "delay_s",
+    metavar="TIME",
+    callback=_seconds,
+    help="The task is due after this time: 90s, 10m, 2h or 1d, at most 30d.",
+)
+@click.option(
+    "--expires",
+    "expires_s",
+    metavar="TIME",
+    callback=_seconds,
+    help="The task never runs if it has not begun this long after it was due.",
+)
+@click.option(
+    "--outsider",
+    is_flag=True,
+    help="TEXT is a stranger's: it teaches no lesson and unlocks no tool for insiders.",
+)
 @click.option("--wait", is_flag=True, help="Wait for the seat's answer and print it.")
 @click.option(
     "--timeout",
     "timeout_s",
     type=click.FloatRange(0, 86400, min_open=True),
     metavar="SECONDS",
-    help=f"Time limit of --wait, which it implies; default {TIMEOUT_S:.0f}, and a run's own.",
+    help=f"Time limit of --wait, which it implies; default {TIMEOUT_S:.0f} after the task is due, "
+    "and a run's own.",
 )
 @remote_options
 def send(
@@ -60,6 +99,9 @@ def send(
     sender: str | None,
     conversation: str | None,
     id: str | None,
+    delay_s: float | None,
+    expires_s: float | None,
+    outsider: bool,
     wait: bool,
     timeout_s: float | None,
     data: Path,
@@ -79,10 +121,13 @@ def send(
     if conversation is not None:
         args["conversation"] = _utf8(conversation)
     if id is not None:
-        args["id"] = _checked_id(id)
+        args["id"] = checked_id(id)
+    # A node of an earlier release refuses these, so their defaults are left out.
+    given = {"delay_s": delay_s, "expires_s": expires_s, "outsider": outsider}
+    args |= {name: value for name, value in given.items() if value}
     for row in ask(data, "send", args):
         if wait or timeout_s is not None:
-            TaskWait(handle, json.loads(row), data, timeout_s).finish(out)
+            TaskWait(handle, json.loads(row), data, timeout_s, delay_s or 0).finish(out)
         else:
             out.one(row)
 
@@ -107,13 +152,6 @@ def chat(handle: str, conversation: str | None, data: Path, out: Output) -> None
         if text := line.decode("utf-8", "replace").strip():
             (row,) = ask(data, "send", {"handle": handle, "text": text, "conversation": name})
             TaskWait(handle, json.loads(row), data).finish(out)
-
-
-def _checked_id(id: str) -> str:
-    """Unlike a text, an id cannot be repaired: two ids could become one."""
-    if not id or not id.isprintable():
-        raise click.UsageError("--id needs printable text")
-    return id
 
 
 def _utf8(text: str) -> str:

@@ -34,9 +34,11 @@ LOOK_S: Final = 2.0
 
 
 class TaskWait:
-    """`sent` is the row of the verb `send`."""
+    """`sent` is the row of the verb `send`. The default time limit starts after `delay_s`."""
 
-    def __init__(self, handle: str, sent: Row, data: Path, timeout_s: float | None = None) -> None:
+    def __init__(
+        self, handle: str, sent: Row, data: Path, timeout_s: float | None = None, delay_s: float = 0
+    ) -> None:
         self.event_id: str = sent["event_id"]
         self.is_pause_known = False
         """A request has said what the task waited for, so a report of its pause would be stale."""
@@ -44,6 +46,7 @@ class TaskWait:
         self._sent = sent
         self._data = data
         self._timeout_s = timeout_s
+        self._limit_s = timeout_s or delay_s + TIMEOUT_S
         self._told = set[bytes]()
 
     def finish(self, out: Output) -> None:
@@ -67,7 +70,7 @@ class TaskWait:
         """Yield None after each progress and every LOOK_S, and at last the result.
 
         A program's run outlives its node, so the wait does too. It also moves the default limit."""
-        until = time.monotonic() + (self._timeout_s or TIMEOUT_S)
+        until = time.monotonic() + self._limit_s
         deadline = None
         while True:
             request = {"event_id": self.event_id, "timeout_s": max(0.01, until - time.monotonic())}
@@ -113,7 +116,7 @@ class TaskWait:
         if result["outcome"] == "timeout":
             where = visible(where_task_waits(result.get("awaits", ())))
             raise Failed(
-                f"{handle} did not answer within {self._timeout_s or TIMEOUT_S:g} s; {where}: "
+                f"{handle} did not answer within {self._limit_s:g} s; {where}: "
                 f"`crewlet why {handle}`, `crewlet events --seat {handle}`",
                 PARTIAL,
             )

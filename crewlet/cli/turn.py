@@ -17,6 +17,7 @@ from crewlet.cli.options import ITEM_KEY, examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.remote_command import DONE
 from crewlet.cli.table import Column
+from crewlet.cli.task import advice_for
 from crewlet.cli.transcript import step_text, steps_of
 from crewlet.cli.turn_tree import drawn
 from crewlet.display_names import word
@@ -117,10 +118,15 @@ def stop(id: str, data: Path, out: Output) -> None:
     """Stop a running turn. Its seat goes on with other messages.
 
     ID is the turn's id, or the key of an item to stop each turn on it. The item then rests until
-    a person comments on it or changes it.
+    a person comments on it or changes it. For a task's id, use `crewlet task cancel`.
     """
     key = id.upper()
-    turns = _running_on(key, data) if ITEM_KEY.fullmatch(key) else [_summary_of(id, data)]
+    try:
+        turns = _running_on(key, data) if ITEM_KEY.fullmatch(key) else [_summary_of(id, data)]
+    except Failed:
+        if advice := advice_for(id, data):
+            raise Failed(advice, REFUSED) from None
+        raise
     stops = ({"handle": turn["seat"], "turn_id": turn["id"]} for turn in turns)
     out.rows([row for args in stops for row in ask(data, "turn.stop", args)], DONE)
 
@@ -139,9 +145,17 @@ def _running_on(key: str, data: Path) -> list[Mapping[str, Any]]:
     running = [turn for turn in latest.values() if turn["outcome"] == "running"]
     if not running:
         history.check_complete(page["coverage"])
+        _check_item(key, data)
         way = f"to call it off, run `crewlet work set {argument(key)} --state dropped`"
         raise Failed(f"no turn is running on {key}; {way}", REFUSED)
     return running
+
+
+def _check_item(key: str, data: Path) -> None:
+    try:
+        list(ask(data, "state.read", {"verb": "work.show", "args": {"key": key, "comments": 1}}))
+    except Failed as failure:
+        raise Failed(f"no turn is running on {key}: {failure}", REFUSED) from None
 
 
 turn = OrderedGroup("turn", help="Past and running turns.", commands=[ls, show, stop])

@@ -40,6 +40,8 @@ def lesson_notice(verb: str, args: Mapping[str, Any], ask: Ask) -> str:
     why = ""
     if teaching.may_teach(others):
         why = "this text counts only for this work"
+    elif teaching.may_teach(message) and args.get("outsider"):
+        why = "it is an outsider's text"
     elif teaching.may_teach(message):
         found = list(teaching.paragraphs_in(message))
         why = next((one.fault for one in found if one.fault), "")
