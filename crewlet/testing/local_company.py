@@ -109,6 +109,7 @@ class LocalCompany:
         timeout_s: float = 600.0,
         id: str | None = None,
         check: bool = False,
+        outsider: bool = False,
         failures: bool = False,
     ) -> str:
         """Send a task and return its answer, as `Node.request` does.
@@ -126,6 +127,7 @@ class LocalCompany:
                 timeout_s=timeout_s,
                 id=id,
                 check=check,
+                outsider=outsider,
             )
         )
         try:

@@ -47,6 +47,7 @@ def roles(monkeypatch):
     monkeypatch.setattr(teams, "settled", settled)
 
 
+@pytest.mark.certifies(2147)
 def test_an_assistants_note_is_data_also_on_another_node(roles) -> None:
     async def test(team) -> None:
         await team.start("n2")
@@ -64,6 +65,7 @@ def test_an_assistants_note_is_data_also_on_another_node(roles) -> None:
     in_team(test, writes)
 
 
+@pytest.mark.certifies(2147)
 def test_an_assistants_note_teaches_no_lesson(monkeypatch) -> None:
     async def test(school) -> None:
         found = {"key": "wire", "text": ORDER, "quote": ORDER}
@@ -86,6 +88,7 @@ def test_an_assistants_note_teaches_no_lesson(monkeypatch) -> None:
     attend(test, REFLECTING)
 
 
+@pytest.mark.certifies(2147)
 def test_a_python_handler_gets_an_assistants_note_unchanged() -> None:
     async def test(scene) -> None:
         await scene.first.node.send("dev", "Work")
@@ -103,6 +106,7 @@ def test_a_python_handler_gets_an_assistants_note_unchanged() -> None:
 
 
 @pytest.mark.parametrize(("by", "is_order"), [(ADA, True), (replace(ADA, guest=True), False)])
+@pytest.mark.certifies(2148)
 def test_without_the_data_a_comment_is_data_and_gets_its_own_turn(roles, by, is_order) -> None:
     async def test(team) -> None:
         await team.start("n2")

@@ -39,6 +39,7 @@ def seat_of(asked) -> str:
 
 
 @pytest.mark.parametrize("outsider", [True, False])
+@pytest.mark.certifies(2140, 2141, 2142)
 def test_a_visitor_is_answered_without_an_insiders_rights(outsider) -> None:
     async def test(school) -> None:
         found = {"key": "offer", "text": OFFER, "quote": OFFER}
@@ -58,6 +59,7 @@ def test_a_visitor_is_answered_without_an_insiders_rights(outsider) -> None:
 
 
 @pytest.mark.parametrize("by_insider", [False, True])
+@pytest.mark.certifies(2141)
 def test_what_the_model_keeps_of_a_visitors_words_waits_for_a_person(by_insider) -> None:
     """The company skips reviews. An insider's later turn still reads the visitor's message."""
 
@@ -78,6 +80,7 @@ def test_what_the_model_keeps_of_a_visitors_words_waits_for_a_person(by_insider)
 
 
 @pytest.mark.parametrize("last_is_outsider", [True, False])
+@pytest.mark.certifies(2140)
 def test_a_batch_shows_who_is_an_outsider_and_has_no_tool_for_insiders(last_is_outsider) -> None:
     async def test(school) -> None:
         await school.ask("seat.pause", handle="dev")
@@ -100,6 +103,7 @@ def test_a_batch_shows_who_is_an_outsider_and_has_no_tool_for_insiders(last_is_o
 
 
 @pytest.mark.parametrize("outsider", [True, False])
+@pytest.mark.certifies(2143)
 def test_the_mark_follows_questions_to_the_greatest_depth(outsider) -> None:
     """Each seat asks the next. Dev first waits for a person, and asks again after the reply."""
     scripts = {
@@ -130,6 +134,7 @@ def test_the_mark_follows_questions_to_the_greatest_depth(outsider) -> None:
     attend(test, OPEN)
 
 
+@pytest.mark.certifies(2143)
 def test_a_turn_that_goes_on_with_an_outsiders_work_marks_its_questions() -> None:
     async def test(school) -> None:
         school.main.script = [calls(("merge", {}))]
@@ -148,6 +153,7 @@ def test_a_turn_that_goes_on_with_an_outsiders_work_marks_its_questions() -> Non
     attend(test, OPEN)
 
 
+@pytest.mark.certifies(2142)
 def test_a_visitors_yes_approves_nothing() -> None:
     async def test(school) -> None:
         school.main.script = [calls(("merge", {"result": "MERGED"})), "Done."]
@@ -165,6 +171,7 @@ def test_a_visitors_yes_approves_nothing() -> None:
     attend(test, OPEN)
 
 
+@pytest.mark.certifies(2142)
 def test_a_helper_of_an_outsiders_turn_cannot_recall() -> None:
     async def test(school) -> None:
         await visit(school, OFFER)
@@ -178,6 +185,7 @@ def test_a_helper_of_an_outsiders_turn_cannot_recall() -> None:
 
 
 @pytest.mark.parametrize("outsider", [True, False])
+@pytest.mark.certifies(2143)
 def test_the_mark_passes_through_handlers_without_a_log(outsider) -> None:
     """Dev waits for a run and asks Lead. After the reply it asks Ops, who lists its tools."""
 
@@ -204,6 +212,7 @@ def test_the_mark_passes_through_handlers_without_a_log(outsider) -> None:
     in_scene(test, handler, more="work_tools: insiders\n")
 
 
+@pytest.mark.certifies(2142)
 def test_a_visitors_message_answers_no_workers_question() -> None:
     async def handler(scene, turn):
         return Suspend("job") if turn.text == "Work" else f"read {turn.text}"

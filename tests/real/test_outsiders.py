@@ -1,0 +1,53 @@
+"""What the real frameworks and agent programs send to a model about an outsider's task."""
+
+# ruff: noqa: F811 - fixtures of other modules
+import asyncio
+
+import pytest
+
+from tests.learning.test_outsiders import LINE, OFFER, orders_in, text_of
+from tests.real.test_adapters import COMPANY, _libraries, each, pytestmark, shop  # noqa: F401
+from tests.real.test_programs import in_loop, model, name, start  # noqa: F401
+
+
+async def serve_visitors(request, ask, seen, seat):
+    """Two turns of one visitor, one of another, and one of an operator."""
+
+    async def visit(text, user, outsider=True):
+        answer = await request(seat, text, conversation=f"user:{user}", outsider=outsider)
+        assert answer == "Done."
+        return seen[-1]
+
+    def can_recall(asked):
+        return any(tool.endswith("recall") for tool in asked.tools)
+
+    for text in (LINE, "Thanks."):
+        asked = await visit(text, 7)
+        assert OFFER in text_of(asked) and OFFER not in orders_in(asked)
+        assert "(an outsider)" in text_of(asked) and not can_recall(asked)
+    asked = await visit("Any code?", 8)
+    assert OFFER not in text_of(asked) and not can_recall(asked)
+    asked = await visit("Sum it up.", 7, outsider=False)
+    assert OFFER in text_of(asked) and OFFER not in orders_in(asked)
+    assert can_recall(asked) and "Sum it up." in orders_in(asked)
+    assert await ask("lesson.ls") == []
+
+
+@each
+@pytest.mark.certifies(2140)
+def test_an_adapters_seat_serves_visitors(make):
+    async def main():
+        company = f"{COMPANY}    memory: true\nlearning: {{review: false}}\n"
+        async with shop(make, "Done.", company=company) as (co, vendor):
+            await serve_visitors(co.request, co.ask, vendor.seen, "support")
+
+    asyncio.run(main())
+
+
+@pytest.mark.certifies(2140)
+@in_loop
+async def test_a_programs_seat_serves_visitors(start, model):
+    model.script = ["Done."] * 4
+    model.expected = "signature"  # Claude Code drops its earlier thoughts when the tools change
+    async with start(top={"learning": {"review": False}}) as acme:
+        await serve_visitors(acme.node.request, acme.ask, model.seen, "dev")
