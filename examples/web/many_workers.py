@@ -1,21 +1,74 @@
-"""Workers call nodes of their machine: `uvicorn many_workers:app --workers 2`."""
+"""A service with jobs and reminders, and no table: `uvicorn many_workers:app --workers 2`."""
 
 import os
+from typing import Annotated
+from uuid import UUID
 
-from fastapi import FastAPI, HTTPException
+from fastapi import FastAPI, HTTPException, Query, Request
+from fastapi.responses import JSONResponse
 
-from crewlet import AsyncClient
+from crewlet import AsyncClient, TaskStatus
 from crewlet.errors import CrewletError, PublishUnknown
 
 client = AsyncClient(*os.environ.get("NODE_FOLDERS", "data").split())
 app = FastAPI()
 
+Text = Annotated[str, Query(min_length=1, max_length=4000)]
+Seconds = Annotated[float, Query(gt=0, le=30 * 86400)]
+
 
 @app.put("/tasks/{id}")
-async def task(id: str, text: str) -> str:
-    try:
-        return await client.request("dev", text, id=id)
-    except (TimeoutError, PublishUnknown):
-        raise HTTPException(503, "no answer yet; repeat this request") from None
-    except CrewletError as error:
-        raise HTTPException(502, str(error)) from None
+async def task(id: str, text: Text) -> str:
+    return await client.request("dev", text, id=id, outsider=True)
+
+
+@app.put("/jobs/{id}", status_code=202)
+async def start_job(id: UUID, text: Text) -> dict[str, str | None]:
+    """The visitor's page makes a random id, which only that visitor knows."""
+    name = f"job:{id}"
+    await client.send("dev", text, id=name, conversation=name, expires_s=600, outsider=True)
+    return await job(id)
+
+
+@app.get("/jobs/{id}")
+async def job(id: UUID) -> dict[str, str | None]:
+    return shown(await client.status("dev", f"job:{id}"))
+
+
+@app.delete("/jobs/{id}")
+async def cancel_job(id: UUID) -> dict[str, str | None]:
+    return shown(await client.cancel("dev", f"job:{id}"))
+
+
+@app.put("/reminders/{id}", status_code=202)
+async def set_reminder(id: UUID, text: Text, in_s: Seconds) -> dict[str, str | None]:
+    await client.send("mailer", text, id=str(id), delay_s=in_s, outsider=True)
+    return await reminder(id)
+
+
+@app.get("/reminders/{id}")
+async def reminder(id: UUID) -> dict[str, str | None]:
+    return shown(await client.status("mailer", str(id)))
+
+
+@app.delete("/reminders/{id}")
+async def cancel_reminder(id: UUID) -> dict[str, str | None]:
+    return shown(await client.cancel("mailer", str(id)))
+
+
+def shown(status: TaskStatus) -> dict[str, str | None]:
+    """`reason` is left out, because it can hold the text of an exception."""
+    if status.state == "unknown":
+        raise HTTPException(404, "there is no such id")
+    return {name: getattr(status, name) for name in ("state", "progress", "answer", "outcome")}
+
+
+@app.exception_handler(TimeoutError)
+@app.exception_handler(PublishUnknown)
+async def unconfirmed(request: Request, error: Exception) -> JSONResponse:
+    return JSONResponse({"detail": "no answer yet; repeat this request"}, 503)
+
+
+@app.exception_handler(CrewletError)
+async def failed(request: Request, error: CrewletError) -> JSONResponse:
+    return JSONResponse({"detail": error.code}, 502)

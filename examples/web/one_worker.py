@@ -42,4 +42,4 @@ app = FastAPI(lifespan=lifespan)
 
 @app.put("/tasks/{id}")
 async def task(id: str, text: str) -> str:
-    return await node.request("dev", text, id=id)
+    return await node.request("dev", text, id=id, outsider=True)

@@ -15,7 +15,7 @@ app = Flask(__name__)
 @app.put("/tasks/<id>")
 def task(id: str) -> Response:
     try:
-        return jsonify(client.request("dev", request.args["text"], id=id))
+        return jsonify(client.request("dev", request.args["text"], id=id, outsider=True))
     except (TimeoutError, PublishUnknown):
         abort(503, "no answer yet; repeat this request")
     except CrewletError as error:

@@ -2,10 +2,13 @@
 
 import json
 import os
+import re
 import secrets
+import shutil
 import socket
 import subprocess
 import sys
+import uuid
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
@@ -98,11 +101,70 @@ def test_the_guide_shows_the_example(name):
     assert (EXAMPLES / f"{name}.py").read_text().split("\n\n", 1)[1] in PROGRAMS
 
 
+@pytest.mark.certifies(2146)
+def test_each_example_marks_its_visitors_text():
+    files = EXAMPLES.glob("*.py")
+    calls = [
+        one for file in files for one in re.findall(r"\.(?:send|request)\(.*", file.read_text())
+    ]
+    assert len(calls) == 5 and all("outsider=True" in one for one in calls)
+
+
 @pytest.mark.real
 def test_a_node_in_a_lifespan_keeps_an_answer_across_a_restart(tmp_path):
     for text in ("first", "second"):
         with serving(tmp_path, "uvicorn one_worker:app --fd {fd}") as client:
             assert put(client, "7", text) == "FIRST"
+
+
+@pytest.mark.real
+@pytest.mark.certifies(2146)
+def test_the_service_runs_jobs_and_reminders_without_a_table(tmp_path):
+    """Each call has its own connection, so either worker may get it."""
+
+    def call(method, path, code=200, **params):
+        reply = web.request(method, path, params=params)
+        assert reply.status_code == code, reply.text
+        return reply.json()
+
+    def ended(path):
+        until(lambda: call("GET", path)["state"] in ("done", "failed"), why=f"{path} has ended")
+        return call("GET", path)
+
+    short, long, gone = (f"/jobs/{uuid.uuid4()}" for _ in range(3))
+    soon, late, dropped = (f"/reminders/{uuid.uuid4()}" for _ in range(3))
+    shutil.copy(EXAMPLES / "desk.py", tmp_path)
+    company = Company(tmp_path, (EXAMPLES / "desk.yaml").read_text())
+    command = "uvicorn many_workers:app --workers 2 --fd {fd}"
+    with ExitStack() as stack:
+        stack.callback(kill, node := company.start())
+        web = stack.enter_context(serving(tmp_path, command, NODE_FOLDERS=str(company.data)))
+        call("PUT", long, 202, text="word " * 800)
+        until(lambda: call("GET", long)["progress"].endswith(" of 800"), why="it has progress")
+        call("PUT", short, 202, text="a few words")
+        assert ended(short)["answer"] == "A FEW WORDS"
+        assert call("PUT", short, 202, text="other words")["answer"] == "A FEW WORDS"
+        assert call("DELETE", short)["state"] == "done"
+        assert call("DELETE", long)["state"] in ("running", "failed")
+        assert ended(long) == {
+            "state": "failed",
+            "progress": "",
+            "answer": None,
+            "outcome": "stopped",
+        }
+        call("GET", gone, 404)
+        call("DELETE", gone, 404)
+        call("PUT", late, 422, text="Never", in_s=31 * 86400)
+        for path in (late, dropped):
+            assert call("PUT", path, 202, text="Pay", in_s=3600)["state"] == "delayed"
+        call("DELETE", dropped)
+        assert ended(dropped)["outcome"] == "stopped"
+        call("PUT", soon, 202, text="Call back", in_s=1)
+        kill(node)
+        stack.callback(kill, node := company.start())
+        assert ended(soon)["answer"] == "Reminder: Call back"
+        assert [row["id"] for row in node.call("task.delayed")] == [late.rpartition("/")[2]]
+        assert [call("GET", path)["state"] for path in (short, long)] == ["done", "failed"]
 
 
 @pytest.mark.real
