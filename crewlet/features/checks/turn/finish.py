@@ -28,6 +28,7 @@ FINISH: Final = Tool(
     writes=True,
     private=True,
     idempotent=True,
+    finishes=True,
 )
 
 
