@@ -1,5 +1,8 @@
 """Finds the questions that a seat has put to colleagues about a branch, and which are unsettled.
 
+Dev pushes its work, asks QA "Is this right?", and its turn ends. QA's reply starts a further turn
+of Dev, and may change the work. So nothing is merged until that turn has answered.
+
 The functions raise StoreUnavailable.
 """
 
@@ -19,6 +22,7 @@ from crewlet.turns.inquiry import reply_id
 async def unsettled(host: Host, row: Landing) -> list[Channel]:
     """Return the questions that are open, or else those whose reply the agent has not had.
 
+    QA has not replied yet, or its reply waits in Dev's mailbox: both hold the merge.
     The closed channels of a week may be many, and each can cost a read."""
     channels = await _channels_of(host, row.seat)
     for states in (("open", "answered"), ("closed",)):
@@ -32,7 +36,8 @@ async def unsettled(host: Host, row: Landing) -> list[Channel]:
 async def missed(host: Host, row: Landing, log: LogState) -> Channel | None:
     """Return a question whose reply got a turn since the row's last, which was then given up.
 
-    The model may never have read that reply: a text that the provider refuses is withheld."""
+    QA replies "Do not merge", the provider refuses that text, and the turn is abandoned. Dev
+    claims the work in a later turn, from which the text is withheld. So a person must decide."""
     later = (turn for turn in log.earlier if turn.at > row.source.began)
     ids = {id for turn in later for id in turn.event_ids if not log.was_answered(id)}
     ids.difference_update(log.event_ids)
@@ -44,14 +49,19 @@ async def missed(host: Host, row: Landing, log: LogState) -> Channel | None:
 
 
 async def checkouts_of_task(host: Host, seat: str, task: str) -> set[str]:
-    """Return the conversations that name them. Up to 0.7.0, each reply got a checkout."""
+    """Return the conversations that name the task's checkouts.
+
+    A Python handler pushes half of a task and asks QA. The turn on QA's reply gets a new
+    checkout, which is named after that reply. The task then has both."""
     source = Source(conversation=task)
     asked = [one for one in await _channels_of(host, seat) if await _is_about(host, one, source)]
     return {task, *(log_of_event(reply_id(one.id)) for one in asked)}
 
 
 async def is_for_item(host: Host, task: str) -> bool:
-    """Whether the task is a question that goes back to an item, also through other seats."""
+    """Whether the task is a question that goes back to an item, also through other seats.
+
+    Lead works on ENG-1 and asks Dev, which asks Ops. The tasks of Dev and Ops are for ENG-1."""
     channels = (stored.channel for stored in await ChannelStore(host.store).all())
     questions = {log_of_event(request_id(one.id)): one for one in channels}
     while question := questions.pop(task, None):
@@ -63,7 +73,10 @@ async def is_for_item(host: Host, task: str) -> bool:
 
 
 async def continues(host: Host, seat: str, cause: str, source: Source) -> bool:
-    """Whether a channel or a suspended turn, which has no conversation, is of the source's task."""
+    """Whether a channel or a suspended turn, which has no conversation, is of the source's task.
+
+    Dev gets a task by `crewlet send` and asks QA. That channel names no conversation, so only the
+    origin that Dev's turn has saved ties it to the task."""
     if not source.conversation.startswith(log_of_event("")):
         return False
     origin = await saved_origin(host.store, seat, cause)
@@ -71,7 +84,9 @@ async def continues(host: Host, seat: str, cause: str, source: Source) -> bool:
 
 
 def came_during(channel: Channel, source: Source) -> bool:
-    """Whether the reply is later than the start of the turn that has answered for the branch."""
+    """Whether the reply is later than the start of the turn that has answered for the branch.
+
+    QA replies while Dev's asking turn still runs its check. That turn has not read the reply."""
     return (channel.reply.at if channel.reply else channel.opened_at) > source.began
 
 
@@ -81,12 +96,14 @@ async def _channels_of(host: Host, seat: str) -> list[Channel]:
 
 
 async def _is_about(host: Host, channel: Channel, source: Source) -> bool:
+    """Dev's question on ENG-1 is about the branch of ENG-1, and holds no other."""
     if channel.asked_in == source.conversation or channel.turn_id == source.origin.turn_id:
         return True
     return not channel.asked_in and await continues(host, channel.asker, channel.id, source)
 
 
 async def _is_unsettled(host: Host, row: Landing, channel: Channel) -> bool:
+    """Dev has asked QA and Ops, and has answered after Ops's reply. QA's may still be unread."""
     source = row.source
     if channel.id in source.given_up:
         return False
