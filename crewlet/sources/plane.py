@@ -16,7 +16,7 @@ from crewlet.sources.event_facts import with_facts
 from crewlet.sources.fields import Payload
 from crewlet.sources.mentions import QUESTION_MARKS, has_question
 from crewlet.sources.notification import Parsed
-from crewlet.sources.quoting import with_attached
+from crewlet.sources.quoting import TEACHES_NOTHING, with_attached
 from crewlet.sources.signatures import signed
 from crewlet.sources.source import Source
 
@@ -140,13 +140,21 @@ def _comment(comment: Payload) -> str:
     """Only a comment whose HTML adds nothing to its plain text can be a yes."""
     plain = _plain(comment, "comment")
     html = fields.text(comment, "comment_html")
-    if plain.strip() and _words(plane_html.text(html, mentions=False)) in ([], _words(plain)):
-        return plain
     shown = plane_html.text(html)
+    if plain.strip() and _words(plane_html.text(html, mentions=False)) in ([], _words(plain)):
+        # The plain text has no mentions, and `@bob yes` is for Bob.
+        may_be_yes = _CONSENT.search(plain) and not _REFUSAL.search(plain)
+        return shown if may_be_yes and "@" in shown else plain
     # Formatting must undo neither a no, nor a question that a later yes may answer.
     if _REFUSAL.search(plain) or _may_hide_question(plain, shown):
         return with_attached(plain, shown)
     return with_attached(shown, _NO_APPROVAL) if _CONSENT.search(shown) else shown
+
+
+def _has_lesson_in_code(comment: Payload) -> bool:
+    """The plain text marks no code block, and backticks before one can undo its marks."""
+    blocks = fields.text(comment, "comment_html").lower().partition("<pre")[2]
+    return "remember" in plane_html.text(blocks.rpartition("</pre")[0] or blocks)
 
 
 def _may_hide_question(plain: str, shown: str) -> bool:
@@ -199,6 +207,7 @@ def _metadata(event: str, payload: Payload) -> dict[str, Any]:
         "changed": [name[:64] for name in list(fields.obj(payload, "previous_attributes"))[:50]],
         "comment_id": rules.uuid(rules.comment(payload), "id"),
         "access": fields.short(rules.comment(payload), "access"),
+        TEACHES_NOTHING: _has_lesson_in_code(rules.comment(payload)) or None,
         "sender_name": fields.short(activity, "actor", "display_name"),
         "timestamp": fields.first(fields.moment(data, key) for key in _DATES),
     }

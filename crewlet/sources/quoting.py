@@ -10,6 +10,9 @@ ATTACHED: Final = "[attached]"
 ATTACHED_PART: Final = re.compile(r"^(?:> )?\[attached\](?:\n>.*|(?!))++", re.MULTILINE)
 """Matches what `attached` writes, also inside a forwarded message."""
 
+TEACHES_NOTHING: Final = "teaches_nothing"
+"""In the metadata, if a line `remember:` of the text may be another person's."""
+
 
 def attached(text: str) -> str:
     """Format the text of blocks, attachments or files as a quotation."""

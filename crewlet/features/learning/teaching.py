@@ -14,6 +14,7 @@ from crewlet.company import Company, Seat
 from crewlet.features.learning.lesson import MAX_TEXT, one_line
 from crewlet.inbound.quotes import own_words
 from crewlet.sources.native import BY_MACHINE
+from crewlet.sources.quoting import TEACHES_NOTHING
 from crewlet.turns.contract.turn import Turn, TurnEvent
 
 MAX_LINES: Final = 10
@@ -73,9 +74,10 @@ def teachings(turn: Turn, company: Company) -> Iterator[Teaching]:
         if (message := own or _long_comment(event)) is None:
             continue
         by, said = message
+        is_own = own is not None and not event.metadata.get(TEACHES_NOTHING)
         for one in paragraphs_in(said):
             if _is_for(turn.seat.handle, one.to, event, company):
-                is_whole = own is not None and not one.fault
+                is_whole = is_own and not one.fault
                 yield Teaching(one.text, by, event.id, is_whole, one.loses_block)
 
 
