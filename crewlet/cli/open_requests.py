@@ -50,6 +50,10 @@ def identity(row: Request) -> tuple[str, ...]:
 
 
 def only_question(rows: Sequence[Request]) -> Request | None:
+    """A request to merge does not count, because its turn has ended and no line can answer it."""
+    from crewlet.turns.runs.publication import MERGE  # `send` starts without it
+
+    rows = [row for row in rows if row.get("tool") != MERGE]
     return rows[0] if [row["kind"] for row in rows] == ["question"] else None
 
 

@@ -8,6 +8,7 @@ import pytest
 from actors.admin import Refused
 from crewlet.cli.open_requests import lines_of, only_question
 from crewlet.testing import Step
+from crewlet.turns.runs.publication import MERGE
 from tests.callers.office import Office, ask
 
 pytestmark = pytest.mark.certifies(1980)
@@ -56,6 +57,13 @@ def test_a_chat_and_its_task_have_their_own_requests_and_no_others(scripts, aske
 def test_only_a_single_question_takes_a_line(kinds):
     assert only_question([{"kind": "question"}])
     assert only_question([{"kind": kind} for kind in kinds.split()]) is None
+
+
+@pytest.mark.certifies(1982)
+def test_a_request_to_merge_takes_no_line_from_a_question():
+    merge = {"kind": "approval", "tool": MERGE}
+    assert only_question([merge, {"kind": "question"}, merge]) == {"kind": "question"}
+    assert only_question([merge]) is None
 
 
 def test_a_long_question_is_cut_and_cannot_control_the_terminal():
