@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from datetime import datetime
 from typing import Final, Literal, Self, TypeAlias
 
@@ -69,11 +69,14 @@ def has_lost_its_seat(row: Todo, company: Company) -> bool:
 
 
 async def open_requests(
-    runs: Runs, broker: CompanyBroker, added: Iterable[Callable[[], Awaitable[Sequence[Todo]]]]
+    runs: Runs,
+    broker: CompanyBroker,
+    added: Iterable[Callable[[], Awaitable[Sequence[Todo]]]],
+    disabled: Collection[str] = (),
 ) -> list[Todo]:
     """Questions come first, the oldest first; then features' rows and the newest dead letters."""
     asking = [run for run in await runs.all() if run.state is RunState.ASKING]
-    rows = [request_row(run) for run in asking if not is_repeat(run, asking)]
+    rows = [request_row(as_shown(run, disabled)) for run in asking if not is_repeat(run, asking)]
     rows.sort(key=lambda row: row.since)
     for waiting in added:
         rows += await waiting()
@@ -94,6 +97,12 @@ def failure_row(letter: DeadLetter) -> Todo:
         text=letter.reason,
         event_type="" if event is None else event.type,
     )
+
+
+def as_shown(run: Run, disabled: Collection[str]) -> Run:
+    """Leave out the people who cannot answer. A request that names none waits for an operator."""
+    people = tuple(one for one in run.of if one not in disabled)
+    return structs.replace(run, of=people) if people or run.request else run
 
 
 def request_row(run: Run) -> Todo:

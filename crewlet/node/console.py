@@ -22,6 +22,7 @@ from crewlet.events import Event, types
 from crewlet.events.bodies import WorkChecked
 from crewlet.events.phases import Spend
 from crewlet.features.domains.verbs import READ, DomainCall
+from crewlet.features.todo import as_shown
 from crewlet.node.node import Node
 from crewlet.sources import vendors
 from crewlet.turns.runs.actions import action_of
@@ -235,7 +236,8 @@ class Progress:
         if is_repeat and not spend:
             return
         kind = "question" if run.request is None else run.request.kind
-        text = f"for {waits_for(run)} to {'approve' if kind == 'approval' else 'answer'}: "
+        people = waits_for(as_shown(run, self._node.disabled.known))
+        text = f"for {people} to {'approve' if kind == 'approval' else 'answer'}: "
         source, _, key = run.origin.conversation_identity.partition(":")
         if source == "tracker":
             text = f"on {key} {text}"

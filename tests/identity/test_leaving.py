@@ -256,3 +256,17 @@ def test_another_persons_report_has_their_items():
             assert [row["id"] for row in report["needs_you"]] == ids
 
     on_nodes(test, company=COMPANY)
+
+
+@pytest.mark.certifies(2257)
+def test_no_request_is_shown_as_waiting_for_a_disabled_person():
+    async def test(office):
+        await office.say("bob", "@dev merge")
+        for login, people, names in (("ada", ["bob"], "bob"), ("bob", [], "an operator")):
+            await disable(office.first, login)
+            (row,) = await office.first.ask("todo")
+            assert list(row["people"]) == people
+            assert [one["waits_for"] for one in await office.first.ask("run.ls")] == [names]
+            assert f"for {names} to approve" in str(await office.first.ask("why", handle="dev"))
+
+    in_office(test, more=BOTH)

@@ -23,7 +23,7 @@ from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
 from crewlet.features.stalls.rules import Facts, Wait
 from crewlet.features.stalls.seats import states_of
-from crewlet.features.todo import FAILED_SHOWN, failure_row
+from crewlet.features.todo import FAILED_SHOWN, as_shown, failure_row
 from crewlet.features.tracker.arguments import Arguments
 from crewlet.features.tracker.progress import OPEN, OpenItem, OpenItems
 from crewlet.sources.native import TRACKER
@@ -128,6 +128,7 @@ async def _pending(host: Host, runs: Sequence[Run], letters: int) -> dict[str, W
             found[channel.asked_in] = Wait("ask", f"waits for an answer from {channel.target}")
     for run in runs:
         if not run.over:
-            what = waits_for(run) if run.state is RunState.ASKING else f"the run {run.run_id}"
+            shown = as_shown(run, host.disabled.known)
+            what = waits_for(shown) if run.state is RunState.ASKING else f"the run {run.run_id}"
             found[run.origin.conversation_identity] = Wait("run", f"waits for {what}")
     return found

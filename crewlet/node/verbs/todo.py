@@ -15,6 +15,7 @@ VERBS: Final = Verbs[NodeParts]()
 
 @VERBS.add("todo", Nothing, route="GET /todo", about="What waits for a person", row=Todo)
 async def todo(node: NodeParts, args: Nothing, caller: Caller) -> Rows:
-    for row in await open_requests(node.runs, node.broker, node.features.todo):
+    disabled = node.disabled.known
+    for row in await open_requests(node.runs, node.broker, node.features.todo, disabled):
         if not has_lost_its_seat(row, node.company):
             yield row.shown_to(caller)
