@@ -14,6 +14,13 @@ ASK = {"check": "true", "merge": "ask"}
 ADA = Caller(user="dev", uid=-1, pid=0, person="dev", role="admin", seat="ada")
 
 
+def name_ada_like_the_agent(shop):
+    shop.call("state.read", verb="iam.ls", args={})
+    shop.write("iam.add", login="dev", role="admin")
+    shop.write("iam.set", login="ada", seat="")
+    shop.write("iam.set", login="dev", seat="ada")
+
+
 def comment_on_work(shop, seat, text):
     key = shop.file(seat, *work("echo a > a.txt"))
     shop.after(key)
@@ -27,10 +34,7 @@ def comment_on_work(shop, seat, text):
 @pytest.mark.parametrize("text", ["approve", "yes", "yes ID"])
 def test_their_yes_wakes_the_agent_and_they_are_told_what_merges(text):
     with embedded({"dev": ASK}, iam=True) as shop:
-        shop.call("state.read", verb="iam.ls", args={})
-        shop.write("iam.add", login="dev", role="admin")
-        shop.write("iam.set", login="ada", seat="")
-        shop.write("iam.set", login="dev", seat="ada")
+        name_ada_like_the_agent(shop)
         key = comment_on_work(shop, "dev", text)
 
         def told():
@@ -48,3 +52,13 @@ def test_their_yes_wakes_the_agent_and_they_are_told_what_merges(text):
 def test_their_yes_merges_the_work_of_another_agent():
     with embedded({"dev": ASK, "ops": ASK}, iam=True) as shop:
         shop.landing(comment_on_work(shop, "ops", "approve"), "merged")
+
+
+@pytest.mark.certifies(2253)
+def test_the_request_advises_them_no_comment():
+    with embedded({"dev": ASK}, iam=True) as shop:
+        name_ada_like_the_agent(shop)
+        key = shop.file("dev", *work("echo a > a.txt"))
+        (request,) = shop.wait(lambda: [one for one in shop.comments(key) if "asks for" in one])
+        assert "Reply" not in request
+        assert "crewlet run answer dev approval-" in request

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from actors.admin import Caller, Refused
@@ -11,6 +12,7 @@ from crewlet.features.approvals import grammar, wording
 from crewlet.features.approvals.answers import TakeVerdicts, decide
 from crewlet.features.approvals.approvals import Approvals
 from crewlet.features.approvals.loop_guard import LoopGuard
+from crewlet.features.approvals.namesakes import namesake_of
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.approvals.on_items import ItemQuestions
 from crewlet.features.approvals.reminders import Reminders
@@ -32,7 +34,8 @@ async def setup(host: Host) -> Parts:
     company = host.company
     clock = host.clock
     dashboard = host.settings.dashboard.url if host.settings.dashboard else ""
-    notifier = Notifier(company, host.folder, host.use(Poster), dashboard, host.disabled)
+    namesakes = partial(namesake_of, host)
+    notifier = Notifier(company, host.folder, host.use(Poster), dashboard, host.disabled, namesakes)
     reminders = Reminders(host, notifier)
     runs.on_request(reminders.watch)
     host.closers.push_async_callback(reminders.stop)

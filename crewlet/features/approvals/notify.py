@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import subprocess
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -120,8 +120,10 @@ class Notifier(NotifyHook):
         poster: Poster,
         dashboard: str = "",
         disabled: DisabledSeats | None = None,
+        namesake_of: Callable[[str], Awaitable[str]] | None = None,
     ) -> None:
         super().__init__(company, folder, dashboard, disabled)
+        self._namesake_of = namesake_of
         self._poster = poster
 
     async def send(self, run: Run, request: Request) -> list[str]:
@@ -129,12 +131,19 @@ class Notifier(NotifyHook):
         assert run.question is not None
         company = self._company()
         key = f"{run.question.id} {request.notices}"
+        notice = partial(wording.notice, run, request, namesake=await self._namesake(run, request))
         results = [
             "" if receipt.posted else f"the post failed: {receipt.reason}"
-            for receipt in await self._post(run, partial(wording.notice, run, request), key, run.of)
+            for receipt in await self._post(run, notice, key, run.of)
         ]
-        people = self._reached(run.of)
-        return results + await self._notify(company, _payload(run, request, people))
+        payload = _payload(run, request, self._reached(run.of), notice(in_conversation=False))
+        return results + await self._notify(company, payload)
+
+    async def _namesake(self, run: Run, request: Request) -> str:
+        is_on_item = run.origin.conversation_identity.startswith(f"{TRACKER}:")
+        if self._namesake_of is None or request.kind != "approval" or not is_on_item:
+            return ""
+        return await self._namesake_of(run.handle)
 
     async def tell(self, person: str, change: Change, delivery: Delivery) -> list[str]:
         """Tell a person of a change in the tracker or the pages. Return the errors of the ways."""
@@ -212,14 +221,14 @@ def _person(seat: Seat) -> dict[str, Any]:
     return {"handle": seat.handle, "name": seat.name, "email": seat.email, "contact": seat.contact}
 
 
-def _payload(run: Run, request: Request, people: list[Seat]) -> dict[str, Any]:
+def _payload(run: Run, request: Request, people: list[Seat], text: str) -> dict[str, Any]:
     return {
         "kind": request.kind,
         "handle": run.handle,
         "run_id": run.run_id,
         "conversation": run.origin.conversation_identity,
         "to": [_person(seat) for seat in people],
-        "text": wording.notice(run, request, in_conversation=False),
+        "text": text,
         "tool": request.tool,
         "arguments": request.arguments,
         "reminder": request.notices,

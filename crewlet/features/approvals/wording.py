@@ -46,8 +46,10 @@ def how_to_reply(run_id: str, place: str = "here") -> str:
     return f"Reply `yes {run_id}` or `no {run_id}` {place}"
 
 
-def notice(run: Run, request: Request, *, in_conversation: bool) -> str:
-    """The message that asks the person, for the run's conversation or for another place."""
+def notice(run: Run, request: Request, *, in_conversation: bool, namesake: str = "") -> str:
+    """The message that asks the person, for the run's conversation or for another place.
+
+    The comment of the person `namesake` cannot approve it."""
     assert run.question is not None
     head = "Reminder:" if request.notices else ""
     if request.kind == "approval":
@@ -69,7 +71,7 @@ def notice(run: Run, request: Request, *, in_conversation: bool) -> str:
     else:
         asks = f"{run.handle} asks: " if request.kind == "question" else ""
         what = f"{asks}{run.question.text[:SHOWN]}"
-    return f"{head} {what}\n{_how(run, request, in_conversation)}".strip()
+    return f"{head} {what}\n{_how(run, request, in_conversation, namesake)}".strip()
 
 
 def _about(handle: str, request: Request) -> str:
@@ -109,15 +111,17 @@ def _commands(run: Run, request: Request, in_conversation: bool) -> str:
     return f"`{command_for(run)}`" if in_conversation else _short_commands(run, request)
 
 
-def _how(run: Run, request: Request, in_conversation: bool) -> str:
+def _how(run: Run, request: Request, in_conversation: bool, namesake: str = "") -> str:
     place = "here" if in_conversation else f"in {run.origin.conversation_identity}"
     reply = f"Reply {place}" if request.kind == "question" else how_to_reply(run.run_id, place)
     if request.kind == "approval":
         by_id = f"`yes {run.run_id}` or `no {run.run_id}`"
         reply = f"Reply `approve` or `no` {place} (with several requests, {by_id})"
-    can_reply = run.of and run.origin.conversation_identity
+    can_reply = set(run.of) - {namesake} and run.origin.conversation_identity
     commands = _commands(run, request, in_conversation)
     how = f"{f'{reply}, or run' if can_reply else 'Run'} {commands}."
+    if can_reply and namesake in run.of:
+        how += f" {namesake} can approve only by that command or with the button."
     if request.expires_at is not None:
         how += f" The question expires at {request.expires_at:%Y-%m-%d %H:%M} UTC."
     return how
