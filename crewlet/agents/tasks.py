@@ -5,6 +5,7 @@ from __future__ import annotations
 from crewlet.agents.origins import log_of_event, origin_of
 from crewlet.agents.posting import is_agent_or_program
 from crewlet.agents.services import agents_of
+from crewlet.broker.coordination.store import Store
 from crewlet.turns.context import conversation_in
 from crewlet.turns.contract.turn import Turn
 
@@ -14,7 +15,14 @@ async def continued_task(turn: Turn) -> str:
 
     It goes on after a colleague's reply or the end of a run. Other handlers begin anew."""
     agents = agents_of(turn)
-    if agents is None or conversation_in(turn) or not is_agent_or_program(agents.company(), turn):
+    if agents is None or not is_agent_or_program(agents.company(), turn):
         return ""
-    task = (await origin_of(agents.store, turn)).conversation
+    return await earlier_task(agents.store, turn)
+
+
+async def earlier_task(store: Store, turn: Turn) -> str:
+    """Return the log of the task that has led to this turn, or ''. Raises StoreUnavailable."""
+    if conversation_in(turn):
+        return ""
+    task = (await origin_of(store, turn)).conversation
     return "" if task == log_of_event(turn.events[0].id) else task

@@ -314,6 +314,7 @@ class Play:
             jobs=(Job(name="test", state=self.ci),),
             reviews=self.reviews,
             past_approvals=tuple(self.past_approvals),
+            approved=tuple(filter(None, (post.as_approval for post in self.posts))),
             remarks=self._remarks,
             is_checked=row.work.verdict == "passed" and row.check.base == self.base,
             is_paused=self.is_paused,

@@ -37,25 +37,24 @@ class Event(NamedTuple):
 def merges_over_a_stop(history):
     """The user's own rule, which knows nothing of claims or of who wrote what.
 
-    A passed commit that was refused or set back on its pull request merges only after an
-    approver's later yes that is no review."""
-    has_pull = has_passed = is_stopped = False
+    Work that was refused or set back on its pull request merges only after an approver's later
+    yes that is no review. So does work over a "Wait" there, unless its writer has approved."""
+    has_pull = is_stopped = False
+    waiting = set()
     for what, by, _ in history:
         match what:
             case "opened":
                 has_pull = True
-            case "commit":
-                has_passed = is_stopped = False
-            case "passed":
-                has_passed = True
             case "refuse" | "reason" | "moved" | "took-no":
-                is_stopped = has_pull and has_passed
-            case "approve":
-                is_stopped = False
-            case "took-yes" if by == APPROVER:
-                is_stopped = False
+                is_stopped = has_pull
+            case "words" | "question" if has_pull:
+                waiting.add(by)
+            case "review" | "wordy-review":
+                waiting.discard(by)
+            case "approve" | "took-yes":
+                is_stopped, waiting = False, set()
             case "merged":
-                return is_stopped
+                return is_stopped or bool(waiting)
     return False
 
 
@@ -72,12 +71,14 @@ class Oracle:
         """Who has written words, in order, with REFUSAL for each no or move."""
         self.opened_after = self.passed_after = 0
         self.is_out_of_order = self.is_chased = False
+        self.objectors = set()
+        self.is_stopped = False
         self._commit()
 
     def _commit(self):
         self.yes = ""
         self.is_claimed = self.has_passed = self.has_verdict = self.is_shown = False
-        self.has_bug = self.is_doubtful = self.is_ci_green = self.is_stopped = False
+        self.has_bug = self.is_doubtful = self.is_ci_green = self.is_commit_stopped = False
         self.has_new_words = self.has_words_since_yes = self.is_first_answer = False
         self.left_waiting = set()
 
@@ -113,7 +114,7 @@ class Oracle:
             case "doubtful":
                 self.is_doubtful = True
             case "claim":
-                self.is_claimed = not self.is_stopped
+                self.is_claimed = not (self.is_stopped or self.is_commit_stopped)
                 self.is_offered = True
             case "answer" | "offer" | "ask" | "colleague-asks":
                 self.has_words_since_yes = True
@@ -151,23 +152,34 @@ class Oracle:
                 self.has_verdict &= what == "refuse"
                 self.is_sent_back |= what == "reason"
             case "review":
-                self._yes("held-review" if self._is_held_for(by) else what, by)
+                self._review("held-review" if self._is_held_for(by) else what, by)
             case "wordy-review":
                 self._words(Event("words", by, "pull"))
-                self._yes(what, by)
+                self._review(what, by)
                 self.has_words_since_yes = True
             case "dismiss" if "review" in self.yes:
                 self.yes = ""
             case "moved":
                 self.auto_may_ask |= self.was_reviewed
+                self.auto_asks |= self.is_offered
                 self.yes = ""
                 self.is_offered = False
                 self._stop()
 
     def _stop(self):
         self.is_claimed = False
-        self.is_stopped |= self.has_pull and self.has_passed
+        self.is_stopped |= self.has_pull
+        self.is_commit_stopped |= self.has_pull and self.has_passed
         self.stops.append(REFUSAL)
+
+    def _review(self, kind, by):
+        self.objectors.discard(by)
+        if not self.objectors:
+            self._yes(kind, by)
+            return
+        self.was_reviewed = True
+        self.questioned.discard(by)
+        self.left_waiting = set() if self.has_unread else {"pull"}
 
     def _is_held_for(self, reviewer):
         on_pull = self.stops[min(self.opened_after, self.passed_after) :]
@@ -221,6 +233,7 @@ class Oracle:
             self._yes(comment.what, comment.by)
         elif effect == "no":
             self.stops.append(comment.by)
+            self.objectors |= {comment.by} if self.has_pull else set()
             self._no()
         elif effect == "words":
             self._words(comment)
@@ -229,7 +242,8 @@ class Oracle:
         self.questioned.discard(comment.by)
 
     def _words(self, comment):
-        self.auto_asks |= bool(self.yes) or comment.place == "pull" or comment.by == UNKNOWN
+        self.auto_asks |= bool(self.yes) or self.has_pull
+        self.objectors |= {comment.by} if self.has_pull else set()
         self.auto_may_ask |= self.was_reviewed  # a new commit or a dismissal may have come between
         self.yes = ""
         self.has_new_words = True
@@ -243,7 +257,8 @@ class Oracle:
             self.was_reviewed = True
         else:
             self.auto_asks = True
-            self.is_asked = False
+            self.is_asked = self.is_stopped = False
+            self.objectors = set()
         if "review" not in kind or not self.has_yes:  # a dismissal leaves the other
             self.yes = kind
         self.is_offered |= self.has_yes

@@ -139,10 +139,8 @@ def reasons_in(seeds, merge, has_forge):
 
 KNOWN_DEFECTS = {
     (1260, "auto", True): "needless request",
-    (1745, "ask", True): "not told",
-    (1745, "auto", True): "not told",
 }
-"""By seed, `merge` and `has_forge`: what the contract marks as missing in 1502, 1505 and 1535."""
+"""By seed, `merge` and `has_forge`: what the contract marks as missing in 1502."""
 
 
 @pytest.mark.long
@@ -171,12 +169,8 @@ def test_a_known_defect_fails_as_stated_and_merges_nothing_unmeant(seed, merge, 
 def test_work_is_merged_if_and_only_if_it_has_a_reason(merge, has_forge):
     reasons = reasons_in(range(300), merge, has_forge)
     expected = ["", "command", "go-ahead", "claim" if merge == "auto" else "yes"]
-    expected += ["review", "wordy-review", "held-review"] * has_forge
+    expected += ["review", "wordy-review"] * has_forge  # HOLDS has the rarer ones
     assert all(reasons[one] for one in expected), reasons
-
-
-NOT_TOLD = (126, 489)
-"""These seeds meet the known defect of 1505: a review comes before its commit has passed."""
 
 
 @pytest.mark.parametrize(
@@ -193,7 +187,7 @@ def test_no_model_ends_a_stop(merge, is_eager, seeds):
     reasons = set()
     for seed in seeds:
         acts = acts_after_a_stop(seed, is_eager=is_eager)
-        reasons.add(judged(acts, merge, True, is_late=seed % 2, only_merges=seed in NOT_TOLD))
+        reasons.add(judged(acts, merge, True, is_late=seed % 2))
     assert {"", "command", "go-ahead"} <= reasons
 
 
@@ -264,14 +258,22 @@ HOLDS = {
     "question:bob:pull, answer, reason, doing, review": "",
     "question:bob:pull, answer, review": "review",
     "words:bob:pull, doing commit claim, ci-green, review": "review",
-    "words:bob:pull, doing, commit claim, ci-green, review": "held-review",
-    "words:ada:pull, claim, review": "held-review",
+    "words:bob:pull, doing, commit claim, ci-green, review": "",
+    "words:ada:pull, claim, review": "",
+    "words:ada:pull, commit claim, ci-green, review": "",
+    "words:carol:pull, review": "",
+    "refuse, commit claim, ci-green, review": "",
+    "words:ada:pull, claim, review:ada": "review",
+    "words:ada:pull, words:bob:issue, claim, review, review:ada": "held-review",
+    "words:ada:pull, commit claim, review:ada, dismiss, ci-green, review": "held-review",
+    "refuse, commit claim, approve, commit claim, ci-green, review": "held-review",
 }
 
 
 @pytest.mark.quick
 @pytest.mark.certifies(1535)
 @pytest.mark.parametrize(("acts", "reason"), HOLDS.items())
+@pytest.mark.certifies(2250)
 def test_a_review_ends_no_stop_and_no_hold_of_another(acts, reason):
     """A review is Bob's unless it names Ada."""
     assert judged(["commit claim, rest, ci-green, rest", acts], "ask", has_forge=True) == reason

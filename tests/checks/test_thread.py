@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.approvals.grammar import is_plain_yes, read_comment
+from crewlet.features.approvals.grammar import has_typed_id, is_plain_yes, read_comment
 from crewlet.features.checks.machine import hint, inputs, pull_inputs, rules, stored
 from crewlet.features.checks.machine.pull import Head, Pull, PullRequest, Review
 from crewlet.features.checks.machine.row import NEVER
@@ -51,6 +51,7 @@ def thread(lines, *requests, merge="ask"):
         commit = {"(approves)": "a", "(approves the commit before)": "z"}.get(text)
         post = Post(by=by, at=at(10 * number), meaning=read.meaning, run_id=read.run_id)
         post = replace(post, says_more=read.meaning == "yes" and not is_plain_yes(text))
+        post = replace(post, quotes_id=bool(read.run_id) and not has_typed_id(text))
         post = replace(post, asks=has_question(text), is_approver=by == "ada")
         post = replace(post, turn=by) if by in ("first", "dev") else replace(post, place=2)
         post = replace(post, is_approval=True, review=number, commit=commit) if commit else post
@@ -154,7 +155,8 @@ def test_a_go_ahead_from_before_an_earlier_versions_last_change_is_none():
 
 PROTECTED = replace(approved(5), pull=replace(IN_CI.pull, needs_review="it is protected"))
 HINTS = [
-    (IN_CI, "ask", "ada: go ahead", f"it needs an approval. `ada` may approve. {hint.BY_COMMENT}"),
+    (IN_CI, "ask", "ada: go ahead", f"`ada` may approve. {hint.BY_COMMENT}"),
+    (IN_CI, "ask", "ada: Thanks", f"it needs an approval. `ada` may approve. {hint.BY_COMMENT}"),
     (IN_CI, "ask", "bob: merge it", hint.BY_REVIEW),
     (IN_CI, "ask", "first: Done.", ""),
     (IN_CI, "ask", "ada: approve", ""),

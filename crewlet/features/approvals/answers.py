@@ -165,7 +165,9 @@ class TakeVerdicts:
             return grammar.read_answer(act.said)
         names = own_names_in(event, act.said, self._company(), run.handle)
         read = grammar.read_comment(act.said, names, for_tool=run.request.tool != MERGE)
-        is_bare = read.meaning == "yes" and not read.run_id
+        is_models = run.request.tool == MERGE and self._host.is_agent_or_program(run.handle)
+        names_it = grammar.has_typed_id(act.said) if is_models else bool(read.run_id)
+        is_bare = read.meaning == "yes" and not names_it
         if is_bare and await self._may_be_for_another(run, act, is_next=is_next):
             return grammar.Answer("text", act.said)
         return grammar.answer_of(read)

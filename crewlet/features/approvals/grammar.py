@@ -36,9 +36,9 @@ _PLAIN_YES: Final = re.compile(r"(?:yes|approved?)[\s.!]*", re.IGNORECASE)
 _NO: Final = re.compile(r"no[ \t]*(?:$|[.!,:;\n]\s*(.*))", re.IGNORECASE | re.DOTALL)
 
 _WAY_TO_ANSWER: Final = re.compile(
-    rf"\b(?:yes|crewlet (?:refuse|answer)|run answer \S+) {RUN_ID.pattern}"
+    rf"\b(?:(?<!omment `)yes|crewlet (?:refuse|answer)|run answer \S+) {RUN_ID.pattern}"
 )
-"""Each request has one. An agent's reply can have the id too, or end with `crewlet approve ID`."""
+"""Each request has one. An agent's reply can have the id too, or end with the node's advice."""
 
 _ELLIPSIS: Final = re.compile(r"\. ?\.|\u2026")
 _IGNORED: Final = re.compile(r"[\s.,!:\ufe0f\U0001f3fb-\U0001f3ff]+")
@@ -194,6 +194,11 @@ def read_answer(said: str) -> Answer:
 def is_plain_yes(said: str) -> bool:
     """`Yes.` is one. `Yes please` is not, because it more often accepts an offer."""
     return read_answer(said).answer == "yes"
+
+
+def has_typed_id(said: str) -> bool:
+    """Whether the sender has named a request. A quoted id may be the agent's copy of one."""
+    return bool(RUN_ID.search(own_and_quoted(said)[0]))
 
 
 def is_like_an_answer(said: str) -> bool:

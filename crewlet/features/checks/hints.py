@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final
 
 from msgspec.structs import replace
 
-from actors.admin import Refused
 from actors.delivery import MAX_BATCH
 from crewlet import topics
 from crewlet.broker.queue.decode import conversation_identity
 from crewlet.errors import CorruptEvent
 from crewlet.events import decode
+from crewlet.features.approvals.namesakes import namesake_of
 from crewlet.features.checks.effects import items_of
 from crewlet.features.checks.machine.hint import Hint, hints
 from crewlet.features.checks.machine.row import Landing
@@ -23,7 +23,6 @@ from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.people.threads import Record, is_nodes, thread_of
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.feature import Host
-from crewlet.features.people import People
 from crewlet.features.tracker.queries import start_of
 from crewlet.features.tracker.results import Detail
 from crewlet.sources.native import TRACKER
@@ -34,32 +33,38 @@ REPLY_WITHIN: Final = timedelta(minutes=10)
 
 
 async def hints_on(
-    host: Host, row: Landing, key: str, approvers: Sequence[str] | None = None
+    host: Host,
+    row: Landing,
+    key: str,
+    approvers: Sequence[str] | None = None,
+    logins: Mapping[str, str] | None = None,
 ) -> tuple[list[Hint], Record]:
-    """`approvers` are their names where the hint is read. Raises as the methods of `Holds`."""
+    """A forge gives the arguments of its `Audience`. Raises as the methods of `Holds`."""
     record = await Holds(host, row.seat, exact=False).record(key)
     thread = await thread_of(host, row, record)
     if approvers is None:
         approvers = host.disabled.without(host.company().approvers_of(row.seat))
-        if namesake := await _namesake_of(host, row.seat):
+        if namesake := await namesake_of(host, row.seat):
             approvers = [one for one in approvers if one != namesake]
             posts = (
                 replace(one, is_approver=False) if one.by == namesake and not one.place else one
                 for one in thread.posts
             )
             thread = replace(thread, posts=tuple(posts))
-    return hints(row, thread, approvers), record
+    found = hints(row, thread, approvers, logins)
+    if found and await has_several(host, row, record.item.id, key):
+        found = hints(row, thread, approvers, logins, has_several=True)
+    return found, record
 
 
-async def _namesake_of(host: Host, handle: str) -> str:
-    """Return the seat of the person with this login, whose comment on an item cannot approve."""
-    if not host.company().iam:
-        return ""
-    people = next((one for one in host.provided() if isinstance(one, People)), None)
-    with suppress(Refused):  # only the advice depends on it
-        if people and (person := await people.find("login", handle)):
-            return person.seat
-    return ""
+async def has_several(host: Host, row: Landing, item_id: str, key: str) -> bool:
+    """Whether `approve` on the item could also mean another branch or another request."""
+    rows = await LandingStore(host.store).of_item(item_id)
+    return any(one.id != row.id and is_waiting(one) for one in rows) or any(
+        run.origin.conversation_identity == f"{TRACKER}:{key}"
+        for run in await host.runs.all()
+        if run.request and not run.over and run.run_id != row.request
+    )
 
 
 async def end_of_reply(host: Host, handle: str, item: Detail) -> str:

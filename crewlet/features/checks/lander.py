@@ -148,7 +148,8 @@ class Lander:
             async with self._keeper.alone(row) as apply:
                 row = await apply(None)  # a turn may have claimed it again since the look began
                 for move in () if is_in_turn(self._keeper, row) else row.moves:
-                    row = await apply(inputs.MovedBack(move))
+                    has_model = self._host.is_agent_or_program(row.seat)
+                    row = await apply(inputs.MovedBack(move, has_model))
         return await take_moves(self._keeper, row)
 
     async def _lost(self, row: Landing) -> tuple[str, ...]:

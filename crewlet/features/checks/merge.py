@@ -186,7 +186,8 @@ class Merger:
         if remarks := await holds.since_yes(self._keeper.rows.get(self.row.id, self.row)):
             self.row = await apply(inputs.Remarked(remarks))
         for move in await moves_of(self._host, self.row, exact=True):
-            self.row = await apply(inputs.MovedBack(move))
+            has_model = self._host.is_agent_or_program(self.row.seat)
+            self.row = await apply(inputs.MovedBack(move, has_model))
         passed = inputs.Passed(
             found,
             spec.merge,

@@ -108,7 +108,7 @@ class Copying:
             is_approver=self._by.name in self._approvers,
             is_approval=is_approval,
             review=self._copy.review,
-            commit=fields.text(post_of(self._one), "commit_id") if is_approval else "",
+            commit=fields.text(post_of(self._one), "commit_id") if self._approves else "",
         )
         await self._links.change(self._item.id, lambda link: _with_uncopied(link, post))
 

@@ -12,11 +12,14 @@ from crewlet.agents.log_store import digest_of
 from crewlet.features.checks.hints import awaits_reply, hints_on
 from crewlet.features.checks.machine.hint import Hint
 from crewlet.features.checks.machine.row import Item, Landing
+from crewlet.features.checks.machine.snapshot import pull_of
 from crewlet.features.checks.machine.thread import is_waiting
+from crewlet.features.checks.people.threads import Record
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.forge.client import Forge, unless_refused
 from crewlet.features.forge.forges import Forges
 from crewlet.features.forge.links import place_of
+from crewlet.features.forge.people import logins_of
 from crewlet.features.tracker.queries import start_of
 from crewlet.storage.statelog.domain import Rejected
 
@@ -40,9 +43,10 @@ class Hints:
 
     async def _post_for(self, row: Landing, item: Item) -> None:
         link = await self._links.of_item(item.id)
-        if link.place != place_of(self._forge.address) or not (link.copies or link.uncopied):
+        has_readers = link.copies or link.uncopied or pull_of(row).objections.by
+        if link.place != place_of(self._forge.address) or not has_readers:
             return
-        found, record = await hints_on(self._host, row, item.key, self._approvers(row))
+        found, record = await self._hints_on(row, item.key)
         for hint in found:
             number = hint.post.place
             if not number or (marker := _marker(hint, number)) in link.told:
@@ -56,7 +60,7 @@ class Hints:
         row = next((row for row in rows if is_waiting(row) and not row.is_aside), None)
         if row is None:
             return None
-        found, _ = await hints_on(self._host, row, key, self._approvers(row))
+        found, _ = await self._hints_on(row, key)
         return found[-1] if found else None
 
     async def note(self, item_id: str, hint: Hint, number: int) -> None:
@@ -66,11 +70,11 @@ class Hints:
             item_id, lambda link: replace(link, told=(*link.told, marker)[-MAX_TOLD:])
         )
 
-    def _approvers(self, row: Landing) -> list[str]:
+    async def _hints_on(self, row: Landing, key: str) -> tuple[list[Hint], Record]:
         company = self._host.company()
-        handles = self._host.disabled.without(company.approvers_of(row.seat))
-        seats = filter(None, map(company.seat, handles))
-        return [one.account(f"{self._forge.address.vendor}_login") or one.handle for one in seats]
+        approvers = self._host.disabled.without(company.approvers_of(row.seat))
+        logins = logins_of(company, self._forge.address.vendor)
+        return await hints_on(self._host, row, key, approvers, logins)
 
 
 def _marker(hint: Hint, number: int) -> str:

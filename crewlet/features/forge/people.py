@@ -12,6 +12,12 @@ from crewlet.storage.statelog.envelope import OPERATOR, Author
 Standing: TypeAlias = Literal["writer", "agent", "stranger", "unknown"]
 
 
+def logins_of(company: Company, vendor: str) -> dict[str, str]:
+    """Return the login of each role that has one, by its handle."""
+    logins = ((seat.handle, seat.account(f"{vendor}_login")) for seat in company.seats)
+    return {handle: login for handle, login in logins if login}
+
+
 class People:
     """For one read of the forge, so that a right that was taken away counts at once."""
 
@@ -54,6 +60,12 @@ class People:
         """Whether the forge says that a person with a role may not push. Raises PostFailed."""
         seat = self.seat(login)
         return bool(seat and not seat.is_agent) and await self._forge.may_push(login) is False
+
+    def login_of(self, name: str) -> str:
+        """Return the login for which `author` gives this name, or ''."""
+        if name.startswith(prefix := f"{self._vendor}:"):
+            return name.removeprefix(prefix)
+        return logins_of(self._company, self._vendor).get(name, "")
 
     def author(self, login: str) -> Author:
         """A person without a role is a guest, whose words answer no request for an approval."""

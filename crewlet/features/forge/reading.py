@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import timedelta
 from typing import Final
 
 from msgspec.structs import replace
 
 from crewlet.features.approvals.names import own_names
 from crewlet.features.checks.machine import retries, sentences
+from crewlet.features.checks.machine.approvals import as_approval
 from crewlet.features.checks.machine.inputs import Stale
 from crewlet.features.checks.machine.pull import Job, PullRequest, Review
 from crewlet.features.checks.machine.pull_inputs import Seen
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.snapshot import head_of, pull_of
 from crewlet.features.checks.machine.verdict import one_line
+from crewlet.features.checks.machine.yes import Yes
 from crewlet.features.checks.merge import settings_of
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.turn.claims import can_mend
@@ -69,7 +72,6 @@ async def read(
     is_paused = await host.is_paused(row.seat)
     doubt = _doubt(subjects) or await holds.doubt(row)
     hold = await holds.on_items(row)
-    may_have_yes = row.yes or past_approvals or any(one.approves for one in reviews)
     remarks = await holds.remarks(row)
     if (spec := host.company().workspaces.get(row.seat)) is None:
         raise Stale("the seat's `workspace` was changed")
@@ -85,9 +87,10 @@ async def read(
         logs="\n\n".join(logs),
         reviews=reviews,
         past_approvals=past_approvals,
+        approved=_approved(people, verdicts, subjects, ordering.most_ahead(forge.api.skew)),
         is_checked=bool(is_checked),
         hold=hold,
-        remarks=tuple(remarks) if may_have_yes else (),
+        remarks=tuple(remarks),
         is_paused=is_paused,
         spoken=max((one.position for one in remarks), default=0),
         doubt=doubt,
@@ -120,9 +123,31 @@ async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, .
         may_object = standing == "unknown" or people.is_disabled(one.by)
         if standing in ("writer", "agent") or (may_object and not one.approves):
             text = end_of_log(one.text, LOG_CHARS)
-            person = people.author(one.by).name
-            counting.append(replace(one, text=text, is_agents=standing == "agent", person=person))
+            is_writer = standing == "writer"
+            review = replace(
+                one,
+                text=text,
+                is_agents=standing == "agent",
+                person=people.author(one.by).name,
+                may_say_yes=one.approves
+                or (is_writer and not await people.has_only_a_role(one.by)),
+                is_disabled=people.is_disabled(one.by),
+            )
+            counting.append(review)
     return tuple(counting)
+
+
+def _approved(
+    people: People, verdicts: Sequence[Review], subjects: Sequence[Subject], ahead: timedelta
+) -> tuple[Yes, ...]:
+    """Only the thread knows that a dismissed review has approved, but it may lack the newest."""
+    current = (
+        as_approval(replace(one, person=people.author(one.by).name, at=one.at - ahead))
+        for one in verdicts
+        if one.approves
+    )
+    noted = (post.as_approval for one in subjects for post in one.link.uncopied)
+    return (*current, *filter(None, noted))
 
 
 async def _past_approvals(

@@ -32,22 +32,32 @@ def is_persons_turn(row: Landing, seen: Seen) -> bool:
 
 
 def wanted_for(
-    row: Landing, seen: Seen, candidates: Sequence[str], read: Collection[int | None]
+    row: Landing,
+    seen: Seen,
+    candidates: Sequence[str],
+    read: Collection[int | None],
+    objectors: Sequence[str] = (),
 ) -> Wanted | None:
-    """None if no review would help. The agent has `read` the reviews with these ids."""
+    """None if no review would help. The agent has `read` the reviews with these ids.
+
+    `objectors` has the login of each of the row's `Objections.reviewers`, or ''."""
     reviews = [one for one in seen.reviews if not one.is_agents]
     if objections := [one for one in reviews if not one.approves]:
         answered = [one.by for one in objections if one.commit != row.head or one.id in read]
         return Wanted(tuple(answered), each=True) if answered else None
     pull = pull_of(row)
-    needs_approver = seen.has_model and row.is_stopped and not row.is_claimed
-    lacks_yes = row.state == "waiting" and not (head_of(row).waiver or needs_approver)
-    if not (lacks_yes or pull.lacks_approval or (pull.merge == "off" and not reviews)):
-        return None
     # On Gitea, a new request would take the force from that person's approval.
     # The branch's protection may count it also if it is for an earlier commit.
     approvers = [one.by for one in reviews]
     unfit = {login.casefold() for login in ("", seen.found.author, *approvers)}
+    is_stopped = seen.has_model and row.is_stopped and not row.is_claimed
+    is_unfit = any(one.casefold() in unfit for one in objectors)
+    needs_approver = is_stopped or is_unfit or pull.objections.needs_approver
+    lacks_yes = row.state == "waiting" and not (head_of(row).waiver or needs_approver)
+    if not (lacks_yes or pull.lacks_approval or (pull.merge == "off" and not reviews)):
+        return None
+    if objectors and not (needs_approver or row.approved_by):
+        return Wanted(tuple(objectors), each=True)
     return Wanted(tuple(one for one in dict.fromkeys(candidates) if one.casefold() not in unfit))
 
 
@@ -57,13 +67,15 @@ async def request_review(visit: Visit, seen: Seen, subjects: Sequence[Subject]) 
     if not is_persons_turn(row, seen):
         return
     read = {copy.review for one in subjects for copy in one.link.copies}
-    wanted = wanted_for(row, seen, _candidates(visit, subjects), read)
+    people = People(visit.host.company(), visit.forge, visit.host.disabled)
+    logins = map(people.login_of, visit.pull.objections.reviewers)
+    objectors = ["" if people.is_disabled(one) else one for one in logins]
+    wanted = wanted_for(row, seen, _candidates(visit, subjects), read, objectors)
     made = visit.pull.review_request
     if wanted is None:
         if made is not None:
             await visit.apply(Requested(None))
         return
-    people = People(visit.host.company(), visit.forge, visit.host.disabled)
     wanted = Wanted(tuple(filterfalse(people.is_disabled, wanted.logins)), wanted.each)
     after = max((one.id for one in seen.reviews if one.by in wanted.logins), default=0)
     if made and (made.commit, made.after, made.tried) == (row.head, after, wanted.logins):

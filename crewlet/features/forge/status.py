@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from crewlet.features.checks.hints import has_several
+from crewlet.features.checks.machine.advice import Audience
 from crewlet.features.checks.machine.row import Landing
+from crewlet.features.checks.machine.thread import is_waiting
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.forge import status_text
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.client import Forge, unless_refused
 from crewlet.features.forge.forges import Forges, seats_by_place
 from crewlet.features.forge.links import Shown, place_of
+from crewlet.features.forge.people import logins_of
 from crewlet.features.stalls import rules, survey
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.progress import OpenItem
@@ -35,8 +39,19 @@ class Statuses:
         facts = await survey.facts_about(self._host, items)
         for one in items:
             row = await self._row(one.id)
-            state = status_text.of_open(rules.wait_of(one, facts).code, row)
+            audience = await self._audience(one, row)
+            state = status_text.of_open(rules.wait_of(one, facts).code, row, audience)
             await self._show(one.id, one.item.key, state, row)
+
+    async def _audience(self, one: OpenItem, row: Landing | None) -> Audience:
+        if row is None or not is_waiting(row) or row.is_under_way:
+            return Audience(())  # it gets no advice
+        company = self._host.company()
+        return Audience(
+            self._host.disabled.without(company.approvers_of(row.seat)),
+            logins_of(company, self._forge.address.vendor),
+            await has_several(self._host, row, one.id, one.item.key),
+        )
 
     async def _is_here(self, one: OpenItem) -> bool:
         seats = seats_by_place(self._host.company())[self._place]

@@ -7,6 +7,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
+from crewlet.features.checks.machine.advice import Audience, Step, step_for, who_objects
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.snapshot import head_of, pull_of
 from crewlet.wording import counted
@@ -16,7 +19,7 @@ KEPT_CURRENT: Final = "keeps this comment current"
 _OPERATOR: Final = "**Waiting for the person who runs crewlet.** `crewlet report` says why."
 _WORKING: Final = "**In progress.**"
 _OTHER_WORK: Final = "**Waiting for other work** that must be finished first."
-_BY_COMMENT: Final = "An approver's comment `approve` merges it."
+_ANY_READER: Final = Audience(approvers=("an approver",))
 
 _WAITS: Final = {
     "working": _WORKING,
@@ -42,23 +45,24 @@ def of_closed(state: str, row: Landing | None) -> str:
     return "**Merged.**" if row is not None and row.state == "merged" else "**Done.**"
 
 
-def of_open(wait: str, row: Landing | None) -> str:
+def of_open(wait: str, row: Landing | None, audience: Audience = _ANY_READER) -> str:
     """`wait` is the code of what the item waits for."""
     if row is None or wait == "working":
         return _WAITS.get(wait, _OPERATOR)
     if row.state == "reviewing":
         return _WORKING
     if row.state == "declined":
-        step = _BY_COMMENT if _needs_approver(row) else "An approving review merges it."
-        return f"**Not merged:** it has no yes. {step}"
+        step = _step(row, audience)
+        how = f"An {_yes(step)}" if step.needs_approver else "An approving review"
+        return f"**Not merged:** it has no yes.{_objects(row, audience)} {how} merges it."
     if row.state == "failed" and row.mender == "person" and wait == "question":
         return "**Waiting for a person:** the work does not pass. A comment reaches the agent."
     if row.has_pull and (wait in ("forge", "review") or row.state == "waiting"):
-        return _of_pull(row)
+        return _of_pull(row, audience)
     return _WAITS.get(wait, _OPERATOR)
 
 
-def _of_pull(row: Landing) -> str:
+def _of_pull(row: Landing, audience: Audience) -> str:
     pull = pull_of(row)
     head = head_of(row)
     if row.is_under_way:
@@ -66,23 +70,49 @@ def _of_pull(row: Landing) -> str:
         return "**Waiting for its turn to merge.**" if is_next else "**Waiting for CI.**"
     if row.state == "waiting" and head.waiver:
         return "**Waiting for a person:** CI has not passed, and the agent cannot mend that."
-    if _needs_approver(row) and pull.needs_review:
-        return "**Waiting for an approving review,** and for an approver's comment `approve`."
-    if _needs_approver(row) and row.state == "waiting":
-        return f"**Waiting for a yes.** {_BY_COMMENT}"
+    step = _step(row, audience)
+    objects = _objects(row, audience)
+    also = f" and for an {_yes(step)}" if step.needs_approver else ""
+    if step.needs_dismissal:
+        return f"**Waiting for a person** to dismiss a request for changes{also}.{objects}"
+    if step.reviewers:
+        return f"**Waiting for a review** by {audience.listed(step.reviewers)}{also}.{objects}"
+    if also and step.needs_review:
+        return f"**Waiting for an approving review,**{also}.{objects}"
+    if also and row.state == "waiting":
+        return f"**Waiting for a yes.**{objects} An {_yes(step)} merges it."
     if row.reviewers:
-        return f"**Waiting for a review** by {', '.join(f'`{one}`' for one in row.reviewers)}."
+        names = ", ".join(f"`{one}`" for one in row.reviewers)
+        return f"**Waiting for a review** by {names}.{objects}"
     if row.state == "waiting":
-        return "**Waiting for a yes:** an approving review, or an approver's comment `approve`."
+        return f"**Waiting for a yes:** an approving review, or an {_yes(step)}."
     if row.reviewers is not None:
         return "**Waiting for an approving review.**"
     return "**Waiting for a person to merge it.**" if pull.merge == "off" else _OPERATOR
 
 
-def _needs_approver(row: Landing) -> bool:
-    """After a stop, an approving review counts only together with the claim."""
-    was_stopped = row.refused_at is not None and pull_of(row).merge != "off"
-    return was_stopped and not (row.is_claimed or row.approved_by)
+def _step(row: Landing, audience: Audience) -> Step:
+    pull = pull_of(row)
+    objections = pull.objections
+    if row.refused_at is not None and not row.is_claimed:  # the last read may be older
+        objections = replace(objections, needs_approver=True)
+    logins = () if row.state == "declined" else row.reviewers or ()
+    asked = [one for one in objections.reviewers if audience.name_of(one) in logins]
+    has_yes = bool(row.approved_by) or pull.merge == "off"
+    return step_for(row, objections, audience, has_yes=has_yes, reviewers=asked)
+
+
+def _yes(step: Step) -> str:
+    if step.comment:
+        return f"approver's comment `{step.comment}`"
+    return f"approver's command `{step.command}`"
+
+
+def _objects(row: Landing, audience: Audience) -> str:
+    pull = pull_of(row)
+    if row.approved_by or set(pull.objections.by) <= {one.by for one in pull.vetoes}:
+        return ""
+    return f" {who_objects(pull.objections, audience)}."
 
 
 def comment_of(state: str, key: str, omitted: int) -> str:

@@ -161,7 +161,10 @@ def test_moving_the_item_back_ends_the_claim_and_an_earlier_yes():
     expect(row, needs_person=sentences.moved_after_yes(back.move, "ada"))
     expect(step(APPROVED, inputs.MovedBack(move(99))), state="approved", yes=YES, claim="")
     for row in (PUSHED, FAILED, DECLINED):
-        expect(step(row, back), state=row.state, claims={}, needs_person="", refused_at=at(100))
+        expect(step(row, back), state=row.state, claims={}, refused_at=at(100))
+        expect(step(row, back), needs_person=sentences.STOPPED, stopped_by=back.move.by)
+        expect(step(row, replace(back, has_model=False)), needs_person="")
+    expect(step(replace(PUSHED, items=(SECOND,)), back), needs_person="")
     both = replace(WAITING, items=(DONE, replace(SECOND, claim="done")))
     expect(step(both, back), "EndRequest", state="held", claims={"ENG-2": "done"})
     expect(step(replace(APPROVED, work=work("b")), back), state="held")

@@ -209,7 +209,7 @@ def test_only_another_persons_words_or_no_void_a_review():
     assert not is_held_for(LAPSED, thread(), [(reply(20), "words")], "ada")
     assert is_held_for(LAPSED, thread(edits=(remark(20),)), [], "ada")
     assert not is_held_for(LAPSED, thread(edits=(remark(20),), has_model=False), [], "ada")
-    assert not is_held_for(SUBMITTED, thread(edits=(remark(20),)), [], "ada")
+    assert is_held_for(SUBMITTED, thread(edits=(remark(20),)), [], "ada")
 
 
 def test_a_yes_in_a_chat_that_may_be_for_the_agent_merges_nothing():

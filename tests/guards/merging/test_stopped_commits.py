@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from crewlet.features.checks.machine import inputs, pull_inputs, sentences
-from crewlet.features.checks.machine.pull import PullRequest, ReviewRequest
+from crewlet.features.checks.machine.pull import Pull, PullRequest, ReviewRequest
 from crewlet.features.checks.machine.reason import Facts, Offer, ruling
 from crewlet.features.checks.machine.row import Move
 from crewlet.features.checks.machine.rules import step
@@ -30,22 +30,37 @@ def test_a_model_only_offers_a_stopped_commit():
     expect(step(step(SUBMITTED, inputs.TakingBack(MOVE)), CLAIM), claim="")
 
 
+def test_no_later_commit_is_claimed_until_an_approver_has_said_yes():
+    later = step(SET_BACK, inputs.Pushed(work("b")))
+    expect(step(later, CLAIM), claim="")
+    expect(step(replace(later, go_ahead=replace(YES, at=at(50))), CLAIM), claim="")
+    expect(step(replace(later, go_ahead=YES), CLAIM), claim="b")
+    expect(step(replace(SET_BACK, go_ahead=YES), CLAIM), claim="")
+
+
 def test_other_work_is_claimed_as_usual():
     expect(step(SET_BACK, answered("done", has_model=False)), claim="a")
-    expect(step(step(SET_BACK, inputs.Pushed(work("b"))), CLAIM), claim="b")
-    for change in [
-        {"pull": None},
-        {"pull": replace(PULL, state="merged")},
-        {"passed": Pass(at=at(10))},
-        {"passed": Pass(at=at(10), shown_at=at(51))},
-        {"claim": "a"},  # as 0.6.1 has stored it
+    unseen = replace(SET_BACK, passed=Pass(at=at(10)))
+    for pull, claim in [
+        (None, "a"),
+        (replace(PULL, state="merged"), "a"),
+        (Pull(), "a"),
+        (replace(PULL, first_try=at(51)), "a"),
+        (replace(PULL, first_try=at(50.5)), ""),
+        (replace(PULL, first_try=at(51), was_closed=True), ""),
+        (Pull(was_closed=True), ""),
     ]:
-        expect(step(replace(SET_BACK, **change), CLAIM), claim="a")
+        expect(step(replace(unseen, pull=pull), CLAIM), claim=claim)
+    expect(step(replace(SET_BACK, claim="a"), CLAIM), claim="a")  # as 0.6.1 has stored it
 
 
-def test_a_reopening_undoes_the_closing_and_no_other_stop():
-    expect(step(closed(SUBMITTED, 90), CLAIM), claim="a", is_stopped=False)
-    expect(closed(SUBMITTED, 11), passed=SUBMITTED.passed)
+def test_a_closing_is_a_stop_however_soon_it_comes():
+    expect(step(closed(SUBMITTED, 90), CLAIM), claim="", is_stopped=True)
+    expect(closed(with_pull(SUBMITTED, first_try=at(10)), 11), is_stopped=True)
+    wanted = step(
+        step(closed(SUBMITTED, 90), CLAIM), inputs.Passed(PASS, "ask", True, submits=True)
+    )
+    expect(step(wanted, pull_inputs.Opening(at(200))), pull__number=0, is_stopped=True)
     expect(step(closed(SET_BACK, 90), CLAIM), claim="")
     back = inputs.TakingBack(MOVE)
     expect(step(closed(step(SUBMITTED, back), 90), CLAIM), claim="", refused_at=at(87))

@@ -5,21 +5,24 @@ It depends on the row's state, so it serves each wording that the grammar does n
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Final
 
 from msgspec import Struct
 
 from crewlet.features.checks.machine import thread as threads
+from crewlet.features.checks.machine.advice import Audience, Step, step_for, who_objects
+from crewlet.features.checks.machine.objections import words_since_opening
+from crewlet.features.checks.machine.pull import Objections
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.snapshot import head_of
 from crewlet.features.checks.machine.thread import Effects, Post, Thread
-from crewlet.wording import argument
 
 NOT_YET: Final = "This is not merged yet:"
 BY_COMMENT: Final = "Comment `approve` to merge."
 BY_REVIEW: Final = "Approve the pull request in a review to merge."
+_OWN_REVIEW: Final = "approve in a review"
 
 
 class Hint(Struct, frozen=True):
@@ -33,8 +36,17 @@ class Hint(Struct, frozen=True):
     follows_words: bool
 
 
-def hints(row: Landing, thread: Thread, approvers: Sequence[str]) -> list[Hint]:
-    """Return one for each place where a person waits. That of the latest post is the last."""
+def hints(
+    row: Landing,
+    thread: Thread,
+    approvers: Sequence[str],
+    logins: Mapping[str, str] | None = None,
+    *,
+    has_several: bool = False,
+) -> list[Hint]:
+    """Return one for each place where a person has written. That of the latest post is the last.
+
+    The other arguments are those of `Audience`."""
     if thread.merge == "off" or not threads.is_waiting(row):
         return []
     is_asking = row.hold is not None and row.hold.code == "question"  # a comment would answer it
@@ -45,14 +57,22 @@ def hints(row: Landing, thread: Thread, approvers: Sequence[str]) -> list[Hint]:
         return []
     yeses = (post.at for post, effect in found if effect == "yes")
     since = max([threads.second_of(row.passed.at), *yeses])
+    audience = Audience(approvers, logins or {}, has_several)
+    has_yes = bool(row.approved_by) and not _yeses_since_words(found)[1]
+    is_held = row.has_pull and not has_yes
+    objections = threads.objections_in(row, thread, found) if is_held else Objections()
+    written = _latest_by_place(found)
+    number = row.pull.number if row.pull and objections.by else 0
+    if number and all(post.place != number for post, _ in written):  # reviewers look there
+        written = [(Post(by="", at=since, place=number), "courtesy"), *written]
     told = []
-    for post, effect in _latest_by_place(found, since):
-        has_yes = row.approved_by and not _yeses_since_words(found)[1]
-        is_held = not has_yes and threads.is_held_for(row, thread, found, post.by)
-        way_for = _way_past_hold if is_held and row.has_pull else _way_for
-        who, step = way_for(row, post, approvers)
+    for post, effect in written:
+        reviewers = [post.by] if _is_writers(post) else []
+        step = step_for(row, objections, audience, has_yes=has_yes, reviewers=reviewers)
+        who, how = _in_words(row, step, post, audience)
+        text = " ".join(filter(None, (_held(step, objections, audience), who, how)))
         follows_words = effect == "words" and bool(post.position)
-        told.append(Hint(post, f"{NOT_YET} {why}. {who} {step}", step, since, follows_words))
+        told.append(Hint(post, f"{NOT_YET} {why}. {text}", how, since, follows_words))
     return told
 
 
@@ -62,11 +82,15 @@ def without_hint(reply: str) -> str:
     return words if words and last.startswith(NOT_YET) and last.endswith("to merge.") else reply
 
 
-def _latest_by_place(found: Effects, since: datetime) -> Effects:
+def _latest_by_place(found: Effects) -> Effects:
     written = [(post, effect) for post, effect in found if _is_persons(post) and effect != "answer"]
-    recent = [(post, effect) for post, effect in written if post.at >= since] or written[-1:]
-    latest = {post.place: post for post, _ in recent}
-    return [(post, effect) for post, effect in recent if latest[post.place] is post]
+    latest = {post.place: post for post, _ in written}
+    return [(post, effect) for post, effect in written if latest[post.place] is post]
+
+
+def _is_writers(post: Post) -> bool:
+    """The item gets no copy of what other people write."""
+    return bool(post.position) or post.is_approval
 
 
 def _is_persons(post: Post) -> bool:
@@ -76,7 +100,8 @@ def _is_persons(post: Post) -> bool:
 
 def _what_is_missing(row: Landing, thread: Thread, found: Effects) -> str:
     yeses, ended_by = _yeses_since_words(found)
-    if any(threads.is_pending(row, thread, post) for post in yeses):
+    commits = ("", row.head, *head_of(row).earlier)
+    if any(post.commit in commits and threads.is_pending(row, thread, post) for post in yeses):
         return ""
     if row.pull is not None and row.pull.needs_review:
         return row.pull.needs_review
@@ -113,7 +138,8 @@ def _needs_yes(row: Landing, thread: Thread, found: Effects) -> bool:
     if row.state == "submitted" and row.pull is not None and row.pull.needs_yes:
         return True
     of_unknown = any(does == "words" and one.place and not one.position for one, does in found)
-    return of_unknown or is_discussed(row, found)
+    has_words = thread.has_model and words_since_opening(row, threads.remarks_in(thread, found))
+    return of_unknown or bool(has_words) or is_discussed(row, found)
 
 
 def is_discussed(row: Landing, found: Effects) -> bool:
@@ -122,41 +148,52 @@ def is_discussed(row: Landing, found: Effects) -> bool:
     return row.pull is not None and row.pull.number in places
 
 
-def _way_for(row: Landing, post: Post, approvers: Sequence[str]) -> tuple[str, str]:
+# -- the words -------------------------------------------------------------------------
+
+
+def _held(step: Step, objections: Objections, audience: Audience) -> str:
+    if step.needs_approver and not objections.allow(step.reviewers):
+        return f"{who_objects(objections, audience)}, and a review alone does not end that."
+    if set(objections.by) <= set(step.reviewers):
+        return ""
+    return f"{who_objects(objections, audience)}, so a colleague's review is no yes."
+
+
+def _in_words(row: Landing, step: Step, post: Post, audience: Audience) -> tuple[str, str]:
     """Return who may say yes, and the step for the writer of the post."""
-    names = _listed(approvers)
-    if row.pull is not None and row.pull.needs_review:
-        return "A comment cannot replace that review.", BY_REVIEW
-    if post.is_approver and names and not (post.position or post.is_approval):
-        return f"{names} may approve, but not by a review if they may not push.", BY_COMMENT
-    if post.is_approver and names:
-        return f"{names} may approve.", BY_COMMENT
-    who = f"Only {names} may comment `approve`." if names else "No comment can approve."
-    if row.has_pull and not head_of(row).waiver:  # a review waives no CI
-        if post.position or post.is_approval:
-            return who, BY_REVIEW
-        return who, "An approving review merges it if crewlet knows that its author may push."
-    return who, f"Run {_command(row)} to merge."
+    names = audience.listed(audience.approvers, "or")
+    may_comment = post.is_approver and bool(step.comment)
+    yes = f"run `{step.command}`"
+    if step.comment:
+        yes = f"{'' if may_comment else f'ask {names} to '}comment `{step.comment}`"
+    review = _review(step, post, audience)
+    if step.needs_dismissal:  # its message may end a yes
+        rest = [review, yes if step.needs_approver else ""]
+        return "", _to_merge(", then ".join(filter(None, ["dismiss that review", *rest])))
+    if step.needs_approver:
+        return "", _to_merge(f"{yes}, and also {review}," if review else yes)
+    if review:
+        is_own = review == _OWN_REVIEW
+        return "A comment cannot replace that review.", BY_REVIEW if is_own else _to_merge(review)
+    if may_comment:
+        but = "" if _is_writers(post) else ", but not by a review if they may not push"
+        return f"{names} may approve{but}.", _to_merge(yes)
+    who = "No comment can approve."
+    if step.comment:
+        who = f"Only {names} may comment `{step.comment}`."
+    if not row.has_pull or head_of(row).waiver:  # a review waives no CI
+        return who, _to_merge(f"run `{step.command}`")
+    if _is_writers(post):
+        return who, BY_REVIEW
+    return who, "An approving review merges it if crewlet knows that its author may push."
 
 
-def _way_past_hold(row: Landing, post: Post, approvers: Sequence[str]) -> tuple[str, str]:
-    """As `_way_for`, if the writer's approving review would not merge the work."""
-    why = "A person may have asked to wait, and a review alone does not end that."
-    if post.is_approver:
-        step = "Comment `approve`"
-    elif approvers:
-        step = f"Ask {_listed(approvers)} to comment `approve`"
-    else:
-        step = f"Run {_command(row)}"
-    if row.pull is not None and row.pull.needs_review:
-        return why, f"{step}, and also approve in a review, to merge."
-    return why, f"{step} to merge."
+def _review(step: Step, post: Post, audience: Audience) -> str:
+    """Return the review that the forge demands, or ''."""
+    if step.reviewers not in ((), (post.by,)):
+        return f"ask {audience.listed(step.reviewers)} to {_OWN_REVIEW}"
+    return _OWN_REVIEW if step.reviewers or step.needs_review else ""
 
 
-def _listed(approvers: Sequence[str]) -> str:
-    return " or ".join(f"`{one}`" for one in approvers)
-
-
-def _command(row: Landing) -> str:
-    id = row.request if row.state == "waiting" else row.keys[0]
-    return f"`crewlet approve {argument(id)}`"
+def _to_merge(order: str) -> str:
+    return f"{order[0].upper()}{order[1:]} to merge."

@@ -75,7 +75,7 @@ def _accepted(row: Landing, given: Decided) -> Landing:
         yes = replace(yes, despite="", waives=row.yes.waives if row.yes else "")
     if row.yes is not None:
         yes = replace(yes, despite=yes.despite or row.yes.despite)
-    row = with_yes(row, yes)
+    row = replace(with_yes(row, yes), go_ahead=yes, stopped_by="")
     if not row.has_pull:
         return approved(row, sentences.said_yes(row), in_turn=False)
     return submitted(with_check(row, row.check.held_by("")) if row.check else row)
@@ -85,7 +85,7 @@ def _refused(row: Landing, verdict: Verdict) -> Landing:
     """A no counts in every open state, also if the agent has just pushed another commit."""
     if row.state in ENDED:
         raise Stale(f"the work is {row.state}")
-    row = replace(row, yes=None, refused_at=verdict.at)
+    row = replace(row, yes=None, refused_at=verdict.at, stopped_by=verdict.by)
     if warning := sentences.still_queued(row):
         row = posted(row, warning)
     if verdict.text:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from datetime import UTC, datetime
 from typing import Literal, TypeAlias
 
@@ -58,6 +59,30 @@ class Review(Struct, frozen=True, kw_only=True):
     at: datetime = datetime.fromtimestamp(0, UTC)
     person: str = ""
     """The name that the item has for the login `by`."""
+    may_say_yes: bool = True
+    is_disabled: bool = False
+
+
+class Veto(Struct, frozen=True, omit_defaults=True):
+    """A person's request for changes. Their approval ends it, and `may_say_yes` too."""
+
+    by: str
+    may_say_yes: bool = True
+    is_disabled: bool = False
+
+
+class Objections(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The people `by` may have asked to wait. A review is a yes once all `reviewers` have approved.
+
+    With `needs_approver`, not even then."""
+
+    by: tuple[str, ...] = ()
+    reviewers: tuple[str, ...] = ()
+    needs_approver: bool = False
+
+    def allow(self, approving: Collection[str]) -> bool:
+        """Whether the approving reviews of these writers would give a yes."""
+        return not self.needs_approver and all(one in approving for one in self.reviewers)
 
 
 class BotReview(Struct, frozen=True, kw_only=True):
@@ -174,6 +199,8 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     review_request: ReviewRequest | None = None
     closed_claim: str = ""
     """The commit that was claimed as done when a person closed it."""
+    was_closed: bool = False
+    """It goes on with a closed one, whose holds still count."""
 
     tries: int = 0
     """The requests to open it. Each is stored before it is sent."""
@@ -190,6 +217,9 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     needs_review: str = ""
     needs_yes: bool = False
     """Why no comment can merge it, and whether `auto` will ask. Both are known while CI runs."""
+    vetoes: tuple[Veto, ...] = ()
+    objections: Objections = Objections()
+    """Both as of the last read. They serve only the advice."""
     is_rebased: bool = False
     """The forge merges by a rebase, so a merge commit cannot resolve a conflict."""
     heard: Heard = Heard()

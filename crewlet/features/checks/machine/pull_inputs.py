@@ -16,7 +16,7 @@ from crewlet.features.checks.machine.pull import (
     ReviewRequest,
 )
 from crewlet.features.checks.machine.row import Hold, Item
-from crewlet.features.checks.machine.yes import Remark
+from crewlet.features.checks.machine.yes import Remark, Yes
 
 
 class Filed(Input, frozen=True):
@@ -96,6 +96,8 @@ class Seen(Input, frozen=True, kw_only=True):
     reviews: tuple[Review, ...] = ()
     past_approvals: tuple[Review, ...] = ()
     """Those of people that may count no more, as after a dismissal."""
+    approved: tuple[Yes, ...] = ()
+    """All approving reviews so far, also those that do not count. `by` is the item's name."""
     is_checked: bool = False
     hold: Hold | None = None
     remarks: tuple[Remark, ...] = ()

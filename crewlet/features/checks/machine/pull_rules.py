@@ -20,6 +20,7 @@ from crewlet.features.checks.machine.reason import Facts, Offer, outranks, rulin
 from crewlet.features.checks.machine.retries import MAX_CONFLICTS
 from crewlet.features.checks.machine.row import (
     ENDED,
+    NEVER,
     AskForHelp,
     Hold,
     Landing,
@@ -98,7 +99,11 @@ def _wanting_pull(row: Landing) -> Landing:
     if pull.is_followed:
         return row
     reopened = Pull(
-        number=pull.number, title=pull.title, used_reviews=pull.used_reviews, heard=pull.heard
+        number=pull.number,
+        title=pull.title,
+        used_reviews=pull.used_reviews,
+        heard=pull.heard,
+        was_closed=True,
     )
     return replace(row, pull=reopened if pull.state == "closed" else Pull())
 
@@ -205,8 +210,8 @@ def _seen(row: Landing, given: pull_inputs.Seen) -> Landing:
 def _only_reviews(row: Landing, seen: pull_inputs.Seen) -> Landing:
     """The work has passed, but is not left to its pull request. Only an approval moves it on."""
     if seen.found.head == row.head:
-        row = with_needs(row, seen)
-        return with_pull(with_reviews(row, seen, (row.head, *head_of(row).earlier)), due="")
+        row = with_reviews(row, seen, (row.head, *head_of(row).earlier))
+        return with_pull(with_needs(row, seen), due="")
     approved = (one.commit for one in seen.reviews if one.approves and not one.is_agents)
     return with_pull(row, due="fetch" if seen.found.head in approved else "")
 
@@ -267,7 +272,7 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
     if found.state == "closed":
         is_done = row.state in ("submitted", "waiting") and "review" not in row.claims.values()
         row = with_pull(row, state="closed", closed_claim=row.claim if is_done else "")
-        row = _with_closing(row, _closed_at(row, given))
+        row = replace(row, refused_at=_closed_at(row, given))
         return row if row.state in ENDED else withdrawn(row)
     check = row.check
     if given.late and check is not None and not row.source.verdict:
@@ -293,18 +298,10 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
     return merged(row, replace(check.adding(given.note), reason=""), in_turn=False)
 
 
-def _with_closing(row: Landing, at: datetime | None) -> Landing:
-    """A reopening undoes the closing and no earlier stop, so `is_stopped` must stay as it is."""
-    passed = row.passed
-    if at and passed and passed.shown_at and not (row.is_stopped or row.moves):
-        passed = replace(passed, shown_at=max(passed.shown_at, at))
-    return replace(row, refused_at=at, passed=passed)
-
-
 def _closed_at(row: Landing, given: pull_inputs.Ended) -> datetime | None:
     """A closing is a no to each earlier approval, also to one that the node has not read."""
     approved_at = row.yes.at if row.yes else None
-    noticed_at = given.at - CLOCK_ERROR if given.at else None
+    noticed_at = max(given.at - CLOCK_ERROR, row.opened_at or NEVER) if given.at else None
     return max(filter(None, (row.refused_at, approved_at, noticed_at)), default=None)
 
 

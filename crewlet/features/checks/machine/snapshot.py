@@ -12,9 +12,11 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import bots
-from crewlet.features.checks.machine.approvals import with_reviews
-from crewlet.features.checks.machine.pull import Due, Head, Pull
+from crewlet.features.checks.machine import bots, sentences
+from crewlet.features.checks.machine.advice import Audience, who_objects
+from crewlet.features.checks.machine.approvals import approvals_in, with_reviews
+from crewlet.features.checks.machine.objections import objections, words_since_opening
+from crewlet.features.checks.machine.pull import Due, Head, Objections, Pull, Veto
 from crewlet.features.checks.machine.pull_inputs import Seen
 from crewlet.features.checks.machine.reason import Facts, Keep, Merge, Offer, outranks, ruling
 from crewlet.features.checks.machine.row import AskForHelp, Hold, Landing, SetState, Wake
@@ -68,21 +70,35 @@ def _as_ruled(row: Landing, seen: Seen) -> Landing:
         case Merge(reason=reason):
             return replace(_doing(row, "merge", f"its merge ({reason})"), reason=reason)
         case Offer(why=why):
-            return offered(row, row.check.held_by(f"{why} {pull_of(row).url} is ready.".strip()))
+            return offered(row, row.check.held_by(_offer(row, why)))
         case Hold() as hold:
             return _waiting(row, hold)
         case Keep():
             return for_person(row, "a person to merge it")
 
 
+def _offer(row: Landing, why: str) -> str:
+    pull = pull_of(row)
+    objects = f"{who_objects(pull.objections, Audience(()))}." if pull.objections.by else ""
+    return " ".join(filter(None, (why, objects, f"{pull.url} is ready.".strip())))
+
+
 def with_needs(row: Landing, seen: Seen) -> Landing:
+    """Note what the advice needs to know of this read."""
+    against = [one for one in seen.reviews if not one.approves and not one.is_agents]
     why = ""
-    if people := [one.by for one in seen.reviews if not one.approves and not one.is_agents]:
-        why = f"`{people[0]}` has requested changes, and must review it again"
+    if against and against[0].is_disabled:
+        why = "a person who has left has requested changes"
+    elif against:
+        why = f"`{against[0].by}` has requested changes, and must review it again"
     elif seen.lacks_approval or (head_of(row).was_blocked and not (seen.approvals or seen.demands)):
         why = "the branch's protection needs an approving review"
     needs_yes = row.check is not None and isinstance(ruling(row, facts_of(row, seen)), Offer)
-    return with_pull(row, needs_review=why, needs_yes=needs_yes)
+    vetoes = tuple(Veto(one.person or one.by, one.may_say_yes, one.is_disabled) for one in against)
+    found = Objections()
+    if seen.has_model and pull_of(row).merge != "off":
+        found = objections(row, seen.remarks, approvals_in(seen), has_claim=row.is_claimed)
+    return with_pull(row, needs_review=why, needs_yes=needs_yes, vetoes=vetoes, objections=found)
 
 
 def _noted(row: Landing, seen: Seen) -> Landing:
@@ -126,7 +142,7 @@ def _failed(row: Landing, seen: Seen) -> Landing | None:
         return None
     has_failed_ci = row.check is not None and row.check.on_forge and row.check.reason == "check"
     was_asked = row.mender == "person" and has_failed_ci
-    if was_asked and head_of(row).green_since and not _objections(row, seen):
+    if was_asked and head_of(row).green_since and not _agents_objections(row, seen):
         return _doing(with_head(row, was_returned=False), "check", "its check")
     return row
 
@@ -160,9 +176,9 @@ def _red_ci(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _agents_review(row: Landing, seen: Seen) -> Landing | None:
-    if not (objections := _objections(row, seen)):
+    if not (said := _agents_objections(row, seen)):
         return None
-    return _returned(row, seen, f"An agent requests changes to {_place(row)}.", objections)
+    return _returned(row, seen, f"An agent requests changes to {_place(row)}.", said)
 
 
 def _unfinished_ci(row: Landing, seen: Seen) -> Landing | None:
@@ -264,12 +280,14 @@ LINES: Final[tuple[Callable[[Landing, Seen], Landing | None], ...]] = (
 def facts_of(row: Landing, seen: Seen) -> Facts:
     assert row.check is not None
     pull = pull_of(row)
+    has_words = seen.has_model and words_since_opening(row, seen.remarks)
+    discussed = sentences.DISCUSSED if has_words else ""
     return Facts(
         merge=pull.merge,
         found=row.check,
         hold=seen.hold,
         is_paused=seen.is_paused,
-        doubt=pull.compared.doubt or seen.doubt or bots.doubt(row, seen),
+        doubt=pull.compared.doubt or seen.doubt or bots.doubt(row, seen) or discussed,
         on_forge=True,
     )
 
@@ -283,7 +301,7 @@ def _place(row: Landing) -> str:
     return f"{row.head[:7]} ({pull_of(row).url})"
 
 
-def _objections(row: Landing, seen: Seen) -> str:
+def _agents_objections(row: Landing, seen: Seen) -> str:
     of_agents = (one for one in seen.reviews if one.is_agents and one.commit == row.head)
     return "\n\n".join(f"{one.by}: {one.text}" for one in of_agents if not one.approves)
 

@@ -14,7 +14,8 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 from crewlet.features.approvals.grammar import Meaning
-from crewlet.features.checks.machine.approvals import may_be_held
+from crewlet.features.checks.machine.objections import objections
+from crewlet.features.checks.machine.pull import Objections
 from crewlet.features.checks.machine.row import MERGEABLE, Landing
 from crewlet.features.checks.machine.snapshot import head_of
 from crewlet.features.checks.machine.yes import CommentEffect, Remark, Yes
@@ -37,6 +38,8 @@ class Post(Struct, frozen=True, kw_only=True, omit_defaults=True):
     turn: str = ""
     meaning: Meaning = "words"
     run_id: str = ""
+    quotes_id: bool = False
+    """Only a quotation has that id."""
     says_more: bool = False
     """It is a yes with further words, as `Yes please`."""
     asks: bool = False
@@ -50,7 +53,18 @@ class Post(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """It is a yes that is no comment: a writer's approving `review`, a command or a button."""
     review: int | None = None
     commit: str = ""
-    """The commit that such a review approves."""
+    """The commit that a review approves, also if that review is no yes."""
+
+    @property
+    def is_bare(self) -> bool:
+        """Whether it is a yes that could also answer a question."""
+        return self.meaning == "yes" and (self.quotes_id or not self.run_id)
+
+    @property
+    def as_approval(self) -> Yes | None:
+        if self.review is None or not (self.is_approval or self.commit):
+            return None
+        return Yes(by=self.by, commit=self.commit, at=self.at, review=self.review)
 
 
 class Asked(Struct, frozen=True, kw_only=True):
@@ -113,7 +127,7 @@ def _effect(row: Landing, thread: Thread, earlier: Effects, post: Post) -> Comme
     request = request_for(row, thread, post)
     is_answer = request is not None and request.is_here and post.meaning != "courtesy"
     may_be_for_agent = post.meaning == "yes" and thread.has_model
-    if is_answer and post.run_id == row.request:
+    if is_answer and post.run_id == row.request and not (post.is_bare and thread.has_model):
         return short  # it names the open request
     if _has_other_request(row, thread, post):  # as for a tool call
         return "words" if post.meaning == "courtesy" else "answer"
@@ -242,12 +256,34 @@ def _has_claim(row: Landing, found: Effects) -> bool:
 
 
 def is_held_for(row: Landing, thread: Thread, found: Effects, reviewer: str) -> bool:
-    """Whether this person's approving review would lack the claim that it needs."""
-    if not thread.has_model or _has_claim(row, found):
-        return False
-    words = (post for post, effect in found if effect in ("words", "no") and not post.turn)
-    remarks = (Remark(by=one.by, position=one.position, at=one.at) for one in words)
-    return may_be_held(row, reviewer, (*remarks, *thread.edits))
+    """Whether this person's approving review would be no yes."""
+    return not objections_in(row, thread, found).allow([reviewer])
+
+
+def objections_in(row: Landing, thread: Thread, found: Effects) -> Objections:
+    """The thread can be ahead of the row, which learns of words only at its next read."""
+    if not thread.has_model:
+        return Objections()
+    approvals = [*filter(None, (post.as_approval for post in thread.posts))]
+    return objections(row, remarks_in(thread, found), approvals, has_claim=_has_claim(row, found))
+
+
+def remarks_in(thread: Thread, found: Effects) -> list[Remark]:
+    written = (
+        Remark(
+            by=post.by,
+            position=post.position,
+            at=post.at,
+            is_yes=does in ("yes", "answer") and post.meaning != "no",
+            is_bare=post.is_bare,
+            is_copied=bool(post.place),
+            read_at=None if post.position else post.read_at,
+            review=post.review,
+        )
+        for post, does in found
+        if not (post.turn or post.is_approval or does == "courtesy")
+    )
+    return [*written, *thread.edits]
 
 
 def is_rows_yes(row: Landing, post: Post) -> bool:

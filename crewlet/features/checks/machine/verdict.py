@@ -86,6 +86,8 @@ class CheckNote(Struct, kw_only=True, omit_defaults=True):
     claims: dict[str, str] = field(default_factory=dict)
     heard: dict[str, tuple[int, ...]] = field(default_factory=dict)
     taken_back: set[str] = field(default_factory=set)
+    set_back: set[str] = field(default_factory=set)
+    """Those of `taken_back` that this very turn had claimed."""
     sent_back: int = 0
     found: Finding | None = None
     conflicts: list[str] = field(default_factory=list)

@@ -51,7 +51,7 @@ class Yes(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Pass(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A change has first passed its check `at` that time, with the answer of `turn`.
 
-    At `shown_at` it was offered, or on its pull request. A closing may advance that time."""
+    At `shown_at` it was offered, or on its pull request."""
 
     at: datetime
     turn: str = ""
@@ -81,6 +81,7 @@ class Remark(Struct, frozen=True, kw_only=True):
     is_copied: bool = False
     read_at: datetime | None = None
     review: int | None = None
+    is_drop: bool = False
 
 
 def objection(yes: Yes, remarks: Sequence[Remark]) -> Remark | None:

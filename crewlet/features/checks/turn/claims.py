@@ -83,7 +83,9 @@ class Claims(StateGate):
             may_go_on = row.is_open or row.pull is not None  # a closed one can be reopened
             if row.seat == handle and may_go_on and row.is_stopped_by(key):
                 with suppress(Stale):  # a new assignee has taken the row
-                    await keeper.apply(row, TakingBack(move))
+                    await keeper.apply(
+                        row, TakingBack(move, self._host.is_agent_or_program(handle))
+                    )
 
     async def closed(self, key: str) -> str:
         item = await read_item(self._host.state_logs, key, stale=True)
@@ -114,8 +116,8 @@ class Claims(StateGate):
         may_wait = spec.merge != "off" and state == "done"
         return (
             f"Noted: {key} moves on once you have answered and your work has passed "
-            f"{named(spec.check)}. Push what is not pushed yet. Give the result as your answer, "
-            "because this call posts no comment."
+            f"{named(spec.check)}. Push what is not pushed yet before you answer, or this call "
+            "lapses. Give the result as your answer, because this call posts no comment."
         ) + (WITHOUT_CHANGE if may_wait else "")
 
 
@@ -131,7 +133,8 @@ async def note_claim(host: Host, turn: Turn, key: str, state: str | None) -> Non
     log = (await agent_session(turn)).log
     note = CheckNote.of(log)
     if state is None:
-        note.claims.pop(key, None)
+        if note.claims.pop(key, None):
+            note.set_back.add(key)
         note.heard.pop(key, None)
         note.taken_back.add(key)
     else:

@@ -1,0 +1,17 @@
+"""Holds on the real Gitea."""
+
+# ruff: noqa: F401 - fixtures and tests of other files
+from tests.real.forges import gitea, gitea_server
+from tests.real.test_stopped_work import forge
+from tests.stories.test_firm_holds import (
+    test_a_colleagues_review_merges_nothing_over_a_wait,
+    test_a_person_whose_right_is_unknown_takes_their_words_back_by_a_review,
+    test_a_review_merges_nothing_over_a_person_whose_right_is_unknown,
+    test_a_reviewer_who_asks_for_a_change_and_approves_needs_no_further_step,
+    test_an_approve_ends_a_hold_also_for_the_next_commit,
+    test_an_earlier_review_merges_nothing_over_a_wait_that_follows_the_next_claim,
+    test_auto_asks_after_a_wait_anywhere_in_the_thread,
+    test_no_later_commit_ends_a_stop,
+    test_the_advice_names_the_colleague_whose_request_for_changes_stands,
+    test_two_reviewers_who_both_approve_need_no_further_step,
+)
