@@ -236,7 +236,7 @@ class Progress:
         if is_repeat and not spend:
             return
         kind = "question" if run.request is None else run.request.kind
-        people = waits_for(as_shown(run, self._node.disabled.known))
+        people = waits_for(as_shown(run, self._node.parts.disabled.known))
         text = f"for {people} to {'approve' if kind == 'approval' else 'answer'}: "
         source, _, key = run.origin.conversation_identity.partition(":")
         if source == "tracker":
