@@ -27,6 +27,7 @@ from crewlet.sources import Notification
 from crewlet.sources.mentions import has_question
 from crewlet.sources.native import TRACKER
 from crewlet.sources.skip_reasons import QUESTION_OF_ANOTHER
+from crewlet.turns.ledger import TAKEN
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.active import NoRun
 from crewlet.turns.runs.publication import MERGE, publication_of
@@ -211,7 +212,13 @@ class TakeVerdicts:
 
     async def _record(self, handle: str, ids: Sequence[str], fence: Fence | None) -> None:
         await self._host.ledger.record(
-            handle, ids, turn_id="", node=self._host.node_id, at=self._clock.now(), fence=fence
+            handle,
+            ids,
+            turn_id="",
+            node=self._host.node_id,
+            at=self._clock.now(),
+            fence=fence,
+            result=TAKEN,
         )
 
     async def _say_still_open(self, waiting: Sequence[Run], event: Event, act: Act) -> None:
