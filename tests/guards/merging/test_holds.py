@@ -100,7 +100,10 @@ def test_the_reads_before_a_merge_are_never_stale():
         row, logs = await board.new(), board.host.state_logs
         spy = AsyncMock(wraps=logs.read)
         spied = SimpleNamespace(read=spy, domains=logs.domains)
-        holds = Holds(SimpleNamespace(state_logs=spied), "dev", exact=True)
+        host = SimpleNamespace(
+            state_logs=spied, company=board.host.company, is_agent_or_program=lambda handle: True
+        )
+        holds = Holds(host, "dev", exact=True)
         for read in (holds.lost, holds.finished_goals, holds.doubt, holds.on_items):
             await read(row)
         assert spy.called and all(one.kwargs == {"surface": "seat"} for one in spy.await_args_list)

@@ -44,6 +44,7 @@ class World:
             clock=SimpleNamespace(now=lambda: at(now())),
             workspaces=lambda: None,
             is_paused=self._reader("is_paused"),
+            is_agent_or_program=lambda handle: True,
             state_logs=None,
         )
         for name in (
