@@ -21,5 +21,6 @@ def test_a_persons_comment_restarts_the_rounds(forge):
         forge.comment("ada", issue, "Try 3.")
         forge.status(team.ci(key, "pending"), "failure", "not 3")
         team.ci(key)
+        team.say(key, "yes")  # after a comment, `auto` asks
         team.until_state(key, "done")
         assert team.on_main("a.txt") == "4"

@@ -91,6 +91,20 @@ def test_a_yes_to_the_agents_question_goes_to_the_agent_each_time(vendor):
         chat.shop.wait(chat.is_merged)
 
 
+@pytest.mark.certifies(2254)
+def test_a_yes_below_the_agents_copy_of_the_id_goes_to_the_agent():
+    with chatting("mattermost") as chat:
+        chat.offer("Done.", "I can restrict it.", "I will.")
+        (request,) = chat.shop.call("todo")
+        chat.say("Is it safe")
+        assert chat.is_answered("I can restrict it.")
+        chat.say(f"> I can restrict it. To merge, reply `yes {request['id']}`.\n\nyes")
+        assert chat.is_answered("I will.")
+
+        chat.say(f"yes {request['id']}")
+        chat.shop.wait(chat.is_merged)
+
+
 @pytest.mark.parametrize("vendor", ["slack", pytest.param("mattermost", marks=pytest.mark.quick)])
 def test_a_plain_yes_in_a_quiet_chat_merges_without_a_turn(vendor):
     with chatting(vendor) as chat:

@@ -56,7 +56,7 @@ def test_a_later_word_ends_an_approval_until_the_next(forge, stop):
         assert is_asked(team, key, pull)
 
         forge.approve("reviewer", pull, "LGTM, thanks!")
-        if stop == "refuse":  # no review ends a refusal of this commit
+        if stop != "issue":  # no review ends a refusal, or the words of another person
             assert stays_open(team, pull)
             forge.comment("ada", pull, "approve")
         team.until_state(key, "done")

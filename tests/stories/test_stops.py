@@ -72,13 +72,14 @@ def test_a_move_ends_a_claim_that_waits_for_a_red_base(shop, by, before, state):
 
 
 @pytest.mark.certifies(1530)
-def test_a_move_during_the_turn_ends_its_claim_until_the_agent_has_seen_it(shop):
+def test_a_move_during_the_turn_ends_its_claim_and_makes_auto_ask(shop):
     back = meanwhile(move, shop, "ENG-1", "person", "todo")
     shop.after(key := shop.file("dev", claim("doing"), *work(A)[:-1], back, "Done."))
     assert rests(shop, key)
 
     shop.plans[key] = [claim(), "It is finished."]
     move(shop, key, "person")
+    assert "was set back" in shop.say(key, "yes")["check"]
     shop.reaches(key, "done")
 
 

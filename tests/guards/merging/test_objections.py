@@ -1,0 +1,105 @@
+"""Whose words stand against a review, and what that does to a read of the pull request."""
+
+import pytest
+from msgspec.structs import replace
+
+from crewlet.features.checks.machine import sentences
+from crewlet.features.checks.machine.objections import objections, standing
+from crewlet.features.checks.machine.pull import Objections, PullRequest, Review, Veto
+from crewlet.features.checks.machine.pull_inputs import Seen
+from crewlet.features.checks.machine.snapshot import facts_of, with_needs, with_pull
+from crewlet.features.checks.machine.yes import Yes
+from crewlet.features.forge.reviewers import Wanted, wanted_for
+from tests.guards.merging.rows import SUBMITTED, WAITING, YES, at, expect, remark
+from tests.guards.merging.test_reviews import ADAS, BOBS, REVIEWED, read
+
+OPEN = with_pull(SUBMITTED, first_try=at(20.5))
+WAIT = remark(50)
+
+
+def approval(seconds, by="bob"):
+    return Yes(by=by, commit="z", at=at(seconds), review=3)
+
+
+def seen(**facts):
+    return Seen(at=at(200), found=PullRequest(number=2, head="a", base="main"), base="m", **facts)
+
+
+@pytest.mark.certifies(2250)
+def test_words_stand_from_the_opening_until_their_writer_approves():
+    for words, approvals, stands in [
+        (remark(19), [], False),
+        (remark(20), [], True),
+        (remark(50, is_yes=True), [], False),
+        (remark(50, is_drop=True), [], False),
+        (WAIT, [approval(51)], False),
+        (WAIT, [approval(50)], True),
+        (WAIT, [approval(49), approval(51)], False),
+        (WAIT, [approval(51, "ada")], True),
+        (remark(50, review=3), [approval(50)], False),
+    ]:
+        assert bool(standing(OPEN, [words], approvals)) == stands, (words, approvals)
+    assert not standing(replace(OPEN, pull=None), [WAIT], [])
+
+
+@pytest.mark.certifies(2250)
+def test_a_go_ahead_ends_only_the_words_before_it():
+    later = remark(101, position=YES.heard + 1)
+    assert standing(replace(OPEN, go_ahead=YES), [remark(50, position=1), later], []) == [later]
+
+
+@pytest.mark.certifies(2250)
+def test_no_review_is_a_yes_while_words_stand_and_none_comes_back():
+    expect(read(OPEN, ADAS, remarks=(WAIT,)), yes=None, pull__used_reviews=(7,))
+    expect(read(REVIEWED, ADAS, remarks=(WAIT,)), yes=None)
+    expect(read(OPEN, ADAS, remarks=(WAIT,), has_model=False), approved_by="ada")
+    expect(read(OPEN, ADAS, remarks=(WAIT,), approved=(approval(60),)), approved_by="ada")
+    expect(read(read(OPEN, ADAS, remarks=(WAIT,)), ADAS, BOBS, remarks=(WAIT,)), approved_by="bob")
+
+
+@pytest.mark.certifies(2250)
+def test_auto_asks_after_any_words_to_a_model():
+    lifted = {"remarks": (WAIT,), "approved": (approval(60),)}
+    assert facts_of(OPEN, seen(**lifted)).doubt == sentences.DISCUSSED
+    assert facts_of(OPEN, seen(**lifted, has_model=False)).doubt == ""
+    assert facts_of(OPEN, seen(remarks=(remark(19),))).doubt == ""
+
+
+@pytest.mark.certifies(2251)
+def test_whose_reviews_would_give_a_yes():
+    bob, both = ("bob",), ("ada", "bob")
+    two = [remark(40, "ada"), WAIT]
+    stopped = replace(OPEN, refused_at=at(60), stopped_by="ada")
+    for row, remarks, approvals, has_claim, expected in [
+        (OPEN, [], [], False, ((), (), False)),
+        (OPEN, [WAIT], [], False, (bob, bob, False)),
+        (OPEN, [WAIT], [approval(60)], False, ((), bob, False)),
+        (OPEN, [WAIT], [approval(60)], True, ((), (), False)),
+        (OPEN, two, [], True, (both, both, False)),
+        (OPEN, two, [], False, (both, both, True)),
+        (OPEN, [remark(50, position=0)], [], True, (bob, bob, True)),
+        (stopped, [], [], False, (("ada",), (), True)),
+    ]:
+        found = objections(row, remarks, approvals, has_claim=has_claim)
+        assert (found.by, found.reviewers, found.needs_approver) == expected, (remarks, approvals)
+
+
+@pytest.mark.certifies(2251, 2253)
+def test_a_read_notes_what_the_advice_needs():
+    veto = Review(by="b0b", person="bob", commit="a", approves=False, is_disabled=True)
+    row = with_needs(OPEN, seen(reviews=(veto,), remarks=(WAIT,)))
+    expect(row, pull__vetoes=(Veto("bob", is_disabled=True),), pull__objections__by=("bob",))
+    assert "b0b" not in row.pull.needs_review
+    expect(with_needs(OPEN, seen(remarks=(WAIT,), has_model=False)), pull__objections=Objections())
+    off = with_pull(OPEN, merge="off")
+    expect(with_needs(off, seen(remarks=(WAIT,))), pull__objections=Objections())
+
+
+@pytest.mark.certifies(2251)
+def test_a_review_is_requested_only_from_those_whose_approval_helps():
+    row = replace(WAITING, pull=OPEN.pull)
+    assert wanted_for(row, seen(), ["ada"], (), ["bob"]) == Wanted(("bob",), each=True)
+    assert wanted_for(row, seen(), ["ada"], (), ["bob", ""]) is None
+    assert wanted_for(row, seen(reviews=(BOBS,)), ["ada"], (), ["bob"]) is None
+    protected = with_pull(row, lacks_approval=True)
+    assert wanted_for(protected, seen(), ["ada"], (), [""]) == Wanted(("ada",))
