@@ -1,4 +1,13 @@
-"""Decides what a model keeps of all that was said in a conversation. No I/O."""
+"""Decides what a model keeps of all that was said in a conversation. No I/O.
+
+A long conversation does not fit into each request. Up to a bound, all of it stays. Beyond that the
+room is filled by four ranks, and a notice says that something is missing:
+
+1. The latest messages and answers.
+2. The first message.
+3. The messages of insiders.
+4. The answers to those.
+"""
 
 from __future__ import annotations
 
@@ -80,36 +89,71 @@ class _Room:
 
 
 def _chosen(said: Mapping[int, Message], size: int) -> dict[int, Message]:
-    """Fill the room by rank, and within a rank from the newest message on."""
-    room = _Room(said, size)
+    """Fill the room rank by rank. Each list has indexes into `said`, the newest first."""
     marks = {index: mark_of(said[index]) for index in reversed(list(said))}
     heard = [index for index in marks if not is_reaction(said[index])]
     running = [index for index in heard if marks[index].said_at is None]
     first = [index for index in heard if not marks[index].kind][-1:]
-    inside = [index for index in heard if is_of_insiders(marks[index]) or marks[index].background]
+    insiders = [index for index in heard if is_of_insiders(marks[index]) or marks[index].background]
     answers = [index for index in marks if is_reaction(said[index]) and marks[index].insiders]
-    remarks = [index for index in answers if marks[index].stays]
 
+    room = _Room(said, size)
+    _take_running_turn(room, running, marks)
+    _take_latest(room, marks)
+    _take_first(room, first)
+    _take_insiders(room, first, insiders, remarks=[one for one in answers if marks[one].stays])
+    _take_answers(room, answers, heard)
+    _lengthen_cuts(room, [*running, *first, *insiders])
+    return room.taken
+
+
+def _take_running_turn(room: _Room, running: Sequence[int], marks: Mapping[int, Mark]) -> None:
+    """Before all ranks, in a compaction: the model must still know what it is working on.
+
+    An operator's notes go first. A text that is too long leaves a third for the others."""
     for index in sorted(running, key=lambda index: marks[index].kind != "note"):
         if not marks[index].background and not room.take(index):
             room.take(index, room.free * 2 / 3)
+
+
+def _take_latest(room: _Room, newest_first: Iterable[int]) -> None:
+    """Rank 1, in up to a third of the room: the next message most likely refers to these."""
     spare = room.free * 2 / 3
-    for index in marks:
+    for index in newest_first:
         if not (room.take(index, spare=spare) or room.take(index, SHORT_BYTES, spare=spare)):
             break
+
+
+def _take_first(room: _Room, first: Sequence[int]) -> None:
+    """Rank 2: the first message usually is the task. It leaves half for its corrections."""
     for index in first:
         room.take(index, room.free / 2)
-    for index in sorted([*inside, *remarks], reverse=True):
+
+
+def _take_insiders(
+    room: _Room, first: Sequence[int], insiders: Sequence[int], remarks: Sequence[int]
+) -> None:
+    """Rank 3: any insider's message may be a correction, so all get a start before one gets more.
+
+    A remark, such as that a turn did not finish, changes what its message means."""
+    for index in sorted([*insiders, *remarks], reverse=True):
         room.take(index, SHORT_BYTES)
-    for index in (*first, *inside):
+    for index in (*first, *insiders):
         room.take(index)
+
+
+def _take_answers(room: _Room, answers: Sequence[int], heard: Sequence[int]) -> None:
+    """Rank 4: the answers to those. They come last, because the model can write them anew."""
     for index in answers:
         if _cause_of(index, heard) in room.taken:
             room.take(index)
-    for index in (*running, *first, *inside):
+
+
+def _lengthen_cuts(room: _Room, wanted: Iterable[int]) -> None:
+    """What is left of the room goes to the messages that did not fit whole."""
+    for index in wanted:
         if index in room.taken:
             room.take(index, room.bytes_taken(index) + room.free)
-    return room.taken
 
 
 def _cause_of(index: int, heard: Sequence[int]) -> int | None:
