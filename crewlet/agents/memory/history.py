@@ -23,26 +23,43 @@ from crewlet.agents.rows import MARK
 
 
 class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """`kind` says who wrote a user message: an operator (`note`), the loop (`hint`), or a model
-    (`summary`). `answer` is set on the tool result with which the turn ends, `failed` on that
-    of a call that failed, and `withheld` if a `CallCheck` has answered instead.
+    """What the node knows of a logged message. Each sort of message uses only a few fields:
 
-    A hint with a `topic` tells the situation as of `at`; if it `leads`, it is sent ahead of the
-    mail that it follows. `trusted` and `words` are those of mail's `Events` row. Released nodes
-    ignore new fields, but fail on a new `kind`.
+    | Message                      | `kind`    | Its fields                                    |
+    |------------------------------|-----------|-----------------------------------------------|
+    | mail                         |           | `trusted` or `words`, `insiders`              |
+    | a description or thread      |           | `background`, `trusted` or `words`, `renewed` |
+    | an operator's note           | `note`    |                                               |
+    | the summary of a compaction  | `summary` | `progress`                                    |
+    | what the loop tells a model  | `hint`    | `progress`                                    |
+    | the situation                | `hint`    | `topic`, `at`, `leads`                        |
+    | a hint for later turns too   | `hint`    | `stays`, `insiders`, and one of `own`,        |
+    |                              |           | `refused` or `background` with `renewed`      |
+    | a notice of a gap            | `hint`    | `gap`, `room`                                 |
+    | a model's answer             |           | `progress`, `spoken`, `insiders`              |
+    | a tool's result              |           | `answer`, `failed`, `withheld`, `spoken`      |
+    | a report of the seat's acts  |           | `own`, `insiders`, `renewed`                  |
+
+    A message that outlasts its turn or a compaction may also get `said_at`, `alone` and `cut`.
+    All of this is stored. Released nodes ignore new fields, but fail on a new `kind`.
     """
 
     kind: Literal["", "note", "hint", "summary"] = ""
     progress: Progress | None = None
     answer: str | None = None
+    """The turn ends with this result, and this is its answer."""
     topic: str = ""
+    """The part of the situation that the hint tells, as of `at`."""
     at: datetime | None = None
     failed: bool = False
     withheld: bool = False
+    """A `CallCheck` has answered in the tool's place."""
     leads: bool = False
+    """It is sent ahead of the mail that it follows."""
     trusted: bool = False
+    """People or schedules wrote all of it, so it is sent without a fence."""
     words: str = ""
-
+    """What follows the fence, such as a person's own words in the message."""
     said_at: datetime | None = None
     """The start of the message's turn, once that turn is over."""
     insiders: bool = False
