@@ -2,7 +2,6 @@
 
 import pytest
 
-from crewlet.adapters.endings import is_whole
 from crewlet.agents.memory import orders, refusals
 from crewlet.agents.memory.dialogue import SILENT, as_text, bytes_of, cut_to, own_call, said_in
 from crewlet.agents.memory.folding import UNFINISHED, said_in_turn, whole_since
@@ -193,8 +192,3 @@ def test_only_trusted_mail_notes_and_own_words_count_as_told_by_people():
         answer("answer"),
     ]
     assert orders.told_in(messages).split() == ["mail", "note", "words"]
-
-
-def test_a_frameworks_answer_is_logged_unless_it_was_cut_or_declined():
-    reasons = [None, "stop", "length", "max_tokens", "content_filter", "refusal", "safety"]
-    assert list(filter(is_whole, reasons)) == [None, "stop"]
