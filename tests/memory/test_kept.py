@@ -17,7 +17,7 @@ from crewlet.agents.memory.history import (
     user_message,
     user_text,
 )
-from crewlet.agents.memory.kept import GAP, kept_of
+from crewlet.agents.memory.kept import ANSWERED, GAP, kept_of
 from crewlet.agents.memory.log_state import REFUSED, LogState
 from crewlet.agents.prompt import UNREADABLE_CALL, fenced
 from crewlet.agents.rows import Begun, End, Events, Note, Replaced, Result, Said, TurnSummary
@@ -50,8 +50,9 @@ def conversation(script):
 
 
 def names(kept):
+    notices = {GAP: "GAP", ANSWERED: "ANSWERED"}
     return " ".join(
-        "GAP" if one["content"] == GAP else one["content"].split()[0] + "~" * mark_of(one).cut
+        notices.get(one["content"]) or one["content"].split()[0] + "~" * mark_of(one).cut
         for one in kept
     )
 
@@ -65,6 +66,9 @@ def names(kept):
         ("x1:1 a1:1 i2:1", "GAP i2"),
         ("o1:1 o2:4 i3:1 a3:1 o4:4 a4:1 o5:3.5", "o1 GAP i3 a3 o5"),
         ("i1:1 a1:4 i2:1 a2:4 i3:3.5", "i1 GAP i2 a2 i3"),
+        ("i1:1 a1:30 r2:1", "i1 GAP a1~ r2"),
+        ("i1:1 a1:2 r2:10.5", "i1 GAP ANSWERED r2"),
+        ("o1:0.3 a1:2 r2:10.5", "o1 GAP r2"),
         ("i1:1 i2:0.1 i3:30 i4:0.1", "i1 i2 GAP i3~ i4"),
         ("i1:30 i2:0.1 i3:3.5", "GAP i1~ i2 i3"),
         ("i1:5 i2:0.1 r3:9", "GAP i1~ i2 r3"),
@@ -82,7 +86,7 @@ def test_any_conversation_stays_in_its_room_and_order_and_names_its_gap():
         words = [f"{rng.choice('iioaarn')}{n}:{rng.choice((0.05, 1, 9))}" for n in range(1, 12)]
         said = conversation(" ".join(["i0:1", *words]))
         room = rng.choice((0, 300, 4000, 20_000, 64_000))
-        kept = kept_of(said, room)
+        kept = [one for one in kept_of(said, room) if one["content"] != ANSWERED]
         texts = [one for one in kept if one["content"] != GAP]
         assert sum(map(bytes_of, texts)) <= room
         assert len(kept) - len(texts) == (texts != said)

@@ -33,6 +33,10 @@ GAP: Final = f"""\
 From here on, some earlier messages and answers are cut or left out. They may have changed the \
 task. If you need them, call read_more(result="{CONVERSATION}", start=0) if you have it, or ask."""
 
+ANSWERED: Final = """\
+The messages above that lack an answer were answered in earlier turns. Do not do them again, \
+unless a later message calls for it."""
+
 
 def kept_of(said: Sequence[Message], room: int, since: datetime | None = None) -> list[Message]:
     """Return what stays of `said` in `room` bytes, with a notice where the first part is missing.
@@ -178,6 +182,26 @@ def _with_notice(
             gaps.append(len(kept))
         if form is not None:
             kept.append(form)
-    if gaps:
-        kept.insert(gaps[0], notice)
+    if not gaps:
+        return kept
+    if end := _end_of_unanswered(said, kept):
+        answered = user_message(ANSWERED, Mark(kind="hint", gap=True, alone=True))
+        kept.insert(max(end, gaps[0]), answered)
+    kept.insert(gaps[0], notice)
     return kept
+
+
+def _end_of_unanswered(said: Sequence[Message], kept: Sequence[Message]) -> int:
+    """The index in `kept` after the last insider's message that has lost its answers, or 0.
+
+    Such a message looks like an open task. The messages of one turn share their `said_at`."""
+    lost = {mark_of(one).said_at for one in said if is_reaction(one)}
+    for index, message in enumerate(said):
+        if message["content"] == ANSWERED and mark_of(message).gap:  # an earlier turn lost these
+            lost |= {mark_of(one).said_at for one in said[:index]}
+    lost -= {None, *(mark_of(one).said_at for one in kept if is_reaction(one))}
+    for end in range(len(kept), 0, -1):
+        mark = mark_of(kept[end - 1])
+        if mark.said_at in lost and is_of_insiders(mark) and not (mark.kind or mark.background):
+            return end
+    return 0
