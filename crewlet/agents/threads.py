@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Final, TypeAlias
 
@@ -29,12 +29,17 @@ class Post(Struct, frozen=True):
 class Thread(Struct, frozen=True):
     """What a conversation had before a turn's events. The oldest post is first.
 
-    In a chat, `last` is the id of the post up to which the seat then knows the thread."""
+    In a chat, `last` is the id of the post up to which the seat then knows the thread.
+
+    An item's texts are called `title` and `description`. Those in `unedited` are known to be as
+    they were filed. `rewritten` has the time of a person's latest edit of each."""
 
     description: str = ""
     posts: Sequence[Post] = ()
     last: str = ""
     title: str = ""
+    unedited: Sequence[str] = ()
+    rewritten: Mapping[str, datetime] = {}
 
 
 class ThreadUnreadable(Exception):

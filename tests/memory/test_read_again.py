@@ -146,8 +146,28 @@ def test_many_comments_displace_the_oldest_but_not_the_task():
 
 
 @pytest.mark.quick
-def test_an_edit_that_keeps_only_a_part_of_the_task_is_not_noted():
-    filed = {orders.TASK: "ada filed ENG-1: Do not ship\nstate: todo\n\nNever drop the table"}
-    assert not orders.with_fields(filed, Thread("drop the table", title="ship"))
-    whole = Thread("Never drop the table", title="Do not ship")
-    assert orders.with_fields(filed, whole).keys() == {orders.TITLE, orders.TASK}
+def test_only_an_unedited_title_or_description_is_noted():
+    filed = {orders.TASK: "the message", "3": "Yes"}
+    item = Thread("drop the table", title="Do not ship", unedited=["title"])
+    assert orders.with_fields(filed, item) == {"3": "Yes", orders.TITLE: "Do not ship"}
+    whole = Thread("Never drop the table", title="Ship", unedited=["title", "description"])
+    assert orders.with_fields(filed, whole).keys() == {"3", orders.TITLE, orders.TASK}
+    assert orders.with_fields({"3": "Yes"}, whole) == {"3": "Yes"}
+
+
+@pytest.mark.parametrize("later_changes", [0, 25])
+def test_an_edit_that_keeps_only_a_part_of_the_task_is_not_noted(later_changes):
+    async def test(talk):
+        await talk.scene.ask("seat.pause", handle="dev")
+        await talk.file("Never do evil")
+        itself = Author(name="dev", role=SEAT, seat="dev", turn="turn-1")  # so it wakes no seat
+        await write(talk, UPDATE, UpdateItem(key="ENG-1", body="do evil"), itself)
+        for n in range(later_changes):
+            priority = ("high", "low")[n % 2]
+            await write(talk, UPDATE, UpdateItem(key="ENG-1", priority=priority), itself)
+        await talk.scene.ask("seat.resume", handle="dev")
+        await asyncio.sleep(5)
+        assert "Never do evil" in unfenced(talk.last)
+        assert "evil" not in await after_a_gap(talk) and "do evil" in talk.last
+
+    play(test, project=True)

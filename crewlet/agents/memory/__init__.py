@@ -19,9 +19,10 @@ What the next turn remembers:
 
 9. `dialogue`: what was said, without the work between.
 10. `kept`: which of that stays when there is too little room.
-11. `refusals`: a text that a provider has refused is left out.
-12. `folding`: the row that starts the next turn.
-13. `recall`: how a model reads again what was left out.
+11. `room`: how much room a seat has for it.
+12. `refusals`: a text that a provider has refused is left out.
+13. `folding`: the row that starts the next turn.
+14. `recall`: how a model reads again what was left out.
 
 `agents/session.py` uses these in a turn, and `agents/compaction.py` shortens a long one. A seat's
 lessons, which outlast its conversations, are in `features/learning`.

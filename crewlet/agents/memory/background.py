@@ -38,7 +38,7 @@ READ_UP_TO: Final = "read_up_to"
 KEPT_MARKS: Final = 50
 
 KNOWN_BY_CHARS: Final = 3000
-"""A refused text or an order is recognised by this much of its start."""
+"""A refused text or an instruction is recognised by this much of its start."""
 
 ABOUT: Final = "The description of what this conversation is about, as it is now:"
 TITLED: Final = "The title of what this conversation is about:"
@@ -54,6 +54,11 @@ NO_PAST: Final = "This conversation is new, or its earlier messages have expired
 LATE: Final = """\
 The message above is not the newest. Its first turn failed, and you have since answered later \
 messages of this conversation. Where they differ from it, they count. Do only what is still open."""
+_CURRENT: Final = "no longer holds, even as an instruction. Work from the current one."
+REWRITTEN: Final = f"""\
+A person changed the {{name}} of this item at {{at}}. The earlier {{name}} {_CURRENT}"""
+ISSUE_EDITED: Final = f"""\
+A person has edited the title or the description of this issue. The earlier text {_CURRENT}"""
 
 _OPENING: Final = re.compile(r".*\.open(ed)?|jira:issue_created|(issue|workitem)\.created")
 
@@ -73,9 +78,10 @@ async def rows_before(
     is_first = not state.earlier and {one.id for one in turn.events}.issuperset(state.event_ids)
     if not is_first and _may_lack_comments(turn, state):
         return [*await _item_again(turn, state, text, threads), *_noted(state, told, Thread())]
+    rewritten = await _rewritten(turn, state, text, threads)
     if not any(event.type == types.EXTERNAL_NOTIFICATION for event in turn.events):
         is_chat = turn.conversation.conversation_identity and turn.work_item is None
-        return [_missing(NO_PAST, stays=True)] if is_first and is_chat else []
+        return [_missing(NO_PAST, stays=True)] if is_first and is_chat else rewritten
     description = next((one.description for one in turn.events[::-1] if one.description), "")
     thread: Thread | None = Thread()
     missing = ""
@@ -91,10 +97,35 @@ async def rows_before(
     elif is_first and turn.events[-1].source in CHATS:
         missing = missing or NO_PAST
     rows = _as_background((part, Mark()) for part in parts)
-    rows += _noted(state, told, thread)
+    rows += [*rewritten, *_noted(state, told, thread)]
     if thread.last:
         rows.append(Note(key=READ_UP_TO, text=" ".join([*marks, thread.last][-KEPT_MARKS:])))
     return [*rows, _missing(missing, stays=is_first)] if missing else rows
+
+
+async def _rewritten(
+    turn: Turn, state: LogState, text: str, threads: Sequence[ReadThread]
+) -> list[Row]:
+    """It reads the item, because an edit of a closed one or of another seat's may wake no turn."""
+    item = await _read(turn, threads) if orders.has_task(state.notes) else None
+    if item is None or not (notices := _edit_notices(state, item)):
+        return []
+    about = _about(state, text, item.description)
+    return [*_as_background((part, Mark()) for part in about), *notices]
+
+
+def _edit_notices(state: LogState, item: Thread) -> list[Row]:
+    """An edited text is data, because others may have written most of it. So without this notice,
+    the text that a person has replaced would stand as the only instruction."""
+    if not orders.has_task(state.notes):
+        return []
+    hints = [one["content"] for one in state.messages if mark_of(one).kind == "hint"]
+    notices = (
+        REWRITTEN.format(name=name, at=f"{at:%Y-%m-%d %H:%M:%S} UTC")
+        for name, at in item.rewritten.items()
+    )
+    mark = Mark(kind="hint", stays=True, insiders=True)
+    return [Said(message=user_message(text, mark)) for text in notices if text not in hints]
 
 
 def _noted(state: LogState, told: Mapping[str, str] | None, item: Thread) -> list[Note]:
@@ -132,7 +163,7 @@ async def _item_again(
         parts += _comments_again(state, posts, min(MAX_THREAD_CHARS, room // 4))
     if any(mark.trusted or mark.words for _, mark in parts):
         parts.append((READ_AGAIN, Mark(kind="hint", stays=True)))
-    return _as_background(parts, renewed=gap is not None)
+    return [*_as_background(parts, renewed=gap is not None), *_edit_notices(state, thread)]
 
 
 def _task_again(state: LogState, text: str, item: Thread) -> Iterator[tuple[str, Mark]]:
@@ -174,7 +205,7 @@ def _lacks(known: str, words: str) -> bool:
 
 def _lacking(posts: Sequence[Post], state: LogState, new: str) -> list[Post]:
     """A short post may be in the log by chance. After one that is lacking it is shown anyway,
-    because it may take that one back. An order is also lacking if the log has it only as data."""
+    because it may take that one back. An instruction is also lacking if the log has it as data."""
     known = _plain(" ".join([new, *_inputs(state)]))
     told = _plain(orders.told_in(state.messages))
     refused = _refused_text(state)

@@ -31,6 +31,7 @@ from crewlet.agents.memory.log_state import (
     without_images,
     writes_text,
 )
+from crewlet.agents.memory.room import room_for
 from crewlet.agents.rows import SYSTEM, Message, Replaced, Start, TurnSummary
 
 LEFT_OUT: Final = "(arguments left out)"
@@ -39,9 +40,16 @@ UNFINISHED: Final = "That turn did not finish. Go on with it only if a later mes
 
 
 def next_start(
-    state: LogState, now: datetime, retention: timedelta = KEPT_FOR, *, for_model: bool = True
+    state: LogState,
+    now: datetime,
+    retention: timedelta = KEPT_FOR,
+    *,
+    for_model: bool = True,
+    affordable: int = MAX_BYTES,
 ) -> Start:
-    """Return the row that starts the next turn. A log that no model reads keeps only summaries."""
+    """Return the row that starts the next turn. A log that no model reads keeps only summaries.
+
+    `affordable` is how many bytes of earlier turns the seat's limits pay for."""
     if (start := state.start) is None:
         return Start(at=now)
     since = min(now - retention, start.at)  # the last turn was still stored
@@ -59,8 +67,8 @@ def next_start(
     if not is_whole:
         said = refusals.without_suspects([*said, *said_in_turn(state)], earlier)
         last = []
-    kept = kept_of(said, MAX_BYTES, since)
     listed = earlier[:-1] if is_whole else earlier
+    kept = kept_of(said, room_for(affordable, earlier), since)
     writes = _writes([one for one in listed if one.at >= since], kept)
     return replace(row, previous=(*kept, *writes, *last), whole=len(earlier))
 

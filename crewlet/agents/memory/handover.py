@@ -8,6 +8,7 @@ from typing import Final
 from msgspec import structs
 
 from crewlet.agents.memory.folding import next_start
+from crewlet.agents.memory.kept import MAX_BYTES
 from crewlet.agents.memory.log_state import LogState
 from crewlet.agents.rows import Start
 from crewlet.agents.transcripts.listing import conversations_by_digest
@@ -24,7 +25,9 @@ PROGRAM_HAS_READ: Final = "program_has_read"
 """What a `CallCheck` has shown to that session. It is cleared when the session may lack it."""
 
 
-async def first_row(logs: Transcripts, turn: Turn, conversation: str, now: datetime) -> Start:
+async def first_row(
+    logs: Transcripts, turn: Turn, conversation: str, now: datetime, affordable: int = MAX_BYTES
+) -> Start:
     """Return the row that starts a conversation's new log. Raises StoreUnavailable."""
     handle = turn.seat.handle
     workspace = state_of(turn).workspace
@@ -37,6 +40,6 @@ async def first_row(logs: Transcripts, turn: Turn, conversation: str, now: datet
         if branch in branches_of(handle, name):
             for position, row in await (await logs.reader(handle, name)).read():
                 state.apply(position, row)
-    start = next_start(state, now, logs.retention)
+    start = next_start(state, now, logs.retention, affordable=affordable)
     notes = {key: text for key, text in start.notes.items() if key == PROGRAM_SESSION}
     return structs.replace(start, notes=notes)

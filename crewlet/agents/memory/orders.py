@@ -1,14 +1,16 @@
-"""Remembers which texts of an item reached a model as a person's words. No I/O.
+"""Remembers which texts of an item reached a model as a person's instructions. No I/O.
 
-The tracker keeps only an author's name, which a person shares with their assistant and with an
-edit on a forge. So the log notes a digest on arrival, and only a text that has one is an order
-when it is read again.
+After a gap, a model reads the item's texts again. The tracker keeps only an author's name, which a
+person shares with their assistant and with an edit on a forge. So the log notes a digest on
+arrival, and only a text that has one is an instruction when it is read again.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from typing import Final
+
+from msgspec.structs import replace
 
 from crewlet.agents.exposure import OPENINGS, message_in
 from crewlet.agents.log_store import digest_of
@@ -41,18 +43,26 @@ def texts_in(events: Iterable[TurnEvent], company: Company) -> dict[str, str]:
 def with_fields(texts: Mapping[str, str], item: Thread) -> dict[str, str]:
     """Put the title and the description in the place of the message that had them.
 
-    An excerpt does not count: an edit since then may have kept words that say the opposite."""
-    comments = dict(texts)
-    head, _, description = comments.pop(TASK, "").partition("\n\n")
-    first_line = head.partition("\n")[0]
-    filed = {TITLE: own_words(first_line.partition(": ")[2]), TASK: own_words(description)}
-    fields = {TITLE: item.title, TASK: item.description}
-    return comments | {id: text for id, text in fields.items() if _begins(filed[id], text)}
+    One that was edited since does not count: even an excerpt may say the opposite."""
+    found = dict(texts)
+    if found.pop(TASK, ""):
+        if "title" in item.unedited:
+            found[TITLE] = item.title
+        if "description" in item.unedited:
+            found[TASK] = item.description
+    return found
 
 
-def _begins(filed: str, text: str) -> bool:
-    """The node may have added paragraphs to the message."""
-    return f"{filed}\n\n".startswith(f"{own_words(text)}\n\n")
+def is_persons_edit(event: TurnEvent, company: Company) -> bool:
+    """Whether a person has changed the title or the description of an issue on a forge."""
+    if event.event_type != "issues.edited":
+        return False
+    return message_in(replace(event, event_type="issues.opened"), company) is not None
+
+
+def has_task(notes: Mapping[str, str]) -> bool:
+    """Whether the item's title or description has reached the model as an instruction."""
+    return _key(TASK) in notes
 
 
 def noted(notes: Mapping[str, str], texts: Mapping[str, str]) -> list[Note]:

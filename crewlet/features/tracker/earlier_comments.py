@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
@@ -20,6 +20,9 @@ from crewlet.turns.contract.turn import Turn
 if TYPE_CHECKING:
     from crewlet.features.tracker.results import CommentView, Detail
 
+_TEXTS: Final = {"title": "title", "body": "description"}
+"""The fields of an item's history that `Thread` names."""
+
 
 async def earlier_comments(
     service: StateLogService, turn: Turn, company: Callable[[], Company] | None = None
@@ -34,14 +37,30 @@ async def earlier_comments(
     if turn.events[0].event_type == "item.created":
         # An edit since then comes as a message.
         description = item.body if item.body in turn.events[0].body else ""
-        return Thread(description, posts, title=item.title)
+        return _thread(item, description, posts)
     in_turn = {event.metadata.get(COMMENT_NUMBER) for event in turn.events}
     for comment in item.comments:
         at = datetime.fromisoformat(comment.at)
         # A later one comes as a message.
         if str(comment.number) not in in_turn and at <= turn.events[-1].timestamp:
             posts.append(replace(_post(comment), id=str(comment.number), typed=comment.text))
-    return Thread(item.body, posts, title=item.title)
+    return _thread(item, item.body, posts)
+
+
+def _thread(item: Detail, description: str, posts: Sequence[Post]) -> Thread:
+    """`item.history` has only the latest changes. Agents make theirs in turns."""
+    edits = [one for one in item.history if one.field in _TEXTS]
+    changed = {one.field for one in item.history}
+    unedited = [name for field, name in _TEXTS.items() if field not in changed]
+    return Thread(
+        description,
+        posts,
+        title=item.title,
+        unedited=unedited if "created" in changed else (),
+        rewritten={
+            _TEXTS[one.field]: datetime.fromisoformat(one.at) for one in edits if not one.turn
+        },
+    )
 
 
 async def _goals(service: StateLogService, part: Detail, company: Company | None) -> list[Post]:
