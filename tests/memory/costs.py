@@ -11,9 +11,10 @@ import logging
 import os
 import sys
 import tempfile
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
+from itertools import cycle
 from pathlib import Path
 from unittest.mock import patch
 
@@ -26,28 +27,48 @@ from crewlet.agents.log_store import encoded
 from crewlet.agents.session import AgentSession
 from crewlet.agents.transcripts.transcript import Transcript
 from crewlet.events import Trace
-from crewlet.testing import ScriptedModel, company
+from crewlet.testing import ScriptedModel, Step, company
 from tests.checks.shop import mend, run, work
 from tests.defaults.acme import KEY, Acme, init
 from tests.doubles import Vendor
 
+LIFETIMES = (5, 30)
+"""The minutes for which Anthropic and OpenAI keep a cached start after its last use."""
+
+WRITE, READ = 1.25, 0.1
+"""What Anthropic charges for the bytes of a marked request, as factors of the price of input."""
+
 
 @dataclass
 class Cost:
-    """Bytes. `new` are those after the start that a request shares with the one before it."""
+    """Bytes. `new` are those after the start that a request shares with the one before it.
+
+    `uncached` has, by a cache's lifetime in minutes, the bytes that it does not serve."""
 
     largest: int = 0
     all: int = 0
     new: int = 0
     stored: int = 0
     summaries: int = 0
+    uncached: dict[int, int] = field(default_factory=lambda: dict.fromkeys(LIFETIMES, 0))
     before = ""
+    minute = 0
 
-    def add(self, body):
+    @property
+    def with_marks(self):
+        """Anthropic's bill for the input, as a share of the bill without cache marks."""
+        written = self.uncached[LIFETIMES[0]]
+        return (WRITE * written + READ * (self.all - written)) / self.all
+
+    def add(self, body, minute=0):
         text = json.dumps([body.get("tools"), body.get("system"), body["messages"]])
         self.largest = max(self.largest, len(text))
         self.all += len(text)
-        self.new += len(text) - len(os.path.commonprefix([text, self.before]))  # noqa: RUF071
+        new = len(text) - len(os.path.commonprefix([text, self.before]))  # noqa: RUF071
+        self.new += new
+        for lifetime in LIFETIMES:
+            self.uncached[lifetime] += new if minute - self.minute < lifetime else len(text)
+        self.minute = minute
         self.summaries += SUMMARISE in text
         self.before = text
 
@@ -93,23 +114,28 @@ async def alert(co, number):
     await co.idle()
 
 
-def talk(folder, cost, turns, minutes, say=message, answer=700, context=200_000):
+def talk(folder, cost, turns, minutes, say=message, answer=700, context=200_000, looks=0):
     """Only the log's clock skips the minutes between two turns."""
 
     class Counting(ScriptedModel):
+        minute = 0
+
         async def _respond(self, request):
             if request.method == "POST":
-                cost.add(json.loads(request.content))
+                cost.add(json.loads(request.content), self.minute)
             return await super()._respond(request)
 
     async def main():
-        async with company(file, model=Counting(lambda _: words(len(co.turns), answer))) as co:
+        steps = cycle([Step("work_list")] * looks + [None])
+        model = Counting(lambda _: next(steps) or words(len(co.turns), answer))
+        async with company(file, model=model) as co:
 
             def now(session):
                 return co.node.clock.now() + timedelta(minutes=minutes * len(co.turns))
 
             with patch.object(AgentSession, "_now", now):
                 for number in range(turns):
+                    model.minute = minutes * number
                     await say(co, number)
 
     file = init(folder)
@@ -123,6 +149,8 @@ def talk(folder, cost, turns, minutes, say=message, answer=700, context=200_000)
 ROWS = {
     "item": item,
     "chat-50": partial(talk, turns=50, minutes=1),
+    "chat-50-slow": partial(talk, turns=50, minutes=10),
+    "chat-50-slow-look": partial(talk, turns=50, minutes=10, looks=1),
     "chat-50-hours": partial(talk, turns=50, minutes=120),
     "chat-50-8k": partial(talk, turns=50, minutes=1, context=8000),
     "chat-50-hours-8k": partial(talk, turns=50, minutes=120, context=8000),
@@ -154,7 +182,7 @@ def main():
             os.environ.update(HOME=str(home), ANTHROPIC_API_KEY=KEY)
             with contextlib.redirect_stdout(io.TextIOWrapper(io.BytesIO())):
                 cost = measure(row, folder)
-        print(row, cost, flush=True)
+        print(row, cost, f"with marks {cost.with_marks:.0%}", flush=True)
 
 
 if __name__ == "__main__":
