@@ -84,7 +84,9 @@ def test_an_item_waits_and_its_work_is_merged_only_by_a_yes(kind, form, monkeypa
     with VendorServer().serving() as model:
         model.refuse = monitor
         done = tool("work_update", key="ENG-1", state="done")
+        workspace = dict(AUTO)
         if kind == "codex":
+            workspace["sandbox"] = "required"
             options = {"handler": handler_for("codex", model.url)}
             push = shell(kind, "git commit -qam Tidy; git push -q")
             model.script = [shell(kind, DELETE), push, done, "Finished."]
@@ -92,7 +94,7 @@ def test_an_item_waits_and_its_work_is_merged_only_by_a_yes(kind, form, monkeypa
             options = {"models": {"m": {"openai": "gpt-6", "base_url": f"{model.url}/v1"}}}
             options["models"]["m"]["api"] = "responses"
             model.script = [checks.run(DELETE), checks.PUSH, done, "Finished."]
-        with checks.running({"dev": AUTO}, **options) as office:
+        with checks.running({"dev": workspace}, **options) as office:
             key = office.file("dev")
             office.after(key)
             assert len(model.seen) == 2

@@ -5,13 +5,14 @@ Its argument is the folder with the frameworks. tests/real/test_adapter_slips.py
 
 import asyncio
 import json
+import subprocess
 import sys
 import threading
 import traceback
 from contextlib import asynccontextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from crewlet import adapters, testing
+from crewlet import Node, adapters, testing
 from crewlet.company import parse_company
 
 sys.path.append(sys.argv[1])
@@ -33,12 +34,11 @@ retry: {first_s: 0.01}
 roles:
   - name: Support
     handler: {python: "__main__:handler"}
-    tools:
-      shop: {command: [none], write: [mail]}
-    schedules:
-      - {name: watch, cron: "0 0 1 1 *", text: Say nothing if all is well.}
+    tools: {shop: {command: [none], write: [mail]}}
   - {name: Ada, kind: human}
 """
+TOOLS = "tools: {shop: {command: [none], write: [mail]}}"
+WATCH = "schedules: [{name: watch, cron: 0 0 29 2 *, text: Say nothing if all is well.}]"
 SCRIPT = []
 MAILS = []
 handler = None
@@ -154,23 +154,28 @@ async def a_tool_asks_twice_for_a_retry():
         assert await ask(co, "count") == "17."
 
 
+def crewlet(line):
+    command = [sys.executable, "-m", "crewlet", *line.split(), "--data", "data", "-o", "json"]
+    return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+
+
 async def a_watcher_finds_nothing(make):
-    async with shop(make(), calls("work_list"), says("")) as co:
-        await co.ask("schedule.run", name="watch")
-        await co.idle()
-        assert [(one.outcome, one.answer) for one in co.turns] == [("ack", None)]
+    global handler
+    handler, SCRIPT[:] = make(), [calls("work_list"), says(""), says("Here.")]
+    company = parse_company(COMPANY.replace(TOOLS, WATCH))
+    async with Node(company, data="data", web=False) as node:
+        await asyncio.to_thread(crewlet, "schedule run watch")
+        assert await node.request("support", "Are you there?", timeout_s=30) == "Here."
+        assert await asyncio.to_thread(crewlet, "dlq ls") == []
 
 
 async def a_follower_is_silent(make):
-    async with shop(make(), says("Noted."), says("")) as co:
-        for verb, args in (
-            ("work.new", {"title": "Plums", "assignee": "ada"}),
-            ("work.comment", {"key": "SUP-1", "text": "@support you may follow this"}),
-            ("work.comment", {"key": "SUP-1", "text": "@ada please look at this"}),
-        ):
-            await co.ask("state.write", verb=verb, args=args)
-            await co.idle()
-        assert [one.outcome for one in co.turns] == ["ack", "ack"]
+    async with shop(make(), says(""), says("")) as co:
+        await co.work.create(title="Plums", assignee="ada", followers=["support"])
+        await co.idle()
+        await co.work.comment("SUP-1", "@ada please look at this")
+        await co.idle()
+        assert [one.outcome for one in co.turns] == ["ack", "ack"], co.turns
 
 
 async def prose_is_cut(make):
