@@ -33,6 +33,7 @@ from crewlet.redaction import redacted
 from crewlet.turns.contract.outcomes import Interrupted, answered, nak, outcome_of
 from crewlet.turns.contract.phases import Phase
 from crewlet.turns.contract.turn import (
+    Abandon,
     Ack,
     Misconfigured,
     Nak,
@@ -280,6 +281,8 @@ class ProgramTurn:
 
     def _outcome(self, result: Result) -> Outcome:
         """Raises BudgetExhausted if a budget has ended the run. Its session is saved by then."""
+        if words := state_of(self._turn).safety_stop:
+            return Abandon(words)
         at_limit = isinstance(result, Reported) and result.report.at_limit
         state_of(self._turn).guard = "max_iter" if at_limit else None
         if (overriding := self._tools.outcome()) is not None:
