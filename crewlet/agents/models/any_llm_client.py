@@ -9,7 +9,8 @@ from typing import Any
 
 from msgspec import structs
 
-from crewlet.agents.models.openai import openrouter, wire
+from crewlet.agents.models import openrouter
+from crewlet.agents.models.openai import wire
 from crewlet.agents.models.reply import Json
 from crewlet.agents.models.sdk_clients import SdkClient
 from crewlet.company.sections.models import ModelSpec

@@ -10,12 +10,13 @@ from typing import Final
 import httpx
 import msgspec
 
+from crewlet.agents.models import openrouter
 from crewlet.agents.models.base_client import MAX_ANSWER_BYTES, BaseClient
 from crewlet.agents.models.connections import Connections, too_large
 from crewlet.agents.models.ending import Arrival
 from crewlet.agents.models.errors import trouble
 from crewlet.agents.models.exceptions import classified
-from crewlet.agents.models.openai import openrouter, responses, wire
+from crewlet.agents.models.openai import responses, wire
 from crewlet.agents.models.reply import Failed, Json, ModelError, ModelReply, count_at, decoded
 from crewlet.agents.models.streams import EventReader, is_stream, object_in
 from crewlet.company.sections.endpoint import BASE_URL, OWN_FIELDS, ModelEndpoint
