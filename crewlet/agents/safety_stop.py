@@ -15,11 +15,16 @@ import structlog
 from msgspec import Struct
 
 from crewlet.agents.exposure import message_in, words_of_verdict
+from crewlet.agents.insiders import from_insiders
 from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.memory.handover import PROGRAM_SESSION
 from crewlet.agents.services import agents_of
 from crewlet.company import Company
+from crewlet.company.sections.directory import Contact
+from crewlet.events import types
 from crewlet.sources import native
+from crewlet.sources.ci import is_failed_run
+from crewlet.sources.registry import contact_kind
 from crewlet.storage.statelog.envelope import OPERATOR
 from crewlet.turns.context import now_of
 from crewlet.turns.contract.outcomes import reason_of
@@ -45,14 +50,29 @@ def stop_in(note: str) -> Stop | None:
 
 
 def ends(stop: Stop, event: TurnEvent, company: Company) -> bool:
-    """Whether a person has written, or has changed the item, after the stop."""
+    """Whether a person has written or acted in the conversation, after the stop."""
     if event.timestamp < stop.at or event.id in stop.events:
         return False
     if message_in(event, company) or words_of_verdict(event):
         return True
-    about = event.metadata
-    is_by_hand = about.get("author_role") == OPERATOR and not about.get(native.BY_MACHINE)
-    return native.is_native(event.source) and is_by_hand and about.get("reason") != native.UNBLOCKED
+    if event.type != types.EXTERNAL_NOTIFICATION or event.metadata.get(native.BY_MACHINE):
+        return False
+    if native.is_native(event.source):
+        is_about_another = event.metadata.get("reason") == native.UNBLOCKED
+        return event.metadata.get("author_role") == OPERATOR and not is_about_another
+    return _ends_at_a_vendor(event, company)
+
+
+def _ends_at_a_vendor(event: TurnEvent, company: Company) -> bool:
+    """If no person has an account there, as with a custom webhook, any sender's event counts.
+    Otherwise the conversation would stay stopped for ever."""
+    if is_failed_run(event.source, event.event_type, event.metadata):
+        return False
+    if (kind := contact_kind(event.source)) not in Contact.__struct_fields__:
+        return True
+    if sender := company.by_contact(kind, event.sender):
+        return not sender.is_agent and from_insiders([event], company)
+    return not any(seat.account(kind) for seat in company.seats if not seat.is_agent)
 
 
 async def unless_stopped(

@@ -2,6 +2,7 @@
 
 import asyncio
 from asyncio import sleep
+from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -9,7 +10,10 @@ import pytest
 from crewlet.agents.gateway import providers
 from crewlet.agents.gateway.requests import UsageReader
 from crewlet.agents.models.exceptions import safety_stop_in
+from crewlet.agents.safety_stop import Stop, ends
+from crewlet.company import parse_company
 from crewlet.errors import TaskFailed
+from crewlet.turn import TurnEvent
 from tests.doubles import Answer, Failure, Vendor
 from tests.doubles.monitor import ERROR, FORMS, WHY, WORDS, stop
 from tests.models.rig import HELLO, answered, asking, by_host, chain_of
@@ -48,7 +52,7 @@ def test_the_gateway_finds_it_in_a_stream(form):
 @pytest.mark.parametrize(
     ("printed", "words"),
     [
-        (f"Error code: 403 - { ({'error': ERROR}) }", f"{WORDS}: {WHY}"),
+        (f"Error code: 403 - { ({'error': ERROR}) }", f"{WORDS} {WHY}"),
         (f"error=ResponseError(code='{CODE}', message=\"Don't.\", misalignment=None)", "Don't."),
         (f"terminal event `error`. code={CODE}; message=Stop here", "Stop here"),
         (f"{CODE}: Stop here", "Stop here"),
@@ -58,6 +62,42 @@ def test_the_gateway_finds_it_in_a_stream(form):
 def test_it_is_found_in_the_errors_that_frameworks_print(printed, words):
     found = safety_stop_in(ValueError(printed))
     assert (found and found.reason) == words
+
+
+NOON = datetime(2027, 1, 1, 12, tzinfo=UTC)
+PEOPLE = """
+name: Acme
+roles:
+  - {name: Ada, kind: human, contact: {github_login: ada}}
+  - {name: Dev, contact: {github_login: dev, slack_user_id: UDEV}}
+"""
+REVIEW = {"source": "github", "event_type": "pull_request_review.submitted"}
+FAILED_CI = {"event_type": "workflow_run.completed", "metadata": {"conclusion": "failure"}}
+CHANGE = {"source": "tracker", "event_type": "item.changed", "sender": "ada"}
+
+
+@pytest.mark.parametrize(
+    ("fields", "counts"),
+    [
+        (REVIEW | {"sender": "ada"}, True),
+        (REVIEW | {"sender": "ada", "timestamp": NOON - timedelta(seconds=1)}, False),
+        (REVIEW | {"sender": "ada", "id": "stopped"}, False),
+        (REVIEW | {"sender": "ada"} | FAILED_CI, False),
+        (REVIEW | {"sender": "dev"}, False),
+        (REVIEW | {"sender": "stranger"}, False),
+        ({"source": "slack", "event_type": "message", "sender": "UKIM"}, True),
+        ({"source": "slack", "event_type": "message", "sender": "UDEV"}, False),
+        ({"source": "generic/alerts"}, True),
+        (CHANGE | {"metadata": {"author_role": "operator"}}, True),
+        (CHANGE | {"metadata": {"author_role": "operator", "reason": "unblocked"}}, False),
+        (CHANGE | {"metadata": {"author_role": "operator", "by_machine": True}}, False),
+        (CHANGE | {"metadata": {"author_role": "system"}}, False),
+        ({"type": "a2a_message", "sender": "dev"}, False),
+    ],
+)
+def test_which_events_start_a_fresh_session(fields, counts):
+    event = TurnEvent(**{"id": "new", "type": "external_notification", "timestamp": NOON} | fields)
+    assert ends(Stop(WORDS, NOON, ("stopped",)), event, parse_company(PEOPLE)) == counts
 
 
 def with_vendor(test, *script, **options):

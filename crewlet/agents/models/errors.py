@@ -193,7 +193,8 @@ def _classified(
     status: int, prefix: str, error: _VendorError, settings: Collection[str]
 ) -> ModelError:
     if SAFETY_STOP in error.labels.split():
-        return ModelError("declined", error.message or SAFETY_STOP, category=SAFETY_STOP)
+        words = error.message.replace(".: ", ". ")  # the message, and then its explanation
+        return ModelError("declined", words or SAFETY_STOP, category=SAFETY_STOP)
     reason = f"{prefix}: {error.message}" if error.message else prefix
     words = f"{error.labels} {error.message}"
     later = status >= 500 or status in RETRY_STATUS
