@@ -9,7 +9,7 @@ from crewlet import Node
 from crewlet.broker.coordination.store import LEDGER, TASKS
 from crewlet.company import parse_company
 from crewlet.errors import NodeRefused, StoreUnavailable, TaskFailed
-from crewlet.node.tasks.cancels import CANCELS
+from crewlet.node.tasks.cancels import CANCELS, SeatCancels
 from crewlet.node.tasks.ending import TaskEnder
 from crewlet.node.timer_rows import TIMERS, TimerRows
 from crewlet.turns.ledger import Ledger
@@ -26,6 +26,7 @@ def failing(monkeypatch, kind, name):
     monkeypatch.setattr(kind, name, fail)
 
 
+@pytest.mark.certifies(2101)
 def test_a_cancel_outlasts_the_ledger_on_a_paused_seat_and_then_goes():
     async def test(fleet):
         await fleet.verb("seat.pause", handle="dev")
@@ -74,6 +75,7 @@ def test_the_next_owner_finishes_a_cancel_that_was_only_stored(monkeypatch, orde
     play(test, ids=ALONE)
 
 
+@pytest.mark.certifies(2103)
 def test_without_an_owner_a_cancel_waits_and_changes_nothing():
     nowhere = COMPANY.replace("handle: dev", "handle: dev, placement: {node: elsewhere}")
 
@@ -111,6 +113,7 @@ def test_a_task_that_waits_for_a_slot_is_looked_at_again(how):
     play(test, ids=ALONE)
 
 
+@pytest.mark.certifies(2101)
 def test_a_cancelled_task_does_not_run_while_the_ledger_is_unreadable(monkeypatch):
     async def test(fleet):
         await fleet.verb("seat.pause", handle="dev")
@@ -127,6 +130,7 @@ def test_a_cancelled_task_does_not_run_while_the_ledger_is_unreadable(monkeypatc
     play(test, ids=ALONE)
 
 
+@pytest.mark.certifies(2105)
 def test_a_node_that_is_weeks_late_runs_a_delayed_task_unless_it_has_expired():
     async def test(fleet):
         await fleet.far.send("dev", "x", id="a", delay_s=30 * DAY)
@@ -181,6 +185,7 @@ def test_a_delayed_task_waits_for_a_deleted_mailbox():
     play(test, ids=ALONE)
 
 
+@pytest.mark.certifies(2100, 2106)
 def test_status_stores_nothing_and_only_an_expiring_task_writes_at_its_start():
     async def test(fleet):
         node = fleet.far
@@ -200,6 +205,30 @@ def test_status_stores_nothing_and_only_an_expiring_task_writes_at_its_start():
     play(test, ids=ALONE)
 
 
+def test_a_shared_turn_that_begins_during_a_cancel_is_left_whole(monkeypatch):
+    store = SeatCancels.store
+
+    async def test(fleet):
+        async def slowly(*args):
+            await fleet.verb("seat.resume", handle="dev")
+            await fleet.tried("a")
+            await store(*args)
+
+        monkeypatch.setattr(SeatCancels, "store", slowly)
+        await fleet.verb("seat.pause", handle="dev")
+        for id in "ab":
+            await fleet.far.send("dev", "work, then run", id=id, conversation="c")
+        status = await fleet.far.cancel("dev", "a")
+        assert status.note and not status.cancel_requested
+        fleet.go.set()
+        await fleet.reaches("a", "running", "waits for the run run-1")
+        await fleet.far.runs.completed("dev", "run-1", "built")
+        for id in "ab":
+            assert (await fleet.reaches(id, "done")).answer == "BUILT"
+
+    play(test, ids=ALONE)
+
+
 def test_a_running_task_is_cancelled_while_its_seat_moves():
     async def test(fleet):
         far = fleet.far
@@ -215,6 +244,7 @@ def test_a_running_task_is_cancelled_while_its_seat_moves():
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.slow) for n in (1, 2, 3))])
+@pytest.mark.certifies(2103)
 def test_a_task_has_one_result_whoever_wins_the_race(seed):
     async def test(fleet):
         chance = random.Random(seed)

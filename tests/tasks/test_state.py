@@ -8,7 +8,7 @@ import pytest
 from crewlet.errors import NodeRefused
 from crewlet.node.task_rows import TaskRow
 from crewlet.node.tasks import state
-from crewlet.node.tasks.state import Activity, Facts, has_expired, status_of, why_not_cancelled
+from crewlet.node.tasks.state import Activity, Facts, status_of, why_not_cancelled
 from crewlet.turns.ledger import Result, Worked
 from tests.tasks.fleet import play
 
@@ -45,6 +45,7 @@ def worked(*result):
         (Facts(task=DEAD, worked=worked()), ("failed", "", None, "dead_letter"), state.HAS_ENDED),
     ],
 )
+@pytest.mark.certifies(2100)
 def test_the_state_of_a_task(facts, expected, note):
     status = status_of("dev", "a", facts)
     assert (status.state, status.progress, status.answer, status.outcome) == expected
@@ -52,13 +53,7 @@ def test_the_state_of_a_task(facts, expected, note):
     assert why_not_cancelled(status, facts.activity) == note
 
 
-def test_only_a_task_that_has_not_begun_expires():
-    assert has_expired(NOW, NOW, has_begun=False)
-    assert not has_expired(NOW, NOW, has_begun=True)
-    assert not has_expired(NOW, NOW - timedelta(microseconds=1), has_begun=False)
-    assert not has_expired(None, NOW, has_begun=False)
-
-
+@pytest.mark.certifies(2109)
 def test_a_wrong_id_seat_or_time_is_named_and_stores_nothing():
     async def test(fleet):
         node = fleet.far

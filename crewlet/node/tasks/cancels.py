@@ -76,11 +76,11 @@ class SeatCancels:
                 except msgspec.MsgspecError:
                     log.error("cancel_unreadable", key=entry.key)
                 else:
-                    self._remember(entry.key.removeprefix(prefix), cancel)
+                    self.remember(entry.key.removeprefix(prefix), cancel)
             self.is_current = True
 
-    async def add(self, task: str, cancel: Cancel) -> None:
-        """Raises Fenced too."""
+    async def store(self, task: str, cancel: Cancel) -> None:
+        """Write the row, which counts here from `remember` on. Raises Fenced too."""
         row = {f"{self.handle}.{task}": msgspec.json.encode(cancel)}
         try:
             with suppress(Conflict):
@@ -89,7 +89,6 @@ class SeatCancels:
             self.is_current = False  # the row may be stored
             self.changed.set()
             raise
-        self._remember(task, cancel)
 
     async def remove(self, task: str) -> None:
         await self._store.delete(_TOMBSTONES, f"{self.handle}.{task}")
@@ -100,7 +99,7 @@ class SeatCancels:
         if (cancel := self.rows.get(task)) is not None and cancel.is_outdated(at):
             await self.remove(task)
 
-    def _remember(self, task: str, cancel: Cancel) -> None:
+    def remember(self, task: str, cancel: Cancel) -> None:
         self.rows.setdefault(task, cancel)
         self.unfinished.add(task)
         self.changed.set()

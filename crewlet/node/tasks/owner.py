@@ -7,7 +7,7 @@ for a turn. So one of them always sees the other, without a lock.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from datetime import datetime
 from typing import Final
@@ -28,7 +28,7 @@ from crewlet.node.task_rows import TaskRows
 from crewlet.node.tasks.cancels import KEPT, Cancel, SeatCancels
 from crewlet.node.tasks.ending import TaskEnder, messages_of, open_runs
 from crewlet.node.tasks.host import TaskHost
-from crewlet.node.tasks.state import Activity, has_expired, tasks_among
+from crewlet.node.tasks.state import Activity, tasks_among
 from crewlet.node.timer_rows import key_of
 from crewlet.turns.attempt import STOPPED
 from crewlet.turns.inquiry import Inquiry
@@ -91,14 +91,21 @@ class TaskOwner:
         served += [id for one in inquiries for id in one.callers]
         return Activity(
             is_running=bool(served),
-            is_shared=bool(tasks_among(served) - {task} - seat.rows.keys()),
+            is_shared=_serves_others(seat, task, served),
             progress=_progress(turns, runs, inquiries),
         )
 
-    async def cancel(self, seat: SeatCancels, task: str, cancel: Cancel) -> None:
+    async def cancel(self, seat: SeatCancels, task: str, cancel: Cancel) -> bool:
+        """Return False if a turn for this task and others has begun during the write."""
         await seat.remove_if_outdated(task, cancel.at)
-        await seat.add(task, cancel)
+        await seat.store(task, cancel)
+        served = (id for work in self._turns_of(seat.handle, {task}) for id in _triggers(work))
+        if task not in seat.rows and _serves_others(seat, task, served):
+            await seat.remove(task)
+            return False
+        seat.remember(task, cancel)
         await self._carry_out(seat, task)
+        return True
 
     async def expire(self, seat: SeatCancels, task: str, id: str, at: datetime) -> bool:
         """End the task if it has not begun by `at`. False if that cannot be told yet."""
@@ -130,7 +137,7 @@ class TaskOwner:
         inquiries = await self._inquiries.of(seat.handle, [task])
         turns = self._turns_of(seat.handle, messages_of(task, inquiries))
         for work in turns:
-            if tasks_among(_triggers(work)) <= seat.rows.keys():
+            if not _serves_others(seat, task, _triggers(work)):
                 work.stop(StopRequest(cancel.by or HOST, cancel.result.reason), self._host.turns)
         if not turns:
             await self._ender.record(seat.handle, task, cancel.id, cancel.result, seat.lease.fence)
@@ -233,6 +240,8 @@ class TaskOwner:
             await seat.remove_if_outdated(message.id, event_of(message).timestamp)
             tasks = await self._tasks_of(seat.handle, message) if seat.rows else set()
             if tasks and tasks <= seat.rows.keys():
+                if message.id not in tasks:  # else it would count as unheard, and be sent again
+                    await self._record(seat, [message.id])
                 work.finish([message.id])
                 for task in sorted(tasks):
                     await self._carry_out(seat, task)
@@ -245,19 +254,19 @@ class TaskOwner:
         """Record the start of each task that can expire, so that its later attempts still run."""
         await self._drop(seat, work)
         work.resumed_ids = await self._resumed_ids(work)
-        host = self._host
         expiring = [one.id for one in work.messages if expiry_of(event_of(one)) is not None]
         if expiring:
-            await host.ledger.record(
-                seat.handle,
-                [_begun_key(task) for task in expiring],
-                turn_id="",
-                node=host.node_id,
-                at=host.clock.now(),
-                fence=seat.lease.fence,
-            )
+            await self._record(seat, [_begun_key(task) for task in expiring])
         for task in expiring:
             await self._timers.delete(key_of("expiry", seat.handle, task))
+
+    async def _record(self, seat: SeatCancels, ids: list[str]) -> None:
+        host = self._host
+        now = host.clock.now()
+        fence = seat.lease.fence
+        await host.ledger.record(
+            seat.handle, ids, turn_id="", node=host.node_id, at=now, fence=fence
+        )
 
     async def _resumed_ids(self, work: PendingTurn) -> tuple[str, ...]:
         """The own ids of the tasks that the turn continues, as far as the store tells."""
@@ -273,8 +282,7 @@ class TaskOwner:
 
     async def _is_expired(self, handle: str, message: ReceivedMessage) -> bool:
         at = expiry_of(event_of(message))
-        now = self._host.clock.now()
-        if not has_expired(at, now, has_begun=False):
+        if at is None or self._host.clock.now() < at:
             return False
         return not await self._host.ledger.has(handle, _begun_key(message.id))
 
@@ -286,6 +294,10 @@ class TaskOwner:
         replies = [id for id in triggers if is_derived(id) and not is_named(id)]
         inquiries = await self._inquiries.of(handle, replies)
         return tasks_among([*triggers, *(id for one in inquiries for id in one.callers)])
+
+
+def _serves_others(seat: SeatCancels, task: str, triggers: Iterable[str]) -> bool:
+    return any(id != task and id not in seat.rows for id in tasks_among(triggers))
 
 
 def _begun_key(task: str) -> str:

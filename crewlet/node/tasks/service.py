@@ -21,7 +21,7 @@ from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.cancels import Cancel, SeatCancels
 from crewlet.node.tasks.host import TaskHost
 from crewlet.node.tasks.owner import UNKNOWN, TaskOwner
-from crewlet.node.tasks.state import Activity, Facts, status_of, why_not_cancelled
+from crewlet.node.tasks.state import IS_SHARED, Activity, Facts, status_of, why_not_cancelled
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import Timer, key_of
 from crewlet.task_arguments import check_id
@@ -186,7 +186,7 @@ class Tasks:
         activity = await self.owner.look(seat, task)
         facts = structs.replace(await self._facts(seat.handle, question.id), activity=activity)
         note = why_not_cancelled(status_of(seat.handle, question.id, facts), activity)
-        if not note:
-            cancel = Cancel(question.id, question.by, self._host.clock.now())
-            await self.owner.cancel(seat, task, cancel)
+        cancel = Cancel(question.id, question.by, self._host.clock.now())
+        if not note and not await self.owner.cancel(seat, task, cancel):
+            note = IS_SHARED
         return Answer(is_done=True, note=note)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from datetime import datetime
 from typing import Final
 
 from msgspec import Struct, structs
@@ -68,10 +67,6 @@ def why_not_cancelled(status: TaskStatus, activity: Activity) -> str:
     if status.has_ended:
         return HAS_ENDED
     return IS_SHARED if activity.is_shared else ""
-
-
-def has_expired(expires_at: datetime | None, now: datetime, *, has_begun: bool) -> bool:
-    return expires_at is not None and now >= expires_at and not has_begun
 
 
 def tasks_among(triggers: Iterable[str]) -> set[str]:
