@@ -15,8 +15,8 @@ from crewlet.node.parts import NodeParts
 from crewlet.node.tasks.service import NoOwner
 from crewlet.task_status import DelayedTask, TaskStatus
 
-CANCEL_S: Final = 10.0
-"""How long a cancel waits for the seat's owner. Shorter than `dispatcher.PASSED_ON_S`."""
+CANCEL_S: Final = 8.0
+"""How long a cancel waits for the seat's owner. Shorter than one try of a client."""
 
 
 class OfTask(Struct, frozen=True, forbid_unknown_fields=True):
