@@ -130,6 +130,9 @@ GOOD: dict[str, dict[str, object]] = {
     "secret.set": {"name": "n1", "value": "a secret thing\0"},
     **{f"turn.{name}": {"handle": "dev", "turn_id": "t1"} for name in ("stop", "position")},
     "turn.transcript": {"id": "t1"},
+    **{f"task.{name}": {"handle": "dev", "id": "a secret thing"} for name in ("show", "cancel")},
+    "task.delayed": {},
+    "task.progress": {"turn_id": "t1", "text": "a secret thing"},
     "webhook.test": {"source": "dev", "text": "a secret thing"},
     "answer": {"event_id": "e1", "timeout_s": 1},
     "seats.local": {"handles": ["dev"]},
@@ -184,7 +187,7 @@ def test_an_action_is_recorded_once_without_its_arguments() -> None:
                 wanted = "" if verb == "state.write" else wanted
                 if verb.startswith(
                     ("seat.", "run.", "tools.", "trace.", "turn.", "webhook.", "lesson.", "skill.")
-                ) or verb in ("tell", "invite", "workspace.decide"):
+                ) or verb in ("tell", "invite", "workspace.decide", "task.cancel"):
                     wanted = "dev"
                 assert event.value("target", str, "?") == (wanted if wanted is not None else "n1")
 

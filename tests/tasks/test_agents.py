@@ -6,6 +6,8 @@ import pytest
 
 from crewlet.errors import TaskFailed
 from tests.callers.office import Office, ask, reply
+from tests.handlers.model_server import calls, text
+from tests.loop.rig import Rig
 
 
 def seats(office):
@@ -13,6 +15,7 @@ def seats(office):
 
 
 @pytest.mark.parametrize("answers_after_s", [0, 3 * 3600])
+@pytest.mark.certifies(2102)
 def test_a_task_that_waits_for_a_colleague_is_cancelled_and_hears_no_reply(answers_after_s):
     office = Office(lead=[ask("dev"), reply("Asked."), reply("Next.")], dev=[reply("7 USD")])
 
@@ -60,6 +63,7 @@ def test_a_cancel_stops_the_turn_that_hears_a_colleagues_reply():
     office.play(story)
 
 
+@pytest.mark.certifies(2107)
 def test_no_new_field_reaches_a_model():
     def prompt(**options):
         office = Office(lead=[reply("7 USD")])
@@ -69,3 +73,20 @@ def test_no_new_field_reaches_a_model():
     timed = prompt(id="order-4711", expires_s=600, delay_s=0.001)
     assert not any(word in timed for word in ("4711", "task_id", "expires", "due_at"))
     assert len(timed) == len(prompt())
+
+
+@pytest.mark.certifies(2102)
+def test_an_agent_shows_its_tool_and_makes_no_call_after_a_cancel(monkeypatch):
+    rig = Rig(monkeypatch, calls(("look", {})), calls(("comment", {})), text("Done."))
+
+    async def before(operated):
+        node = operated.node
+        await node.send("dev", "work", id="a")
+        await asyncio.sleep(0.5)
+        assert (await node.status("dev", "a")).progress == "look"
+        await node.cancel("dev", "a")
+        await asyncio.sleep(5)
+        assert (await node.status("dev", "a")).outcome == "stopped"
+        assert [name for name, *_ in rig.made] == ["look"]
+
+    rig.run(before=before, wait_s=5)

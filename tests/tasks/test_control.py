@@ -22,6 +22,7 @@ def is_cancelled(status):
     return (status.state, status.outcome, status.reason) == ("failed", "stopped", "cancelled")
 
 
+@pytest.mark.certifies(2100, 2103)
 def test_a_task_passes_through_its_states(story):
     async def test(fleet):
         node = fleet.far
@@ -52,6 +53,7 @@ def test_a_task_passes_through_its_states(story):
 
 
 @pytest.mark.parametrize("brake", ["seat.pause", "seat.hold", "outage"])
+@pytest.mark.certifies(2101)
 def test_a_task_of_a_held_seat_is_cancelled_at_once(story, brake):
     async def test(fleet):
         if brake == "outage":
@@ -82,6 +84,7 @@ def test_a_task_of_a_held_seat_is_cancelled_at_once(story, brake):
 @pytest.mark.parametrize(
     "order", ["work", "work, then fail", "work, then fail for good", "work, then run"]
 )
+@pytest.mark.certifies(2101, 2102)
 def test_a_running_task_ends_without_a_further_attempt(story, order):
     async def test(fleet):
         caller = asyncio.create_task(fleet.far.request("dev", order, id="a"))
@@ -97,6 +100,7 @@ def test_a_running_task_ends_without_a_further_attempt(story, order):
     story(test)
 
 
+@pytest.mark.certifies(2102)
 def test_a_handler_that_finishes_all_the_same_keeps_its_answer(story):
     async def test(fleet):
         await fleet.far.send("dev", "work on", id="a")
@@ -109,6 +113,7 @@ def test_a_handler_that_finishes_all_the_same_keeps_its_answer(story):
     story(test)
 
 
+@pytest.mark.certifies(2101)
 def test_a_task_that_waits_for_its_retry_gets_none(story):
     async def test(fleet):
         await fleet.far.send("dev", "work, then fail", id="a")
@@ -127,6 +132,7 @@ def test_a_task_that_waits_for_its_retry_gets_none(story):
 @pytest.mark.parametrize(
     ("order", "progress"), [("run", "waits for the run run-1"), ("approval", "waits for boss")]
 )
+@pytest.mark.certifies(2102)
 def test_a_cancel_ends_the_run_or_request_that_a_task_waits_for(story, order, progress):
     async def test(fleet):
         await fleet.far.send("dev", order, id="a")
@@ -140,6 +146,7 @@ def test_a_cancel_ends_the_run_or_request_that_a_task_waits_for(story, order, pr
     story(test)
 
 
+@pytest.mark.certifies(2107)
 def test_a_resumed_turn_reads_the_id_of_its_task(story):
     async def test(fleet):
         await fleet.far.send("dev", "run", id="a")
@@ -153,6 +160,7 @@ def test_a_resumed_turn_reads_the_id_of_its_task(story):
     story(test)
 
 
+@pytest.mark.certifies(2110)
 def test_a_task_that_answers_a_question_is_done(story):
     async def test(fleet):
         await fleet.far.send("dev", "run", id="a", conversation="c")
@@ -166,6 +174,7 @@ def test_a_task_that_answers_a_question_is_done(story):
     story(test)
 
 
+@pytest.mark.certifies(2103)
 def test_of_a_batch_only_a_waiting_task_is_cancelled(story):
     async def test(fleet):
         await fleet.verb("seat.pause", handle="dev")
@@ -183,6 +192,7 @@ def test_of_a_batch_only_a_waiting_task_is_cancelled(story):
     story(test)
 
 
+@pytest.mark.certifies(2105)
 def test_a_delayed_task_runs_once_at_its_time_and_holds_nothing_back(story):
     async def test(fleet):
         node = fleet.far
@@ -209,6 +219,7 @@ def test_a_delayed_task_runs_once_at_its_time_and_holds_nothing_back(story):
     story(test)
 
 
+@pytest.mark.certifies(2106)
 def test_a_task_expires_on_a_held_seat_unless_it_has_begun(story):
     async def test(fleet):
         await fleet.far.send("dev", "work, then fail", id="a", expires_s=3)
@@ -226,6 +237,7 @@ def test_a_task_expires_on_a_held_seat_unless_it_has_begun(story):
     story(test)
 
 
+@pytest.mark.certifies(2105)
 def test_delayed_tasks_have_limits(story, monkeypatch):
     monkeypatch.setattr(timer_rows, "MAX_DELAYED", 2)
 
