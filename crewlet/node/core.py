@@ -36,8 +36,13 @@ class NodeCore:
     stopping: asyncio.Event
     broker: CompanyBroker
     queue: Publisher
-    timers: TimerRows
     sending: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(SENDS_AT_ONCE))
+    timer_rows: TimerRows | None = None
+
+    @property
+    def timers(self) -> TimerRows:
+        """The node passes `timer_rows`, because it must also stop them."""
+        return self.timer_rows or TimerRows(self.broker.store)
 
     @property
     def node_id(self) -> str:
