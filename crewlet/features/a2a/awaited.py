@@ -9,7 +9,7 @@ from msgspec.structs import asdict
 from crewlet.features.a2a.events import request_id
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.feature import Host
-from crewlet.features.todo import Todo, has_lost_its_seat, request_row
+from crewlet.features.todo import Todo, as_shown, has_lost_its_seat, request_row
 from crewlet.turns.inquiry import Inquiry, reply_id
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.runs.state_machine import Run, RunState
@@ -27,7 +27,7 @@ async def awaited_requests(
     """Return those of the seat's conversation, or without one those of its task."""
     if not (asking := [run for run in await host.runs.all() if run.state is RunState.ASKING]):
         return []
-    search = _Search(host, asking)
+    search = _Search(host, [as_shown(run, host.disabled.known) for run in asking])
     if conversation:
         rows = await search.in_conversation(handle, conversation)
     else:

@@ -34,6 +34,7 @@ def every_chat_is_quiet(patch: Patches) -> None:
 def a_review_lifts_any_hold(patch: Patches) -> None:
     """A colleague's "LGTM" merges work that its owner has asked to hold."""
     patch.set(approvals, "may_be_held", lambda row, reviewer, remarks: False)
+    patch.set(approvals, "standing", lambda row, remarks, approvals: [])
 
 
 @TIER.fault(f"{STOPPED}auto_asks_if_the_agent_claims_what_a_person_has_set_back", lines=(1760,))
