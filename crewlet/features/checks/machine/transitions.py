@@ -167,7 +167,7 @@ def merged(row: Landing, found: Finding, *, in_turn: bool) -> Landing:
         by = f"Approved by {row.approved_by}." if row.approved_by else ""
         row = posted(row, with_work(by, found.text))
     starts = (*row.starts, found.head)
-    row = replace(row, needs_person="", starts=starts, unmerged="", stopped_by="")
+    row = replace(row, needs_person="", starts=starts, unmerged="", stopped_by="", tasks=())
     return _shortened(settled(row, "done"))
 
 

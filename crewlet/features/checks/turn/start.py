@@ -107,7 +107,9 @@ def _started(turn: Turn, workspace: Workspace, item: Detail | None) -> inputs.St
     own = checkout.starts
     starts = (*inherited, *own)
     tip = own[-1] if own else ""
-    started = inputs.Started(workspace.base, starts, tip=tip, has_tip=checkout.has_base)
+    started = inputs.Started(
+        workspace.base, starts, tip=tip, has_tip=checkout.has_base, tasks=turn.task_ids
+    )
     if item is None:
         return started
     is_aside = item.assignee not in (turn.seat.handle, None)
