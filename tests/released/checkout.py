@@ -16,7 +16,8 @@ WITH_LANDINGS = "e80f399e"
 WITH_CALLS = "b84c956c"
 WITH_CLIENTS = "dc2a5e92"
 WITH_HOSTS = "5837f805"
-LAST_RELEASE = "5bd94408"
+WITH_INQUIRIES = "5bd94408"
+LAST_RELEASE = "f567085d"
 ROOT = Path(__file__).parents[2]
 
 # The finder of an editable install supplies the subpackages that the checkout lacks, which

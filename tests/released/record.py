@@ -16,6 +16,7 @@ from tests.released.checkout import (
     WITH_CALLS,
     WITH_CLIENTS,
     WITH_HOSTS,
+    WITH_INQUIRIES,
     WITH_LANDINGS,
     WITH_MERGES,
     checkout,
@@ -32,7 +33,8 @@ LATER = (
     ("0.5", WITH_CALLS, "calls"),
     ("0.6", WITH_CLIENTS, "clients"),
     ("0.6.1", WITH_HOSTS, "hosts"),
-    ("0.7", LAST_RELEASE, "inquiries"),
+    ("0.7", WITH_INQUIRIES, "inquiries"),
+    ("0.8", LAST_RELEASE, "reflections"),
 )
 """The version, commit and program of each release after the first. 0.3.1 and 0.4.0 go by their
 commits."""

@@ -18,6 +18,7 @@ from tests.released.checkout import (
     WITH_CALLS,
     WITH_CLIENTS,
     WITH_HOSTS,
+    WITH_INQUIRIES,
     WITH_LANDINGS,
     WITH_MERGES,
     checkout,
@@ -67,7 +68,8 @@ def test_a_signature_that_refuses_a_released_call_is_found(current, fits):
 @pytest.mark.parametrize(
     ("version", "commit"),
     [
-        ("0.7", LAST_RELEASE),
+        ("0.8", LAST_RELEASE),
+        ("0.7", WITH_INQUIRIES),
         ("0.6.1", WITH_HOSTS),
         ("0.6", WITH_CLIENTS),
         ("0.5", WITH_CALLS),

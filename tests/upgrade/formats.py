@@ -12,6 +12,7 @@ from tests.released.checkout import (
     WITH_CALLS,
     WITH_CLIENTS,
     WITH_HOSTS,
+    WITH_INQUIRIES,
     WITH_LANDINGS,
     WITH_MERGES,
 )
@@ -35,6 +36,7 @@ FORMATS = [
     StorageFormat(number=3, commit=WITH_CALLS, protocol=3),
     StorageFormat(number=3, commit=WITH_CLIENTS, protocol=3),
     StorageFormat(number=3, commit=WITH_HOSTS, protocol=3),
+    StorageFormat(number=3, commit=WITH_INQUIRIES, protocol=3),
     StorageFormat(number=3, commit=LAST_RELEASE, protocol=3),
 ]
 

@@ -16,6 +16,7 @@ from tests.released.checkout import (
     WITH_CALLS,
     WITH_CLIENTS,
     WITH_HOSTS,
+    WITH_INQUIRIES,
     WITH_LANDINGS,
     WITH_MERGES,
     checkout,
@@ -138,6 +139,7 @@ def test_a_killed_data_folder_and_its_backup_open_whole(tmp_path):
         WITH_CALLS,
         WITH_CLIENTS,
         WITH_HOSTS,
+        WITH_INQUIRIES,
         LAST_RELEASE,
     ],
 )
@@ -161,7 +163,16 @@ def test_the_stores_and_the_running_program_of_a_release_go_on(tmp_path, commit)
 @pytest.mark.long
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
-    "commit", [WITH_MERGES, WITH_LANDINGS, WITH_CALLS, WITH_CLIENTS, WITH_HOSTS, LAST_RELEASE]
+    "commit",
+    [
+        WITH_MERGES,
+        WITH_LANDINGS,
+        WITH_CALLS,
+        WITH_CLIENTS,
+        WITH_HOSTS,
+        WITH_INQUIRIES,
+        LAST_RELEASE,
+    ],
 )
 def test_the_verdicts_requests_and_checkouts_of_a_release_go_on(tmp_path, commit):
     released = environment(checkout(tmp_path / "code", commit))

@@ -1,4 +1,4 @@
-"""The last release's command line and `Client` work with today's node, and the reverse."""
+"""The last releases' command line and `Client` work with today's node, and the reverse."""
 
 import json
 import subprocess
@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from tests.checks.shop import call, finished, running
-from tests.released.checkout import LAST_RELEASE, ROOT, checkout, environment
+from tests.released.checkout import LAST_RELEASE, ROOT, WITH_INQUIRIES, checkout, environment
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -19,9 +19,10 @@ SEATS = {
 }
 
 
+@pytest.mark.parametrize("commit", [WITH_INQUIRIES, LAST_RELEASE])
 @pytest.mark.parametrize("is_node_old", [False, True], ids=["old commands", "old node"])
-def test_commands_and_a_node_of_different_releases(tmp_path, is_node_old):
-    old = checkout(tmp_path, LAST_RELEASE)
+def test_commands_and_a_node_of_different_releases(tmp_path, is_node_old, commit):
+    old = checkout(tmp_path, commit)
     node, commands = (old, ROOT) if is_node_old else (ROOT, old)
     with running(SEATS, code=node) as shop:
         shop.use(commands)
@@ -43,5 +44,6 @@ def test_commands_and_a_node_of_different_releases(tmp_path, is_node_old):
         shop.text("schedule", "run", "weekly")
         assert "weekly" in shop.text("schedule", "ls")
         for listing in ("todo", "report"):
-            assert ("crewlet turn show" in shop.text(listing)) != is_node_old
+            has_row = not (is_node_old and commit == WITH_INQUIRIES)
+            assert ("crewlet turn show" in shop.text(listing)) == has_row
             json.loads(shop.text(listing, "-o", "json"))

@@ -16,6 +16,7 @@ from tests.released.checkout import (
     WITH_CALLS,
     WITH_CLIENTS,
     WITH_HOSTS,
+    WITH_INQUIRIES,
     checkout,
     environment,
 )
@@ -36,7 +37,9 @@ from tests.upgrade.test_reasons import (
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 
 
-@pytest.fixture(scope="module", params=[WITH_CALLS, WITH_CLIENTS, WITH_HOSTS, LAST_RELEASE])
+@pytest.fixture(
+    scope="module", params=[WITH_CALLS, WITH_CLIENTS, WITH_HOSTS, WITH_INQUIRIES, LAST_RELEASE]
+)
 def old(request, tmp_path_factory):
     return checkout(tmp_path_factory.mktemp("code"), request.param)
 

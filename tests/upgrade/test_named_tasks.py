@@ -11,6 +11,7 @@ from tests.released.checkout import (
     WITH_CALLS,
     WITH_CLIENTS,
     WITH_HOSTS,
+    WITH_INQUIRIES,
     WITH_LANDINGS,
     checkout,
     environment,
@@ -36,7 +37,7 @@ asyncio.run(main())
 
 
 @pytest.mark.parametrize(
-    "commit", [WITH_LANDINGS, WITH_CALLS, WITH_CLIENTS, WITH_HOSTS, LAST_RELEASE]
+    "commit", [WITH_LANDINGS, WITH_CALLS, WITH_CLIENTS, WITH_HOSTS, WITH_INQUIRIES, LAST_RELEASE]
 )
 def test_named_tasks_pass_through_a_release(tmp_path, commit):
     code = {"old": checkout(tmp_path / "code", commit), "new": ROOT}

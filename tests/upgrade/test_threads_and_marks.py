@@ -17,7 +17,14 @@ from tests.end_to_end.harness import until
 from tests.end_to_end.test_fleet_slips import ALL, fleet
 from tests.forge.rig import HURRIED, on_github
 from tests.forge.team import working
-from tests.released.checkout import LAST_RELEASE, WITH_CLIENTS, WITH_HOSTS, checkout, environment
+from tests.released.checkout import (
+    LAST_RELEASE,
+    WITH_CLIENTS,
+    WITH_HOSTS,
+    WITH_INQUIRIES,
+    checkout,
+    environment,
+)
 from tests.stories.test_latest_word import is_asked
 from tests.upgrade.test_comments import AGAIN, as_ada
 from tests.upgrade.test_landings import upgrade
@@ -158,7 +165,7 @@ def start_old_fleet(fleet, *numbers):
 
 
 @pytest.mark.certifies(1610)
-@pytest.mark.parametrize("commit", [WITH_CLIENTS, WITH_HOSTS, LAST_RELEASE])
+@pytest.mark.parametrize("commit", [WITH_CLIENTS, WITH_HOSTS, WITH_INQUIRIES, LAST_RELEASE])
 def test_members_keep_their_marks_through_a_rolling_upgrade(commit, fleet, monkeypatch, tmp_path):
     old = checkout(tmp_path / "code", commit)
 
