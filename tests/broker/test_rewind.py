@@ -78,6 +78,7 @@ def test_only_a_lost_history_counts_as_a_rewind(case):
 @pytest.mark.parametrize("answers", range(1, 5))
 @pytest.mark.parametrize("news", ["write", "delivery"])
 @pytest.mark.parametrize("case", CASES)
+@pytest.mark.certifies(2160)
 def test_what_arrives_during_a_check_does_not_change_its_result(case, news, answers):
     stream, lost = CASES[case]
     seen = Seen()

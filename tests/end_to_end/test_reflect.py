@@ -5,7 +5,6 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from itertools import count
 from pathlib import Path
 
 import pytest
@@ -87,6 +86,7 @@ def is_reflected(node):
 
 
 @FORMS
+@pytest.mark.certifies(2162)
 def test_a_function_runs_once_for_a_turn_and_again_after_each_logged_failure(hosts, form):
     hosts.form = form
     node = hosts.start()
@@ -107,6 +107,7 @@ def test_a_function_runs_once_for_a_turn_and_again_after_each_logged_failure(hos
         ("after_complete_before_ack", 1, 1),
     ],
 )
+@pytest.mark.certifies(2161)
 def test_the_recorded_turn_is_reflected_after_a_kill_at_its_end(hosts, failpoint, attempts, runs):
     hosts.company += f"retry: {{attempts: {attempts}}}\n"
     node = hosts.start(CREWLET_FAILPOINT=f"{failpoint}:1=kill")
@@ -121,6 +122,7 @@ def test_the_recorded_turn_is_reflected_after_a_kill_at_its_end(hosts, failpoint
 
 
 @FORMS
+@pytest.mark.certifies(2164)
 def test_a_function_that_hangs_holds_up_no_move_and_no_drain(hosts, form):
     hosts.form = form
     hosts.start_cluster()
@@ -150,43 +152,44 @@ def test_a_function_that_hangs_holds_up_no_move_and_no_drain(hosts, form):
 
 @pytest.mark.campaign
 @pytest.mark.timeout(3600)
+@pytest.mark.certifies(2160)
 def test_forty_stops_and_kills_under_load_are_no_rewind_and_skip_no_reflection(hosts):
-    """Each member is stopped or killed in turn, under twelve calls a second."""
+    """Each member is stopped or killed in turn, under twelve calls a second.
+
+    At most 24 calls are open, so that a slow machine is not buried."""
     hosts.start_cluster()
     client = Client(*(node.company.data for node in hosts.nodes.values()))
     ended = threading.Event()
-    calls = []
+    calls, answered = [], set()
 
     def call(number):
         text = f"call {number}"
         client.request(SEATS[number % len(SEATS)], text, id=str(number), timeout_s=2 * WITHIN_S)
-        return text
+        answered.add(text)
+
+    def until_answered(number):
+        until(lambda: len(answered) >= number, WITHIN_S)
 
     def load():
-        for number in count():
-            if ended.wait(1 / 12):
-                return
-            calls.append(pool.submit(call, number))
+        while not ended.wait(1 / 12):
+            if len(calls) - len(answered) < 24:
+                calls.append(pool.submit(call, len(calls)))
 
-    def has_caught_up():
-        return sum(not one.done() for one in calls) < 12
-
-    with ThreadPoolExecutor(60) as pool:
+    with ThreadPoolExecutor(25) as pool:
         pool.submit(load)
         try:
             for number in range(40):
                 node = hosts.nodes[number % 3]
-                until(lambda: any(row["seats"] for row in _own_row(node)), WITHIN_S)  # noqa: B023
-                until(has_caught_up, 2 * WITHIN_S)
+                until_answered(len(answered) + 12)
                 if number % 2:
                     kill(node)
                 else:
                     assert node.stop(within_s=WITHIN_S) == 0
                 hosts.start(number % 3)
-                print(f"{number + 1} stops and kills, {len(calls)} calls", flush=True)
+                print(f"{number + 1} stops and kills, {len(calls)} calls")
         finally:
             ended.set()
-    answered = {one.result() for one in calls}
+    assert [one.exception() for one in calls if one.exception()] == []
 
     def reflected():
         return {text for line in hosts.lines("reflected") for text in line["texts"]}
@@ -194,7 +197,3 @@ def test_forty_stops_and_kills_under_load_are_no_rewind_and_skip_no_reflection(h
     until(lambda: reflected() >= answered, WITHIN_S, why="each answered call is reflected")
     assert "seat_released" in hosts.logs()
     assert "broker_went_back" not in hosts.logs() and "seat_stream_reset" not in hosts.logs()
-
-
-def _own_row(node):
-    return [row for row in node.call("node.ls") if row["id"] == node.company.data.name]

@@ -189,6 +189,7 @@ async def test_positions_are_forgotten_once_if_they_may_name_other_messages(
         assert stream.leased.on_reset.call_count == resets
 
 
+@pytest.mark.certifies(2160)
 @virtual
 async def test_a_read_that_overtakes_the_check_after_a_reconnect_is_no_loss():
     stream = await client(server := with_messages(3))

@@ -42,6 +42,7 @@ async def seat(node):
     return next(row for row in await node.ask("seats") if row["handle"] == "dev")
 
 
+@pytest.mark.certifies(2164)
 def test_a_move_waits_a_minute_for_reflect_and_says_so():
     audit = Audit()
 
@@ -67,6 +68,7 @@ def test_a_move_waits_a_minute_for_reflect_and_says_so():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["node drain", "stop"])
+@pytest.mark.certifies(2164)
 def test_a_drain_waits_a_minute_for_all_seats_together(how):
     audit = Audit()
     handles = ["dev", "ops", *(f"s{number}" for number in range(10))]
@@ -90,6 +92,7 @@ def test_a_drain_waits_a_minute_for_all_seats_together(how):
         on_nodes(test, "n1", "n2", reflect=audit.audit, company=company)
 
 
+@pytest.mark.certifies(2163, 2165)
 def test_an_operator_sees_a_long_reflection_and_its_backlog(monkeypatch):
     monkeypatch.setattr("crewlet.node.reflections.TURN_TIMEOUT_S", 40.0)
     audit = Audit()
@@ -115,6 +118,7 @@ def test_an_operator_sees_a_long_reflection_and_its_backlog(monkeypatch):
     assert failed["exception"] == "TimeoutError: it did not end within 40 s"
 
 
+@pytest.mark.certifies(2162)
 def test_each_failure_is_logged_and_shown_and_holds_no_other_turn_back():
     audit = Audit()
 
@@ -132,6 +136,7 @@ def test_each_failure_is_logged_and_shown_and_holds_no_other_turn_back():
     assert all("ValueError: no table" in line["exception"] for line in failed)
 
 
+@pytest.mark.certifies(2163)
 def test_a_call_that_cannot_be_stopped_raises_an_alarm_and_is_the_only_one(monkeypatch):
     monkeypatch.setattr("crewlet.node.reflections.TURN_TIMEOUT_S", 20.0)
     calls = []
@@ -175,6 +180,7 @@ FORMS = {
 @pytest.mark.real
 @pytest.mark.quick
 @pytest.mark.parametrize("form", FORMS)
+@pytest.mark.certifies(2162)
 def test_each_form_of_function_runs_once_for_each_turn(form):
     """A function that needs the node's loop shows that in its first call, which may run twice."""
     seen = []

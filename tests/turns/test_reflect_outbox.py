@@ -47,6 +47,7 @@ async def reflected(bench):
 
 @pytest.mark.parametrize("outcome", [Ack("done"), Abandon("why")], ids=["ack", "abandon"])
 @pytest.mark.parametrize("step", ["put", "before record", "record", "delete", "none"])
+@pytest.mark.certifies(2161)
 def test_only_the_recorded_turn_is_reflected_wherever_its_node_dies(step, outcome):
     async def main(bench):
         first = await node(bench, returns(outcome))
@@ -69,6 +70,7 @@ def test_only_the_recorded_turn_is_reflected_wherever_its_node_dies(step, outcom
     on_a_bench(main)
 
 
+@pytest.mark.certifies(2161)
 def test_a_fenced_turn_is_not_reflected_with_the_next_owners_stopped_one():
     async def main(bench):
         async def stopped(turn):
@@ -141,6 +143,7 @@ def test_a_turn_completes_only_once_its_event_is_stored():
     on_a_bench(main)
 
 
+@pytest.mark.certifies(2161)
 def test_a_seat_without_a_reader_stores_nothing():
     async def main(bench):
         dev = await node(bench, reflects=lambda handle: False)
