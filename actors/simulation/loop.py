@@ -72,6 +72,8 @@ def close_tasks(loop: asyncio.AbstractEventLoop) -> None:
             coroutine.close()
         except (RuntimeError, ValueError):  # it ignores its end, or is what runs now
             continue
+        except BaseExceptionGroup:  # a TaskGroup wraps the GeneratorExit
+            continue
 
 
 def _age(task: asyncio.Task[Any]) -> tuple[int, str]:
