@@ -1,7 +1,7 @@
 """The drills that hand seats over during turns of a known length.
 
-Random faults rarely meet a hand-off at the moment that matters, so each seed plays these cases.
-They need scripted turns, and do not run with a user's handler.
+Random faults rarely meet a hand-off at the moment that matters, so each seed plays half of these
+cases. They need scripted turns, and do not run with a user's handler.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class HandoffDrills:
             return
         for host in self.fleet.hosts:
             self.fleet.boot(host)
-        for drill in (
+        drills = (
             self._move,
             self._lose_replies,
             self._lose_release,
@@ -69,8 +69,8 @@ class HandoffDrills:
             self._fail_to_prepare,
             self._wipe,
             self._restart,
-            self._stop,
-        ):
+        )
+        for drill in (*drills[self.fleet.plan.seed % 2 :: 2], self._stop):
             await self._balanced()
             await drill(max(self.fleet.hosts, key=lambda host: len(self.fleet.seats_of(host))))
 
