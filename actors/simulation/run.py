@@ -108,7 +108,7 @@ async def _boot(fleet: Fleet) -> None:
     for host in fleet.hosts:
         fleet.boot(host)
     until = fleet.world.now + BOOT_S
-    while len(fleet.owner) < len(fleet.site.seats):
+    while not fleet.owner.keys() >= set(fleet.site.seats):
         await asyncio.sleep(0.5)
         if fleet.world.now > until:
             missing = [seat for seat in fleet.site.seats if seat not in fleet.owner]

@@ -16,6 +16,7 @@ from actors.simulation.checkers.order import Order
 from actors.simulation.checkers.ownership import Ownership
 from actors.simulation.checkers.settled import StaysSettled
 from actors.simulation.checkers.starvation import Starvation
+from actors.simulation.checkers.tasks import Reflections, TimedTasks
 
 __all__ = [
     "Audit",
@@ -30,10 +31,12 @@ __all__ = [
     "Messages",
     "Order",
     "Ownership",
+    "Reflections",
     "Retained",
     "Rules",
     "Starvation",
     "StaysSettled",
+    "TimedTasks",
     "Violation",
     "all_checkers",
 ]
@@ -50,6 +53,8 @@ FAMILIES: Sequence[type[Checker]] = (
     Choices,
     StaysSettled,
     Handoffs,
+    TimedTasks,
+    Reflections,
 )
 
 

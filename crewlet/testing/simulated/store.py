@@ -44,7 +44,10 @@ class _About(Struct):
 
 class StoreOffice:
     """The broker's end: the in-memory store, the results of writes by id, and this process's
-    watches. `peek` reads without faults. `old` returns an old leader's rows, if there is one."""
+    watches. `peek` reads without faults. `old` returns an old leader's rows, if there is one.
+
+    `others` has the seats whose completions the history leaves out. Each gets the rows that have
+    passed its fence, and whether they were written."""
 
     def __init__(
         self, host: Host, real: MemoryStore, peek: Peek, present: Present, history: History
@@ -59,6 +62,7 @@ class StoreOffice:
         self.history = history
         self.old: Callable[[], Mapping[str, dict[str, Entry]] | None] = lambda: None
         self.watches: list[tuple[MemoryWatch, Callable[[], Sequence[Entry]]]] = []
+        self.others: Mapping[str, Callable[[str, Mapping[str, bytes], bool], None]] = {}
         self._decided: dict[int, Any] = {}
 
     async def once(self, number: int, serve: Callable[[], Awaitable[T]]) -> T:
@@ -93,7 +97,10 @@ class StoreOffice:
         elif bucket is LEDGER:  # a completion without a fence
             about = msgspec.json.decode(value, type=_About)
             seat = key.partition(".")[0]
-            self.add("complete_ok", seat=seat, msg=about.event_id)
+            if seat in self.others:
+                self.others[seat](seat, {key: value}, True)
+            else:
+                self.add("complete_ok", seat=seat, msg=about.event_id)
         return written
 
     def _leased(
@@ -123,6 +130,9 @@ class StoreOffice:
 
     async def record(self, rows: Mapping[str, bytes], fence: Fence) -> None:
         seat = fence.resource.partition(":")[2]
+        if seat in self.others:
+            await self._record_other(seat, rows, fence)
+            return
         msgs = {key: msgspec.json.decode(row, type=_About).event_id for key, row in rows.items()}
         try:
             await self.real.record(LEDGER, rows, fence)
@@ -136,6 +146,14 @@ class StoreOffice:
             raise
         for key in rows:
             self._completed("complete_ok", seat, msgs.get(key, ""), fence)
+
+    async def _record_other(self, seat: str, rows: Mapping[str, bytes], fence: Fence) -> None:
+        try:
+            await self.real.record(LEDGER, rows, fence)
+        except Conflict:
+            self.others[seat](seat, rows, False)
+            raise
+        self.others[seat](seat, rows, True)
 
     def _completed(self, kind: str, seat: str, msg: str, fence: Fence) -> None:
         self.add(kind, seat=seat, msg=msg, fence=fence.revision)
@@ -228,7 +246,10 @@ class LinkedStore:
 
     async def record(self, bucket: Bucket, rows: Mapping[str, bytes], fence: Fence) -> None:
         await self._edge("before_complete")
-        await self._decided(partial(self._office.record, dict(rows), fence))
+        write = (
+            self._office.record if bucket is LEDGER else partial(self._office.real.record, bucket)
+        )
+        await self._decided(partial(write, dict(rows), fence))
         await self._edge("after_complete_before_ack")
 
     async def _decided(self, serve: Callable[[], Awaitable[T]]) -> T:

@@ -1,16 +1,28 @@
 """Faults that M1 to M24 leave out: S20, the control half of S21, and the order, counts and
-purges of leased mailboxes. Seeds of the simulation catch them."""
+purges of leased mailboxes. Also those of timed tasks and of reflection. Seeds of the simulation
+catch them."""
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any
+
+from msgspec.structs import replace
 
 from actors.consumer.actor import ConsumerActor
 from actors.consumer.leased_mailbox import LeasedMailbox, LeasedMailboxes
 from actors.machines.mailbox_order import Attempts, MailboxOrder, Removal
 from crewlet.broker.memory.mailbox import MemoryMailbox
 from crewlet.broker.memory.server import MemoryServer
-from tests.mutants.catalogue.cases import seeds
+from crewlet.events.ids import named_id
+from crewlet.node import timer_rows
+from crewlet.node.tasks import owner, timers
+from crewlet.node.tasks.owner import TaskOwner
+from crewlet.node.tasks.service import Tasks
+from crewlet.node.tasks.timers import Timers
+from crewlet.turns.ledger import Result
+from crewlet.turns.reflect_outbox import ReflectOutbox
+from tests.mutants.catalogue.cases import default, seeds
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("promises")
@@ -131,3 +143,75 @@ def a_hold_stops_control_too(patch: Patches) -> None:
         on_brake(actor, brake, sender)
 
     patch.handler(ConsumerActor, "on_brake", all_of_them)
+
+
+# -- tasks and reflection -------------------------------------------------------------------
+
+
+@TIER.fault(default("S30"), lines=(2182,))
+def a_late_cancel_replaces_the_answer(patch: Patches) -> None:
+    """A cancel writes its result over that of a task that is done."""
+    cancel = Tasks.cancel
+
+    async def regardless(tasks: Tasks, handle: str, id: str, *, by: str = "", within_s: float):
+        status = await cancel(tasks, handle, id, by=by, within_s=within_s)
+        if status.state == "done":
+            host, task = tasks._host, named_id(handle, id)
+            await host.ledger.forget(handle, task)
+            about = {"turn_id": "", "node": host.node_id, "at": host.clock.now()}
+            await host.ledger.record(handle, [task], result=Result("stopped", reason="x"), **about)
+        return status
+
+    patch.set(Tasks, "cancel", regardless)
+
+
+@TIER.fault(default("S31"), lines=(2182,))
+def a_cancel_only_removes_the_timers(patch: Patches) -> None:
+    """A cancelled task runs all the same if it is in the inbox already."""
+
+    async def timers_only(self: TaskOwner, seat: Any, task: str, cancel: Any) -> None:
+        await self._ender.close(seat.handle, task, cancel.result, cancel.by)
+
+    patch.set(TaskOwner, "cancel", timers_only)
+
+
+@TIER.fault(default("S31"), lines=(2182,))
+def only_the_scheduler_expires_a_task(patch: Patches) -> None:
+    """The owner does not look at the expiry, so a task starts late while the scheduler is away."""
+    patch.set(owner, "has_expired", lambda expires_at, now, *, has_begun: False)
+
+
+@TIER.fault(default("S32"), lines=(2182,))
+def a_timer_is_rounded_down(patch: Patches) -> None:
+    """Times are kept in whole seconds, so a delayed task starts up to a second early."""
+    decoded = timer_rows.decoded
+
+    def rounded(entry: Any) -> Any:
+        timer = decoded(entry)
+        return timer and replace(timer, at=timer.at - timedelta(microseconds=timer.at.microsecond))
+
+    patch.set(timer_rows, "decoded", rounded)
+    patch.set(timers, "decoded", rounded)
+
+
+@TIER.fault(default("L11"), lines=(2182,))
+def a_new_scheduler_forgets_the_stored_timers(patch: Patches) -> None:
+    """The delayed tasks of a scheduler that has died never run."""
+    watch = Timers._watch
+
+    async def only_new_rows(self: Timers) -> Any:
+        watching = await watch(self)
+        self._times.clear()
+        return watching
+
+    patch.set(Timers, "_watch", only_new_rows)
+
+
+@TIER.fault(default("S33"), lines=(2183,))
+def a_skipped_message_sends_no_reflection(patch: Patches) -> None:
+    """A crash between a turn's completion and its publish loses the reflection."""
+
+    async def nothing(outbox: ReflectOutbox, handle: str, message: Any, row: Any) -> None:
+        return None
+
+    patch.set(ReflectOutbox, "resend", nothing)

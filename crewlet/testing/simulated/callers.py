@@ -1,0 +1,127 @@
+"""The callers of `crewlet simulate`: they send tasks with ids, cancel some, and read their state.
+
+They run outside the fleet. Like a client, each repeats its call on another node until one answers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from random import Random
+from typing import Final, Protocol, TypeVar
+
+from msgspec import Struct
+
+from actors.ports import BrokerError
+from actors.simulation.fleet import Fleet
+from crewlet.errors import CrewletError
+from crewlet.events.ids import named_id
+from crewlet.task_status import TaskStatus
+
+T = TypeVar("T")
+
+TASKS_PER_S: Final = 0.15
+CALL_S: Final = 8.0
+AGAIN_S: Final = 1.0
+
+
+class Job(Struct, frozen=True):
+    """A task. It is cancelled `cancel_in_s` after it was stored."""
+
+    seat: str
+    id: str
+    conversation: str
+    delay_s: float
+    expires_s: int | None
+    cancel_in_s: float | None
+
+
+class Desks(Protocol):
+    """The calls of one process."""
+
+    async def send(self, job: Job) -> bool: ...
+
+    async def cancel(self, job: Job) -> TaskStatus: ...
+
+    async def status(self, job: Job) -> TaskStatus: ...
+
+
+class Callers:
+    """`nodes` has the latest process of each node. `ids` maps the ids of events to the tasks'."""
+
+    def __init__(self, fleet: Fleet, seats: Sequence[str], nodes: Mapping[str, Desks]) -> None:
+        self.ids: dict[str, str] = {}
+        self.ended = False
+        self._fleet = fleet
+        self._seats = seats
+        self._nodes = nodes
+        self._chance = Random(f"callers {fleet.plan.seed}")  # noqa: S311 - not a secret
+
+    async def run(self) -> None:
+        """Send tasks until `ended` is set. Calls that have begun continue."""
+        async with asyncio.TaskGroup() as group:
+            while not self.ended:
+                job = self._draw()
+                self.ids[named_id(job.seat, job.id)] = job.id
+                group.create_task(self._play(job))
+                await asyncio.sleep(self._chance.expovariate(TASKS_PER_S))
+
+    def _draw(self) -> Job:
+        """Cancels and expiries often come at the moment when the task is due."""
+        chance = self._chance
+        delay_s = chance.choice((0.0, 0.0, 1.0, 5.0, 30.0))
+        cancel_in_s = chance.choice((0.0, 2.0, delay_s, delay_s + 0.01, delay_s + 3.0))
+        return Job(
+            seat=chance.choice(self._seats),
+            id=f"t-{len(self.ids) + 1}",
+            conversation=chance.choice(("", "shared")),
+            delay_s=delay_s,
+            expires_s=chance.choice((1, 4, 20)) if chance.random() < 0.35 else None,
+            cancel_in_s=cancel_in_s if chance.random() < 0.4 else None,
+        )
+
+    async def _play(self, job: Job) -> None:
+        note = partial(self._fleet.history.add, seat=job.seat, msg=job.id)
+        await self._call(lambda node: node.send(job))
+        if job.cancel_in_s is not None:
+            await asyncio.sleep(job.cancel_in_s)
+            note("task_cancel")
+            status = await self._call(lambda node: node.cancel(job))
+            if not status.note:
+                note("task_cancel", code="confirmed")
+            self._read(status)
+        await asyncio.sleep(job.delay_s + self._chance.uniform(0.0, 20.0))
+        self._read(await self._call(lambda node: node.status(job)))
+
+    def _read(self, status: TaskStatus) -> None:
+        if status.has_ended:
+            self._fleet.history.add(
+                "task_status", seat=status.handle, msg=status.id, code=status.outcome,
+                key=status.answer or status.reason,
+            )  # fmt: skip
+
+    async def _call(self, call: Callable[[Desks], Awaitable[T]]) -> T:
+        fleet = self._fleet
+        while True:
+            host = self._chance.choice(fleet.hosts)
+            if host.works:
+                reply: asyncio.Future[T | None] = fleet.world.create_future()
+                host.run(partial(self._serve, call, self._nodes[host.name], reply))
+                await asyncio.wait([reply], timeout=CALL_S)
+                if reply.done() and (value := reply.result()) is not None:
+                    return value
+            await asyncio.sleep(AGAIN_S)
+
+    async def _serve(
+        self, call: Callable[[Desks], Awaitable[T]], node: Desks, reply: asyncio.Future[T | None]
+    ) -> None:
+        """In the node's process."""
+        value = None
+        try:
+            with suppress(CrewletError, BrokerError):
+                value = await call(node)
+        except Exception as error:
+            self._fleet.fail("code", f"a call for a task raised {error!r}"[:500])
+        self._fleet.world.call_soon(reply.set_result, value)

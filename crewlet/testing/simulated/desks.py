@@ -1,0 +1,137 @@
+"""The environment of `crewlet simulate`: the seats with the minimal turn, and two desks.
+
+A desk is no seat of the workload. Only the records of tasks describe its messages and turns.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+from random import Random
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from actors.consumer.seat import INBOX
+from actors.fleet.spec import FleetSpec
+from actors.machines import signals
+from actors.runtime import SeatRuntime
+from actors.simulation.checkers import Audit
+from actors.simulation.checkers.tasks import DONE
+from actors.simulation.fault_injector import OPERATOR
+from actors.simulation.fleet import Fleet
+from actors.simulation.history import Record
+from actors.simulation.host import Host
+from crewlet import topics
+from crewlet.broker.coordination.store import LEDGER, TASKS
+from crewlet.node.tasks.cancels import CANCELS
+from crewlet.node.timer_rows import TIMERS
+from crewlet.testing.simulated.callers import Callers
+from crewlet.testing.simulated.desk_node import DESKS, DeskNode, wall_s
+from crewlet.testing.simulated.environment import MemoryEnvironment, TwinOffice
+from crewlet.testing.simulated.peers import PeerBroker, Servers
+from crewlet.testing.simulated.store import LinkedStore
+from crewlet.testing.simulated.turn import Temper
+from crewlet.turns.ledger import Worked, ledger_key, resumed_key
+from crewlet.turns.reflect_outbox import UNSENT
+
+SHARE: Final = 0.3
+"""The part of the operator's moves and holds that also hit a desk."""
+
+HOLD_S: Final = 10.0
+
+
+class DeskEnvironment(MemoryEnvironment):
+    """Adds the desks and their callers, and records the results that the ledger stores."""
+
+    snapshot = (*MemoryEnvironment.snapshot, TASKS, CANCELS, TIMERS, UNSENT)
+
+    def __init__(self, fleet: Fleet) -> None:
+        super().__init__(fleet)
+        self._nodes: dict[str, DeskNode] = {}
+        self._servers: Servers = {}
+        self._callers = Callers(fleet, tuple(DESKS), self._nodes)
+        self._chance = Random(f"desks {fleet.plan.seed}")  # noqa: S311 - not a secret
+        self._desk_temper = Temper(fleet.plan.knobs, self._chance.getrandbits(32))
+        self._latest = float("-inf")
+        fleet.history.hear(self._on_fault, ("fault", "hold"))
+
+    async def prepare(self) -> None:
+        await super().prepare()
+        for desk in DESKS:
+            for box in (topics.inbox_of, topics.control_of, topics.reflect_of):
+                self.broker.ensure(box(desk))
+        self.fleet.world.create_task(self._callers.run())
+
+    def join(self, host: Host) -> TwinOffice:
+        office = super().join(host)
+        office.store.others = dict.fromkeys(DESKS, self._on_rows)
+        return office
+
+    async def fleet_spec(self, host: Host, store: LinkedStore) -> FleetSpec:
+        broker = PeerBroker(host, store, self._outside, self._servers)
+        ledger = self._ledgers[host.name]
+        node = DeskNode(host, broker, ledger, self._desk_temper, self._callers.ids, self._latest_s)
+        self._nodes[host.name] = node
+        await node.tasks.start()
+        return node.added_to(await super().fleet_spec(host, store))
+
+    def calm(self) -> None:
+        super().calm()
+        self._callers.ended = self._desk_temper.calm = True
+
+    def audit(self) -> Audit:
+        return replace(super().audit(), clock=min(self._clocks_s(), default=0.0))
+
+    # -- what is recorded -----------------------------------------------------------------
+
+    def _clocks_s(self) -> list[float]:
+        return [wall_s(host.clock.now()) for host in self.fleet.hosts if host.up]
+
+    def _latest_s(self) -> float:
+        self._latest = max([self._latest, *self._clocks_s()])
+        return self._latest
+
+    def _on_rows(self, desk: str, rows: Mapping[str, bytes], written: bool) -> None:
+        """Rows of the ledger have passed the fence. They are not `written` if one was there."""
+        add = partial(self.fleet.history.add, seat=desk)
+        for row in map(_decoded, rows.values()):
+            if row.result is not None and row.result.outcome == DONE:
+                add("finished", key=row.result.answer, code="" if written else "dup")
+            task = self._callers.ids.get(row.event_id.removeprefix(resumed_key("")))
+            if not written or task is None:
+                continue
+            holder = self._peek(LEDGER, ledger_key(desk, row.result_in)) if row.result_in else None
+            if result := row.result if holder is None else _decoded(holder.value).result:
+                key = result.answer or result.reason
+                add("task_result", msg=task, code=result.outcome, key=key, sent=self._latest_s())
+
+    # -- the operator ---------------------------------------------------------------------
+
+    def _on_fault(self, record: Record) -> None:
+        self._latest_s()  # a clock may be about to jump or stop
+        is_hold = record.kind == "hold"
+        if self.temper.calm or not (is_hold or record.code == "move"):
+            return
+        desk = self._chance.choice(tuple(DESKS))
+        host = self.fleet.holder(desk)
+        if self._chance.random() >= SHARE or host is None or (runtime := host.runtime) is None:
+            return
+        if is_hold:
+            host.run(partial(_hold, runtime, desk))
+        else:
+            host.run(partial(runtime.move, desk, record.node))
+
+
+async def _hold(runtime: SeatRuntime, desk: str) -> None:
+    with suppress(TimeoutError):  # a paused node sets the hold all the same
+        await runtime.brake(desk, INBOX, signals.Hold(OPERATOR))
+    await asyncio.sleep(HOLD_S)
+    await runtime.brake(desk, INBOX, signals.Lift(OPERATOR))
+
+
+def _decoded(row: bytes) -> Worked:
+    return msgspec.json.decode(row, type=Worked)
