@@ -23,14 +23,16 @@ LISTED: Final = 24
 """Of more times, a model reads the first and the last."""
 
 
-async def pass_on(store: Store, fire: WaitingFire, later: WaitingFire, began: datetime) -> None:
-    """Raises StoreUnavailable. It is safe to repeat."""
+async def pass_on(
+    store: Store, fire: WaitingFire, later: WaitingFire, began: datetime | None = None
+) -> None:
+    """`began` is the time of the first skip. Raises StoreUnavailable. It is safe to repeat."""
     own = _key(fire.task.handle, fire.event.id)
     following = _key(later.task.handle, later.event.id)
     labels = {fire.task.label, *await _read(store, own), *await _read(store, following)}
     first, *rest = sorted(labels, key=time_of)
-    began = min(began, await first_skip(store, later) or began)
-    await store.put(CONVERSATIONS, _first_skip_key(later), msgspec.json.encode(began))
+    if known := [at for at in (began, await first_skip(store, later)) if at]:
+        await store.put(CONVERSATIONS, _first_skip_key(later), msgspec.json.encode(min(known)))
     await store.put(CONVERSATIONS, following, msgspec.json.encode([first, *rest[-LISTED:]]))
 
 
