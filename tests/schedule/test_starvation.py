@@ -16,6 +16,8 @@ from crewlet.features.schedule import feature
 from tests.report.night import play
 from tests.schedule.test_stale import entry, scheduled, time_in
 
+pytestmark = pytest.mark.certifies(2200)
+
 FIRE_S = 2
 SLACK_S = 3
 """Lifting a hold and passing over skipped tasks take a moment."""

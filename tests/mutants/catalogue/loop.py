@@ -111,6 +111,7 @@ def a_placeholder_erases(patch: Patches) -> None:
     patch.set(tools, "without_placeholders", lambda arguments, required, *, writes: arguments)
 
 
+OLD = "tests/memory/test_old_instructions.py::test_"
 LATER = "tests/memory/test_later_turns.py::test_"
 
 
@@ -164,3 +165,28 @@ def a_thread_brings_a_declined_text_back(patch: Patches) -> None:
 def all_that_is_read_again_is_an_order(patch: Patches) -> None:
     """After a gap, the agent obeys a guest's comment."""
     patch.set(orders, "words_of", lambda notes, id, text: text)
+
+
+@TIER.fault(
+    f"{OLD}after_a_persons_edit_the_earlier_text_no_longer_holds[body-description]", lines=(2201,)
+)
+def an_edit_takes_nothing_back(patch: Patches) -> None:
+    """The description that a person has replaced stays the only instruction."""
+    patch.set(background, "_edit_notices", lambda state, item: [])
+
+
+@TIER.fault(
+    f"{OLD}instructions_that_have_lost_their_answers_are_said_to_be_answered", lines=(2202,)
+)
+def old_tasks_look_open(patch: Patches) -> None:
+    """A hundred finished tasks stand in one message, without their answers."""
+    patch.set(kept, "_end_of_unanswered", lambda said, kept: 0)
+
+
+@TIER.fault(
+    "tests/memory/test_room.py::test_six_look_ups_finish_after_forty_messages[limit0-120]",
+    lines=(2203,),
+)
+def the_history_ignores_the_limits(patch: Patches) -> None:
+    """After a long chat, a short job ends at `max_tokens`."""
+    patch.set(folding, "room_for", lambda affordable, latest: kept.MAX_BYTES)

@@ -125,3 +125,14 @@ def only_the_newest_task_runs(patch: Patches) -> None:
 def a_begun_task_is_skipped(patch: Patches) -> None:
     """A turn that an outage has cut after half of its writes counts as stale."""
     patch.set(guard, "_is_work", lambda row: False)
+
+
+@TIER.fault(
+    schedule(
+        "starvation.py::test_a_schedule_runs_behind_a_steady_queue_that_is_longer_than_its_period"
+    ),
+    lines=(2200,),
+)
+def each_skip_begins_a_pass(patch: Patches) -> None:
+    """Behind a long queue, a schedule never runs."""
+    patch.set(guard, "pass_start", lambda later, first_skip, now, outage: now)
