@@ -196,5 +196,5 @@ def test_only_trusted_mail_notes_and_own_words_count_as_told_by_people():
 
 def test_a_persons_words_beside_a_quotation_are_kept_like_any_of_their_messages():
     quoting = user_message("> the log\n\nUse tabs", Mark(words="Use tabs", said_at=NOW))
-    said = [*conversation("i1:0.1"), quoting, *conversation("o2:5 o3:5 o4:5")]
+    said = [*conversation("i1:0.1"), quoting, *conversation("o2:5 o3:5 o4:5 o5:5 o6:5")]
     assert quoting in kept_of(said, 12_000)
