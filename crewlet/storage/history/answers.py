@@ -95,9 +95,9 @@ class Series(Struct, frozen=True, kw_only=True):
 class TurnRow(Struct, frozen=True, kw_only=True):
     """A turn with all its attempts, on all nodes.
 
-    `outcome` is that of the last attempt, or `running` if its end is not recorded; `ended_at` is
-    then null. `duration_s` is the time from the first start to the end. `spend` and `tokens` are
-    the totals of all its phases."""
+    `outcome` is that of the last attempt. If its end is not recorded, `ended_at` is null, and it is
+    `running`, or `interrupted` if its node was killed and runs again. `duration_s` is the time from
+    the first start to the end. `spend` and `tokens` are the totals of all its phases."""
 
     id: str
     seat: str

@@ -75,7 +75,7 @@ class FleetHistory:
         return FleetHistory(self._begin, self._monotonic, self._unit_of, self._sources)
 
     def recent_reads(self) -> tuple[int, int]:
-        """Count the reads of the last five minutes, and the partial ones among them."""
+        """Count the reads of the last five minutes, and those from which a node was missing."""
         since = self._monotonic() - RECENT_S
         recent = [partial for at, partial in tuple(self._recent) if at >= since]
         return len(recent), sum(recent)
@@ -177,7 +177,7 @@ class FleetHistory:
         ids, edge = _covered(listed, ids, replies, edge)
         found = turns.by_turn(mark for reply in replies for mark in reply.marks)
         found = {id: found[id] for id in ids if id in found}
-        rows = turns.turns_of_page(found, wanted, edge)
+        rows = turns.turns_of_page(found, wanted, edge, read.restarts())
         since = min([_period(wanted, read, edge)[0], *(micros(row.started_at) for row in rows)])
         whole = all(turns.is_from_start(found[row.id]) for row in rows)
         coverage = self._coverage(read, since if whole else read.floor)
@@ -209,7 +209,7 @@ class FleetHistory:
         else:
             coverage = self._coverage(read, read.floor)
         return answers.TurnAnswer(
-            summary=turns.fold_turn(marks) if marks else None,
+            summary=turns.fold_turn(marks, read.restarts()) if marks else None,
             input=tuple(map(turn_detail.input_of, inputs)),
             answer=turn_detail.answer_of(events),
             traceback=turn_detail.traceback_of(events),
@@ -293,8 +293,9 @@ class FleetHistory:
         coverage = read.coverage(since, read.instant if until is None else until)
         self.reads += 1
         self.partial += not coverage.complete
-        self._recent.append((self._monotonic(), not coverage.complete))
-        for one in read.missing(coverage):
+        missing = read.missing(coverage)
+        self._recent.append((self._monotonic(), bool(missing)))
+        for one in missing:
             self._missing[one.node] = (self._monotonic(), one)
         if all(node.code == "no_event_store" for node in coverage.nodes):
             why = "; ".join(f"{node.id}: {node.error}" for node in coverage.nodes)

@@ -23,6 +23,7 @@ from crewlet.storage.history.coverage import (
 )
 from crewlet.storage.history.local import LocalHistory
 from crewlet.storage.history.wire import SECOND, VERSION, Name, Question, Reply, Versioned
+from crewlet.storage.record import custody_handover, writer
 from crewlet.storage.record.rows import KEEP_DAYS, micros, moment
 from crewlet.storage.record.schema import DAY
 
@@ -92,10 +93,19 @@ class Scatter:
             replies = {id: without_refilled_gaps(reply) for id, reply in replies.items()}
         return coverage_of(self._members, replies, max(since, self.floor), until)
 
+    def restarts(self) -> dict[str, int]:
+        """Return when each node last started after a kill, in microseconds; else 0."""
+        kills = (writer.KILLED, custody_handover.KILLED)
+        return {
+            id: max((micros(gap.until) for gap in reply.gaps if gap.reason in kills), default=0)
+            for id, reply in self.replies.items()
+        }
+
     def missing(self, coverage: Coverage) -> tuple[Missing, ...]:
+        """A node that has answered is not missing, also if it knows of a gap in its record."""
         kept = self.days * DAY
         ends = {one.id: moment(one.left + kept) for one in self._members if one.left is not None}
-        nodes = (one for one in coverage.nodes if one.code)
+        nodes = (one for one in coverage.nodes if not one.answered)
         return tuple(Missing(one.id, one.error, ends.get(one.id)) for one in nodes)
 
     async def _ask(self, node: str, question: Question, within_s: float) -> Reply:

@@ -17,6 +17,7 @@ from crewlet.storage.history.wire import SECOND, ConversationShare, Mark
 from crewlet.storage.record.rows import Filter, Key, StoredEvent, micros, moment
 
 RUNNING: Final = "running"
+INTERRUPTED: Final = "interrupted"
 MAX_TEXT: Final = 300
 
 _MARKED: Final = (
@@ -80,14 +81,17 @@ def total(spends: Iterable[Spend | None]) -> Spend:
     return replace(spend, cost_usd=round(spend.cost_usd, 9))
 
 
-def fold_turn(marks: Sequence[Mark]) -> TurnRow:
-    """Summarise one turn from its marks, oldest first."""
+def fold_turn(marks: Sequence[Mark], restarts: Mapping[str, int] | None = None) -> TurnRow:
+    """Summarise one turn from its marks, oldest first.
+
+    `restarts` says when each node last started after a kill, which leaves turns without an end."""
     starts = [mark for mark in marks if mark.kind == "start"]
     ends = [mark for mark in marks if mark.kind == "end"]
     first = (starts or ends or marks)[0]
     began = marks[0].key.microseconds
     latest = starts[-1].key.microseconds if starts else began
     end = ends[-1] if ends and ends[-1].key.microseconds >= latest else None
+    was_killed = bool(starts) and latest < (restarts or {}).get(starts[-1].node, 0)
     spend = total(mark.spend for mark in marks)
     return TurnRow(
         id=first.turn,
@@ -99,7 +103,7 @@ def fold_turn(marks: Sequence[Mark]) -> TurnRow:
         ended_at=moment(end.key.microseconds) if end else None,
         duration_s=(end.key.microseconds - began) / SECOND if end else None,
         attempts=max(1, *(mark.attempt for mark in marks)),
-        outcome=end.outcome if end else RUNNING,
+        outcome=end.outcome if end else INTERRUPTED if was_killed else RUNNING,
         failed=end is not None and end.failed,
         reason=end.reason if end else "",
         woken_by=first.woken_by,
@@ -136,12 +140,15 @@ def position(marks: Sequence[Mark], wanted: Filter) -> Key | None:
 
 
 def turns_of_page(
-    turns: Mapping[str, Sequence[Mark]], wanted: Filter, edge: Key | None
+    turns: Mapping[str, Sequence[Mark]],
+    wanted: Filter,
+    edge: Key | None,
+    restarts: Mapping[str, int] | None = None,
 ) -> list[TurnRow]:
     """Fold the turns of a page. One that began below `edge` on any node is left to a later page."""
     placed = {key: marks for marks in turns.values() if (key := position(marks, wanted))}
     kept = sorted((key for key in placed if edge is None or key >= edge), reverse=True)
-    return [fold_turn(placed[key]) for key in kept]
+    return [fold_turn(placed[key], restarts) for key in kept]
 
 
 def conversation_share(marks: Sequence[Mark], wanted: Filter) -> ConversationShare | None:
