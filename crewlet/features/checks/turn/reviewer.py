@@ -24,6 +24,7 @@ from crewlet.features.skipping import skip_message
 from crewlet.features.tracker import reviews
 from crewlet.features.tracker.lookup import item_of, read_item
 from crewlet.features.tracker.queries import start_of
+from crewlet.features.tracker.replaced import replaced_texts
 from crewlet.features.tracker.results import CommentView, Detail
 from crewlet.sources.native import FOLLOWED, NODE, POSITION, TRACKER
 from crewlet.storage.statelog.position import Position
@@ -72,7 +73,8 @@ async def told(host: Host, turn: Turn) -> Told:
         share = room // (len(diff.files) - len(patches))
         patches[file.path] = cut(file.patch.decode(errors="replace"), share)
         room -= min(share, len(patches[file.path]))
-    facts = [f"The answer of {row.seat}:\n{row.answer}\n", f"The diff from {diff.start[:7]}:"]
+    facts = await replaced_texts(host.state_logs, opinion.key)
+    facts += [f"The answer of {row.seat}:\n{row.answer}\n", f"The diff from {diff.start[:7]}:"]
     facts += [patches[file.path] for file in diff.files]
     if diff.more_files:
         facts.append(f"[{diff.more_files} more files are not shown]")
