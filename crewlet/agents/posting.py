@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from crewlet.company import Company
 from crewlet.events import types
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import conversation_in, runs_model
 from crewlet.turns.contract.turn import Turn
+
+RESULT_POSTED: Final = """\
+Your answer is posted on the item only if you push to it, or set it to review, done or dropped. \
+Otherwise people see only what you write with a tool."""
 
 
 def posts_answer(company: Company, turn: Turn) -> bool:
@@ -17,6 +23,15 @@ def posts_answer(company: Company, turn: Turn) -> bool:
     if handle in company.posting.recording or not _for_an_item(turn):
         return False
     return is_agent_or_program(company, turn)
+
+
+def posts_result(company: Company, turn: Turn) -> bool:
+    """Whether an answer that `posts_answer` leaves out is posted if it is the item's result.
+
+    A colleague's comment addresses no seat, and still leads to a new commit."""
+    if turn.seat.handle in company.posting.recording or posts_answer(company, turn):
+        return False
+    return conversation_in(turn).startswith(f"{TRACKER}:") and is_agent_or_program(company, turn)
 
 
 def is_agent_or_program(company: Company, turn: Turn) -> bool:

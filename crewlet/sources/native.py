@@ -39,6 +39,9 @@ that agent's hands, so its comment never merges that agent's work."""
 ASK_PERSON: Final = "tool:ask_person"
 """The author's name in the record of that tool's question. Readers see only the author's seat."""
 
+UNASKED_RESULT: Final = "answer:unasked"
+"""Likewise for a posted answer that no change has asked for. It wakes no seat."""
+
 FOLLOWED: Final = "followed"
 UNBLOCKED: Final = "unblocked"
 UNCLAIMED: Final = "unclaimed"

@@ -12,7 +12,9 @@ from crewlet.agents.memory import situation
 from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.memory.dialogue import as_text, said_in
 from crewlet.agents.memory.history import mark_of, user_text
+from crewlet.agents.posting import RESULT_POSTED, posts_result
 from crewlet.agents.prompt import TRUST, fenced, note_text, system_text
+from crewlet.agents.services import agents_of
 from crewlet.turns.context import is_in_chat
 from crewlet.turns.contract.turn import Note, Turn
 
@@ -57,6 +59,8 @@ GO_ON: Final = "An error interrupted your work on the messages above. Go on with
 
 def role_text(turn: Turn, system: str, *, posted: bool, workspace: bool) -> str:
     unposted = IN_CHAT if is_in_chat(turn) else NOT_POSTED
+    if (agents := agents_of(turn)) and posts_result(agents.company(), turn):
+        unposted = RESULT_POSTED
     how = [HOW, POSTED if posted else unposted, *([IN_WORKSPACE] if workspace else [])]
     return system_text(turn, system, turn.colleagues(), "\n".join(how))
 

@@ -102,9 +102,16 @@ def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
     if own is not None and not own.source.posts and own.check is not None:
         said = [one for one in said if not _is_about_older_commit(one, own)]
         answer = _quoted(with_work(own.answer, own.check.text))
-        unposted = [f"The last answer of {own.seat} on {part.key} was not posted:\n{answer}"]
+        if not any(_has_answer(one, own) for one in said):
+            unposted = [f"The last answer of {own.seat} on {part.key} was not posted:\n{answer}"]
     texts = [f"On {part.key}, {one.by} wrote:\n{_quotation(one)}" for one in said[-MAX_RESULT:]]
     return "\n\n".join(texts + unposted) or f"{part.key} has no comment with a result."
+
+
+def _has_answer(comment: CommentView, row: Landing) -> bool:
+    """A posted answer begins with the node's line."""
+    is_of_turn = comment.turn == row.source.origin.turn_id
+    return is_of_turn and comment.text.startswith("`") and row.head[:7] in comment.text
 
 
 def _is_about_older_commit(comment: CommentView, row: Landing) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from crewlet.agents.posting import posts_answer
+from crewlet.agents.posting import posts_answer, posts_result
 from crewlet.agents.services import agents_of
 from crewlet.errors import StoreUnavailable
 from crewlet.features.feature import Host, Parts
@@ -39,13 +39,16 @@ async def setup(host: Host) -> Parts:
 async def post_answer(poster: Poster, call: Call, turn: Turn) -> Outcome | Stopped:
     context = node_context(turn)
     agents = agents_of(turn)
-    if context is None or agents is None or not posts_answer(agents.company(), turn):
+    if context is None or agents is None:
+        return await call(turn)
+    only_results = posts_result(agents.company(), turn)
+    if not (only_results or posts_answer(agents.company(), turn)):
         return await call(turn)
     from crewlet.features.outbound.answers import PostingTurn  # most companies never need it
     from crewlet.features.outbound.working_sign import with_sign
 
     call = partial(with_sign, agents.company(), poster, call)
     try:
-        return await PostingTurn(turn, context, agents, poster).run(call)
+        return await PostingTurn(turn, context, agents, poster, only_results=only_results).run(call)
     except StoreUnavailable as error:
         return PostDelayed(f"the conversation log is unavailable: {error}")

@@ -38,7 +38,7 @@ class OwedPost(Struct, frozen=True, kw_only=True):
     """An answer that is logged and not yet posted.
 
     `since` is when its turn started. `may_have_written` is false if the handler cannot have written
-    in the conversation by itself.
+    in the conversation by itself. It `is_unasked` if no change of its item has addressed the seat.
     """
 
     marker: str
@@ -46,6 +46,7 @@ class OwedPost(Struct, frozen=True, kw_only=True):
     place: Place
     since: datetime
     may_have_written: bool = True
+    is_unasked: bool = False
 
 
 class PostTool:
@@ -71,7 +72,8 @@ class PostTool:
             if owed.place.vendor == TRACKER and (items := self._poster.items) is not None:
                 key = owed.place.item
                 turns = (owed.turn_id, turn.turn_id)
-                posted = await items.answer(
+                add = items.result if owed.is_unasked else items.answer
+                posted = await add(
                     turn.seat.handle, key, arguments["text"], owed.marker, owed.since, turns
                 )
                 return ToolResult(POSTED if posted else ALREADY_WROTE)

@@ -43,6 +43,11 @@ class Items(Protocol):
 
         It closes the latest question to the seat. False: the turn wrote the same by itself."""
 
+    async def result(
+        self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
+    ) -> bool:
+        """Like `answer`, but it closes no question and wakes no seat."""
+
     async def notice(self, handle: str, key: str, text: str, marker: str) -> None:
         """Post a notice for people."""
 

@@ -47,11 +47,7 @@ class ItemComments:
             ending = await self.ending(handle, shown.value) if self.ending else ""
         parts = _parts(f"{text}\n\n{ending}" if ending else text)
         comments = shown.value.comments
-        own = [
-            one.text
-            for one in comments
-            if one.turn in turns and datetime.fromisoformat(one.at) >= since - MAX_SKEW
-        ]
+        own = _written_in(turns, since, comments)
         asked = [
             one
             for one in comments
@@ -79,6 +75,22 @@ class ItemComments:
                 op_id = derived_op_id(since, marker, step="again")
                 await self._add(NODE, op_id, key, again, mentions=(handle,))
         return is_posted or not is_said
+
+    async def result(
+        self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
+    ) -> bool:
+        from crewlet.features.tracker import queries, questions
+
+        with _as_post_failure():
+            shown = await self._service.read(questions.SHOW, queries.Show(key=key), surface="seat")
+        own = _written_in(turns, since, shown.value.comments)
+        if any(one.split() == text.split() for one in own):
+            return False
+        by = Author(name=native.UNASKED_RESULT, role=SEAT, seat=handle, turn=turns[0])
+        for index, part in enumerate(_parts(text)):
+            op_id = derived_op_id(since, marker, step=f"answer{index or ''}")
+            await self._add(by, op_id, key, part)
+        return True
 
     async def notice(self, handle: str, key: str, text: str, marker: str) -> None:
         # The mentions in the text address no seat: the notifier tells those people itself.
@@ -115,6 +127,13 @@ class ItemComments:
             return
         if written.outcome == "unknown":
             raise PostFailed("outage", "the broker did not confirm the comment", unknown=True)
+
+
+def _written_in(
+    turns: Sequence[str], since: datetime, comments: Sequence[CommentView]
+) -> list[str]:
+    own = (one for one in comments if one.turn in turns)
+    return [one.text for one in own if datetime.fromisoformat(one.at) >= since - MAX_SKEW]
 
 
 def _asking_again(question: CommentView) -> str:
