@@ -30,8 +30,8 @@ from crewlet.cli.terminal import visible
 def report(since: str | None, person: str | None, data: Path, out: Output) -> None:
     """Show what needs you, what is stuck and what was done.
 
-    It comes from the node's records, not from what agents say. If a part cannot be read, it is
-    named and the exit code is 4.
+    It comes from the node's records; only Answers has the words of agents. If a part cannot be
+    read, it is named and the exit code is 4.
     """
     (row,) = ask(data, "report", history.given({"since": since, "person": person}))
     if out.format == "table":

@@ -37,6 +37,7 @@ async def next_turn(team, key="ENG-2"):
         pytest.param({"body": f"{LONG}\n{REQUIRED}\n{LONG[:9000]}"}, marks=slow, id="long"),
     ],
 )
+@pytest.mark.certifies(2280)
 def test_a_later_turn_on_a_part_gets_what_a_person_has_added_to_its_goal(change) -> None:
     async def test(team) -> None:
         await split(team, LONG)
@@ -82,6 +83,7 @@ def test_many_long_comments_leave_room_and_say_what_is_missing() -> None:
     in_team(test)
 
 
+@pytest.mark.certifies(2281)
 def test_a_turn_on_a_blocked_item_is_told_that_its_work_waits() -> None:
     async def test(team) -> None:
         await team.new(assignee="ada")
@@ -112,6 +114,7 @@ def test_a_seat_that_cannot_write_items_is_told_too(tools) -> None:
 
 
 @pytest.mark.parametrize("where", ["comment", pytest.param("answer", marks=slow)])
+@pytest.mark.certifies(2282)
 def test_a_turn_gets_each_dropped_blocker_with_its_title_and_reason(where) -> None:
     def script(team, request):
         if request.seat != "ops" or request.results:

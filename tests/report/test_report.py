@@ -87,7 +87,7 @@ def test_the_report_has_the_records_and_no_boast():
             "Needs you\n- ENG-3 Fix it: waits for a review (`crewlet work show ENG-3`)",
             "Stuck\n- ENG-4 Fix it: waits for ENG-3",
             f"Done\n- ENG-1 Fix it: not checked, ${cost:.4f}\n"
-            "- ENG-2 Fix it: merged 9a1c07e, failed its check once, $0.00",
+            "- ENG-2 Fix it: merged 9a1c07e, failed its check or had a conflict once, $0.00",
             f"Cost\n- ${cost:.4f}; the budget is $5.00 a day",
             "Notes\n- no backup in the last 7 days (`crewlet backup DIR`)",
         ]

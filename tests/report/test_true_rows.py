@@ -24,6 +24,7 @@ def printed(shop):
 
 
 @pytest.mark.real
+@pytest.mark.certifies(2291)
 def test_a_failed_commit_that_is_reverted_leaves_the_row():
     with embedded({"dev": AUTO}) as shop:
         client = Client(shop.data)
@@ -36,6 +37,7 @@ def test_a_failed_commit_that_is_reverted_leaves_the_row():
 
 
 @pytest.mark.real
+@pytest.mark.certifies(2291)
 def test_a_scratch_file_of_a_seat_that_may_not_push_gets_no_row():
     with embedded({"dev": {"push": []}}) as shop:
         Client(shop.data).request("dev", shop.task(work.run("echo a > scratch.txt")))
@@ -43,6 +45,7 @@ def test_a_scratch_file_of_a_seat_that_may_not_push_gets_no_row():
 
 
 @pytest.mark.real
+@pytest.mark.certifies(2291)
 def test_a_row_names_the_files_that_were_left():
     with embedded({"dev": {}}) as shop:
         job = shop.task(work.run("touch junit.xml 'a b.txt'; rm hello.txt"))
@@ -51,6 +54,7 @@ def test_a_row_names_the_files_that_were_left():
 
 
 @pytest.mark.real
+@pytest.mark.certifies(2290)
 def test_a_refused_merge_shows_its_cause_and_remedy_first():
     with embedded({"dev": AUTO}) as shop:
         shop.git("dev", "echo mine >> hello.txt")
@@ -77,6 +81,7 @@ def test_a_refused_merge_shows_its_cause_and_remedy_first():
     ],
     ids=["text", "nested", "list"],
 )
+@pytest.mark.certifies(2290)
 def test_each_argument_of_a_long_call_shows_beside_the_command_that_approves(call):
     async def test(team):
         await team.new(assignee="dev")

@@ -36,6 +36,8 @@ class Access:
     op_id: str = ""
     turn: Turn | None = None
     """The turn that calls a seat's tool."""
+    by_code: bool = False
+    """That turn's own code makes the call, and not its model."""
     caller: Caller | None = None
     """The caller of a verb."""
     provided: Sequence[object] = ()

@@ -124,6 +124,7 @@ async def _call(
             surface=surface,
             op_id=op_id,
             turn=turn,
+            by_code=turn is not None and bool(arguments.get(EXACT)),
             provided=domains.provided,
         )
         args = decoded(given, tool.args)

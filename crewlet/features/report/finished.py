@@ -29,7 +29,8 @@ _SKIPPED: Final = {**_VERDICTS, "merged": "merged {}, not checked"}
 class Checked(Struct, frozen=True):
     """An item's last verdict.
 
-    The check has returned it `failures` times, people `send_backs`, its reviewer `rejections`."""
+    The check has returned it `failures` times, people `send_backs`, its reviewer `rejections`.
+    No record says which of those failures were conflicts; it `is_conflict` if the last one was."""
 
     verdict: str
     commit: str
@@ -39,6 +40,7 @@ class Checked(Struct, frozen=True):
     pull_request: str = ""
     rejections: int = 0
     reason: str = ""
+    is_conflict: bool = False
 
 
 def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> dict[str, Checked]:
@@ -48,7 +50,9 @@ def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> d
     for event in events:
         for key in event.items:
             by_turn[key][event.turn_id] = max(by_turn[key][event.turn_id], event.sent_back)
-            last[key] = Checked(event.verdict, event.commit, by_turn[key].total())
+            failures = by_turn[key].total()
+            is_conflict = event.reason == "conflict"
+            last[key] = Checked(event.verdict, event.commit, failures, is_conflict=is_conflict)
     # A node of an earlier release merges without writing the row.
     merged = {event.head for event in events if event.verdict == "merged"}
     for key, row in rows.items():
@@ -65,12 +69,15 @@ def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> d
                 url,
                 row.rejections,
                 row.reason,
+                found.reason == "conflict",
             )
     return last
 
 
-def finished(item: Closed, checks: Mapping[str, Checked], *, is_known: bool) -> Finished:
-    """Without `is_known`, `checks` may lack some."""
+def finished(
+    item: Closed, checks: Mapping[str, Checked], *, is_known: bool, is_by_agent: bool = False
+) -> Finished:
+    """Without `is_known`, `checks` may lack some. `is_by_agent`: an agent has filed the item."""
     row = Finished(
         key=item.key,
         title=item.title,
@@ -80,12 +87,15 @@ def finished(item: Closed, checks: Mapping[str, Checked], *, is_known: bool) -> 
         cost_usd=item.cost_usd,
         parts_cost_usd=item.parts_cost_usd,
         parts=len(item.parts),
+        filed_by=item.opened_by if is_by_agent else "",
         text=", ".join(_outcome(item, checks, "not checked" if is_known else "check unknown")),
     )
     if (check := checks.get(item.key)) is None:
         return row
+    names_filer = is_by_agent and check.verdict == "merged"
     return replace(
         row,
+        text=f"{row.text}, filed by {item.opened_by}" if names_filer else row.text,
         verdict=check.verdict,
         commit=check.commit,
         sent_back=check.failures,
@@ -112,9 +122,10 @@ def _outcome(item: Closed, checks: Mapping[str, Checked], unchecked: str) -> Ite
         yield "dropped"
     elif check is not None and not (item.parts and check.verdict == "unchanged"):
         wording = _SKIPPED if check.skipped else _VERDICTS
-        yield wording.get(check.verdict, "checked {}").format(check.commit[:7])
+        verdict = "conflict on {}" if check.is_conflict else wording.get(check.verdict)
+        yield (verdict or "checked {}").format(check.commit[:7])
         if check.failures:
-            yield f"failed its check {_times(check.failures)}"
+            yield f"failed its check or had a conflict {_times(check.failures)}"
         if check.rejections:
             yield f"sent back {_times(check.rejections)} by its reviewer"
         if check.send_backs:

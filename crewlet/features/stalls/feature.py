@@ -5,6 +5,7 @@ from __future__ import annotations
 from actors.fleet.lease import SeatLease
 from crewlet.features.feature import Host, Parts
 from crewlet.features.stalls.seats import VERBS
+from crewlet.features.stalls.status import ItemStatuses
 from crewlet.features.wakes.singleton import WakeSingleton
 
 
@@ -17,4 +18,4 @@ async def setup(host: Host) -> Parts:
         await chaser.run(host, started, lease)
 
     host.use(WakeSingleton).tasks.append(chase)
-    return Parts(verbs=VERBS.bound(host))
+    return Parts(verbs=VERBS.bound(host), provides=(ItemStatuses(host),))

@@ -7,7 +7,7 @@ person, and its state is never changed.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence, Set
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Final
 
@@ -33,6 +33,9 @@ class Wait(Struct, frozen=True):
 
 
 STALLED: Final = Wait("stalled", "nothing will move it")
+
+SETTLING: Final = timedelta(seconds=3)
+"""For this long after a change, its wake may still be on the way to a mailbox."""
 
 
 class Facts(Struct, frozen=True, kw_only=True):
@@ -63,6 +66,13 @@ class Chase(Struct, frozen=True):
 
 def wait_of(progress: OpenItem, facts: Facts) -> Wait:
     return next(_waits(progress, facts), STALLED)
+
+
+def shown_wait(progress: OpenItem, facts: Facts) -> Wait:
+    """Return the wait for a reader, who may look right after a change."""
+    wait = wait_of(progress, facts)
+    is_settling = wait == STALLED and facts.now - progress.active < SETTLING
+    return Wait("queued", "has just changed") if is_settling else wait
 
 
 def _waits(progress: OpenItem, facts: Facts) -> Iterator[Wait]:

@@ -7,7 +7,7 @@ from typing import Final
 from crewlet.features.tracker.apply import apply
 from crewlet.features.tracker.attachments import UNSHARED
 from crewlet.features.tracker.commands import COMMANDS
-from crewlet.features.tracker.progress import CLOSED, OPEN
+from crewlet.features.tracker.progress import CLOSED, OPEN, OPEN_AMONG
 from crewlet.features.tracker.questions import QUESTIONS
 from crewlet.features.tracker.schema import CORPUS, NAME, SCHEMA, STREAM
 from crewlet.features.tracker.surroundings import SURROUNDINGS
@@ -21,6 +21,6 @@ TRACKER: Final = Domain(
     schema=SCHEMA,
     apply=apply,
     commands=COMMANDS,
-    questions=(*QUESTIONS, OPEN, CLOSED, SURROUNDINGS, UNSHARED),
+    questions=(*QUESTIONS, OPEN, OPEN_AMONG, CLOSED, SURROUNDINGS, UNSHARED),
     corpus=CORPUS,
 )

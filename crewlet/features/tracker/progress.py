@@ -9,10 +9,11 @@ from datetime import datetime
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from crewlet.features.tracker.arguments import Arguments
 from crewlet.features.tracker.budgets import parts_cost
-from crewlet.features.tracker.items import PARTS, Item
+from crewlet.features.tracker.items import PARTS, Item, find
 from crewlet.features.tracker.listing import summary_of
 from crewlet.features.tracker.results import Summary
 from crewlet.features.tracker.schema import NAME
@@ -24,6 +25,7 @@ from crewlet.storage.statelog.domain import Question, Row, Tables
 MAX_OPEN: Final = 2000
 MAX_CLOSED: Final = 500
 MAX_QUESTION_CHARS: Final = 500
+MAX_ANSWER_CHARS: Final = 2000
 
 CHASE: Final = "nothing will move this item"
 """Earlier releases know a chase only by these words, and write it without its mark."""
@@ -79,7 +81,9 @@ class Part(Struct, frozen=True):
 
 
 class Closed(Struct, frozen=True):
-    """`parts` has those at any depth that are not split further."""
+    """`parts` has those at any depth that are not split further.
+
+    Only a goal has an `answer`: the last comment from a turn of its assignee."""
 
     key: str
     title: str
@@ -91,6 +95,8 @@ class Closed(Struct, frozen=True):
     id: str = ""
     parts: tuple[Part, ...] = ()
     parts_cost_usd: float = 0.0
+    opened_by: str = ""
+    answer: str = ""
 
 
 class OpenItems(Struct, frozen=True):
@@ -105,6 +111,15 @@ class ClosedItems(Struct, frozen=True):
 
 class Since(Arguments, kw_only=True):
     at_us: int
+
+
+class Among(Arguments, kw_only=True):
+    keys: tuple[str, ...]
+
+
+def _open_among(tables: Tables, args: Among) -> OpenItems:
+    items = (find(tables, key) for key in args.keys[:MAX_OPEN])
+    return OpenItems([_progress(tables, item) for item in items if item and item.open])
 
 
 def _open(tables: Tables, args: Arguments) -> OpenItems:
@@ -160,7 +175,7 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
 
 def _closed(tables: Tables, args: Since) -> ClosedItems:
     rows = tables.all(
-        f"""SELECT count(*) OVER (), id, key, title, state, assignee,
+        f"""SELECT count(*) OVER (), id, key, title, state, assignee, opened_by,
             (SELECT round(total(cost_usd), 9) FROM cost WHERE cost.item = id), opened_us,
             (SELECT max(at_us) FROM history WHERE history.item = id AND field = 'state') AS closed
         FROM item WHERE open = 0 AND changed_us >= ?1 AND closed >= ?1
@@ -172,7 +187,7 @@ def _closed(tables: Tables, args: Since) -> ClosedItems:
 
 
 def _closed_item(tables: Tables, row: Row) -> Closed:
-    _, id, key, title, state, assignee, cost_usd, opened_us, at_us = row
+    _, id, key, title, state, assignee, opened_by, cost_usd, opened_us, at_us = row
     leaves = tables.all(
         f"{PARTS} SELECT id, key, state, opened_us FROM part JOIN item USING (id) WHERE NOT EXISTS"
         " (SELECT 1 FROM item AS below WHERE below.parent = part.id AND below.parent != '')"
@@ -181,8 +196,25 @@ def _closed_item(tables: Tables, row: Row) -> Closed:
     )
     parts = tuple(Part(id, key, state, moment(us)) for id, key, state, us in leaves)
     times = (moment(opened_us), moment(at_us))
-    return Closed(key, title, state, assignee, cost_usd, *times, id, parts, parts_cost(tables, id))
+    item = Closed(key, title, state, assignee, cost_usd, *times, id, parts, parts_cost(tables, id))
+    answer = _last_answer(tables, id, assignee) if parts else ""
+    return replace(item, opened_by=opened_by, answer=answer)
+
+
+def _last_answer(tables: Tables, id: str, assignee: str) -> str:
+    """A long one keeps its end too, where a warning often is."""
+    found = tables.one(
+        "SELECT text FROM comment WHERE item = ? AND author = ? AND turn != ''"
+        " ORDER BY number DESC LIMIT 1",
+        (id, assignee),
+    )
+    text: str = found[0] if found else ""
+    half = MAX_ANSWER_CHARS // 2
+    return text if len(text) <= MAX_ANSWER_CHARS else f"{text[:half]} […] {text[-half:]}"
 
 
 OPEN: Final = Question(NAME, "open", Arguments, OpenItems, lambda tables, args: (), _open)
+OPEN_AMONG: Final = Question(
+    NAME, "open_among", Among, OpenItems, lambda tables, args: (), _open_among
+)
 CLOSED: Final = Question(NAME, "closed", Since, ClosedItems, lambda tables, args: (), _closed)

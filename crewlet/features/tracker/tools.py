@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
@@ -12,7 +13,10 @@ from crewlet.features.domains.parts import Access, DomainTool
 from crewlet.features.tracker import operations
 from crewlet.features.tracker.arguments import Comment, Create, Update
 from crewlet.features.tracker.attachments import attachments_of, linked_in
+from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.queries import ListItems, OneItem, Show
+from crewlet.features.tracker.results import Summary
+from crewlet.features.tracker.statuses import Statuses
 from crewlet.storage.statelog.answers import Answer
 from crewlet.storage.statelog.domain import Rejected
 
@@ -55,7 +59,19 @@ async def find(access: Access, args: Find) -> Answer[Any]:
     if args.order == "auto":
         is_closed = args.state in ("closed", "done", "dropped")
         args = replace(args, order="changed" if is_closed else "priority")
-    return await operations.list_items(access, args)
+    answer = await operations.list_items(access, args)
+    items = await _with_statuses(access, answer.value.items)
+    return replace(answer, value=msgspec.to_builtins(answer.value) | {"items": items})
+
+
+async def _with_statuses(access: Access, items: Sequence[Summary]) -> list[dict[str, Any]]:
+    """An item stays `todo`, without turns or cost, until its first turn ends."""
+    keys = [item.key for item in items if item.state in OPEN_STATES]
+    source = next((one for one in access.provided if isinstance(one, Statuses)), None)
+    statuses = await source.of(keys) if source and keys and not access.by_code else {}
+    # It comes early, because a long result is cut.
+    starts = {key: {"key": key, "status": status} for key, status in statuses.items()}
+    return [starts.get(item.key, {}) | msgspec.to_builtins(item) for item in items]
 
 
 async def get(access: Access, args: Get) -> Answer[Any]:
@@ -64,14 +80,14 @@ async def get(access: Access, args: Get) -> Answer[Any]:
     show = Show(key=args.key, comments=LATEST_COMMENTS, comments_before=args.comments_before)
     answer = await operations.show(access, show)
     item = replace(answer.value, turns=answer.value.turns[-LATEST_TURNS:])
-    if (attachments := attachments_of(access)) is None:
-        return replace(answer, value=item)
-    if args.attachment:
+    attachments = attachments_of(access)
+    if attachments and args.attachment:
         shown = await attachments.shown(access, [args.attachment], args.offset)
         return replace(answer, value={"key": item.key, **shown})
     ids = linked_in([item.body, *(comment.text for comment in item.comments)])
-    shown = await attachments.shown(access, ids) if ids else {}
-    return replace(answer, value=msgspec.to_builtins(item) | shown)
+    shown = await attachments.shown(access, ids) if attachments and ids else {}
+    (fields,) = await _with_statuses(access, [item])
+    return replace(answer, value=fields | shown)
 
 
 async def _whole(access: Access, args: Get) -> Answer[Any]:

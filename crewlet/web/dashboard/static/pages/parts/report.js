@@ -10,6 +10,7 @@ import { capital } from "../../words.js";
 const EVERY_S = 30;
 const TONES = { stalled: "bad", failed: "bad", held: "warn", merged: "good", passed: "good" };
 
+const keyOf = (row) => row.key || row.commit || row.turn_id;
 const because = (reason) => (reason ? ` (${reason})` : "");
 
 function Line({ row }) {
@@ -34,6 +35,18 @@ function MergeLine({ row: { items: [key], seat, branch, commit, reason } }) {
   </li>`;
 }
 
+const ANSWER_CHARS = 300;
+
+function AnswerLine({ row: { key, schedule, seat, text, turn_id: turn } }) {
+  const half = ANSWER_CHARS / 2;
+  const said = text.length > ANSWER_CHARS ? `${text.slice(0, half)} […] ${text.slice(-half)}` : text;
+  return html`<li class="row">
+    <a class="grow subject" href=${key ? href("work", key) : href("turns", turn)}>
+      <span class="key">${key || schedule}</span> ${seat} says: <bdi>${said}</bdi>
+    </a>
+  </li>`;
+}
+
 function Notes({ report }) {
   const { cost_usd: cost, budget_usd: budget, crashes, coverage } = report;
   const least = coverage.missing.cost || report.unpriced_requests ? "at least " : "";
@@ -43,7 +56,7 @@ function Notes({ report }) {
       html`The last 24 hours cost ${least}<a href=${href("spend")}>${money(cost)}</a>.
         ${budget !== null && ` The budget is ${money(budget)} a day.`}`,
     crashes.length > 0 &&
-      html`${counted(crashes.length, "restart")} after a crash, the last${" "}
+      html`${counted(crashes.length, "restart")} after a crash or a forced stop, the last${" "}
         <${Time} at=${crashes.at(-1)} ago />.`,
     report.skipped_fires > 0 &&
       `${counted(report.skipped_fires, "stale task")} of schedules skipped.`,
@@ -73,7 +86,7 @@ export function Report({ now, Group }) {
   const report = data?.rows[0];
   const group = (title, rows, Row = Line) =>
     rows?.length > 0 &&
-    html`<${Group} title=${title} rows=${rows} Row=${Row} keyOf=${(row) => row.key ?? row.commit} />`;
+    html`<${Group} title=${title} rows=${rows} Row=${Row} keyOf=${keyOf} />`;
   const closed = report?.done.toReversed() ?? [];
   const isUnlisted = ({ commit }) => report.done.every((row) => row.commit !== commit);
   return html`${group("Stuck", now.stuck.filter((row) => !row.moves))}
@@ -81,6 +94,7 @@ export function Report({ now, Group }) {
     ${group("Done in the last 24 hours", closed.filter((row) => row.state !== "dropped"))}
     ${group("Other merges", report?.merges.filter(isUnlisted).toReversed(), MergeLine)}
     ${group("Dropped", closed.filter((row) => row.state === "dropped"))}
+    ${group("Answers", report?.answers, AnswerLine)}
     ${report?.undone_revision && html`<${Undone} revision=${report.undone_revision} />`}
     <${Failure} error=${error} retry=${reload} />
     <${Missing} missing=${report?.coverage.missing} except=${now.missing} />

@@ -1,0 +1,29 @@
+"""The inbox has the last answer of a closed goal, and a part's verdict stays one word."""
+
+import pytest
+
+from tests.checks.shop import call, running, work
+from tests.dashboard.test_work_pages import shows
+
+pytestmark = [pytest.mark.long, pytest.mark.real]
+
+WARNING = "The <b>export</b> is untested."
+
+
+@pytest.mark.certifies(2289)
+def test_a_closed_goal_in_the_inbox_and_on_its_page(open_tab, axe):
+    with running({"dev": {"check": "sh check.sh", "merge": "auto"}, "lead": {}}) as shop:
+        closes = call("work_update", key="ENG-1", state="done")
+        goal = shop.file("lead", "I will split it.", closes, WARNING)
+        shop.after(goal)
+        shop.file("dev", *work("touch a"), parent=goal, title="Accept a prefix " * 12)
+        shop.after(goal, turns=2)
+        tab = open_tab(shop)
+        shows(tab.go("/"), f"lead says: {WARNING}")
+        tab.shot("answers")
+        assert tab.violations(axe) == []
+        verdict = tab.go(f"/work/{goal}").locator(".linked .status", has_text="merged")
+        verdict.wait_for()
+        tab.shot("long-part")
+        assert verdict.bounding_box()["height"] < 25
+        tab.check()
