@@ -1,0 +1,110 @@
+"""`auto` asks if the task may have changed without its agent."""
+
+import pytest
+
+from tests.checks.shop import call, work
+from tests.forge.team import working
+from tests.stories.test_pull_requests import forge  # noqa: F401 - a fixture
+from tests.stories.test_wanted_work import A, meanwhile, reopen, shop, why_asked  # noqa: F401
+
+# ruff: noqa: F811
+
+pytestmark = pytest.mark.real
+
+REQUIRED = "The prefix must be required."
+
+
+def writes_on(shop, goal, **change):
+    return meanwhile(shop.write, "work.set", key=goal, **change)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        pytest.param({"comment": REQUIRED}, marks=pytest.mark.quick),
+        {"comment": "no"},
+        {"body": REQUIRED},
+        {"title": REQUIRED},
+    ],
+)
+@pytest.mark.certifies(2283)
+def test_a_correction_of_a_goal_keeps_its_running_part_for_a_yes(shop, change):
+    goal = shop.file("ada")
+    step = shop.file("ada", parent=goal)
+    key = shop.file("dev", writes_on(shop, goal, **change), *work(A), parent=step)
+    assert f"its goal {goal}" in why_asked(shop, key)
+    assert not shop.has("dev", "a.txt")
+
+    shop.say(key, "yes")
+    shop.reaches(key, "done")
+
+
+@pytest.mark.parametrize("change", [{"comment": "Thanks!"}, {"priority": "high"}])
+@pytest.mark.certifies(2283)
+def test_what_changes_no_task_asks_nothing(shop, change):
+    goal = shop.file("ada")
+    key = shop.file("dev", writes_on(shop, goal, **change), *work(A), parent=goal)
+    assert shop.after(key)["state"] == "done"
+
+
+def test_a_correction_that_the_last_turn_was_given_asks_nothing(shop):
+    goal = shop.file("ada")
+    key = shop.file("dev", "I will begin soon.", parent=goal)
+    shop.after(key)
+    shop.write("work.comment", key=goal, text=REQUIRED)
+    assert reopen(shop, key, *work(A))["state"] == "done"
+    assert REQUIRED in shop.requests[key][1]
+
+
+@pytest.mark.certifies(2283)
+def test_words_on_the_goal_end_no_yes(shop):
+    goal = shop.file("ada")
+    shop.after(key := shop.file("asks", *work(A), parent=goal))
+    shop.commit("dev", "touch other")
+    with shop.holding():
+        shop.say(key, "yes")
+        shop.write("work.comment", key=goal, text=REQUIRED)
+    shop.reaches(key, "done")
+
+
+@pytest.mark.certifies(2283)
+def test_a_correction_during_ci_asks(forge):
+    with working(forge) as team:
+        key, _ = team.hand_over(*work(A))
+        head = team.ci(key, "pending")
+        goal = team.file("ada")
+        team.write("work.set", key=key, parent=goal)
+        team.write("work.comment", key=goal, text=REQUIRED)
+        forge.status(head, "success")
+        assert f"its goal {goal}" in why_asked(team, key)
+
+
+def chain(shop, *first_steps):
+    """ENG-1 blocks ENG-2."""
+    shop.call("seat.pause", handle="asks")
+    copy = shop.file("asks", *first_steps, title="Copy old.csv")
+    return copy, shop.file("dev", *work(A), blocked_by=[copy])
+
+
+DROP = call("work_update", key="ENG-1", state="dropped", comment="I have no access.")
+UNLINK = call("work_update", key="ENG-2", blocked_by={"remove": ["ENG-1"]})
+
+
+@pytest.mark.parametrize("unlinks", [pytest.param(False, marks=pytest.mark.quick), True])
+@pytest.mark.certifies(2284)
+def test_after_an_agents_drop_of_a_blocker_only_a_yes_merges(shop, unlinks):
+    copy, key = chain(shop, DROP, "Dropped.")
+    shop.plans[key][:0] = [UNLINK] * unlinks
+    shop.call("seat.resume", handle="asks")
+    assert f"{copy}, which asks has dropped" in why_asked(shop, key)
+
+    shop.say(key, "yes")
+    shop.reaches(key, "done")
+    assert reopen(shop, key, *work("echo b > b.txt"))["state"] == "done"
+
+
+@pytest.mark.certifies(2284)
+def test_a_persons_drop_of_a_blocker_asks_nothing(shop):
+    copy, key = chain(shop)
+    shop.write("work.set", key=copy, state="dropped")
+    assert shop.after(key)["state"] == "done"
