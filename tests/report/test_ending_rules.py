@@ -47,7 +47,7 @@ def event(type, **body):
 def test_how_a_turn_has_ended(outcome, state, facts, how):
     known = {"has_model": "model" in facts, "goes_on": "goes_on" in facts}
     ending = Ending(turn=None, events=(), outcome=outcome, state=AttemptState(**state), **known)
-    read = {"at_limit": "limit" in facts, "sender_reads_answer": "told" in facts}
+    read = {"at_limit": "limit" in facts, "is_told": "told" in facts}
     assert how_badly(ending, **read, may_push="read_only" not in facts) == how
 
 

@@ -26,16 +26,18 @@ ABOUT_BRANCH: Final = ("check_failed", "unpushed")
 
 
 def how_badly(
-    ending: Ending, *, at_limit: bool, sender_reads_answer: bool, may_push: bool = True
+    ending: Ending, *, at_limit: bool, is_told: bool, may_push: bool = True
 ) -> How | None:
-    """For a turn outside an item's conversation. None if it needs no row."""
+    """For a turn outside an item's conversation. None if it needs no row.
+
+    `is_told`: the sender is sure to read the answer, as in a Slack thread."""
     if ending.has_given_up:
         return "gave_up"
     if not isinstance(ending.outcome, Ack):
         return None  # it runs again, or becomes a dead letter, which has its own row
     if ending.state.verdict == "failed":
         return "check_failed"
-    if sender_reads_answer or ending.goes_on:
+    if is_told or ending.goes_on:
         return None  # the answer has the node's line about the work, or a later turn may push it
     if ending.state.work_failed and may_push:
         return "unpushed"
