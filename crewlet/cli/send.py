@@ -27,7 +27,7 @@ Examples:
   crewlet send dev "What is open?" --wait
   crewlet send dev "Refund order 7" --id refund-7 --wait
   crewlet send dev "Ask Kim whether it has arrived" --id parcel-7 --delay 2d --expires 1h
-  crewlet send desk - --outsider --conversation user:7 --wait < question.txt
+  crewlet send desk "Where is my parcel?" --outsider --conversation user:7 --wait
   git log --oneline | crewlet send dev -
   crewlet send dev "Go on" -o json | jq -r .event_id
 \b

@@ -26,7 +26,7 @@ DELAYED: Final = (
     Column("handle", "seat"),
     Column("id"),
     Column("expires_at", "expires (utc)", spare=2, usual=("",)),
-    Column("sender", spare=1),
+    Column("sender", spare=1, usual=("",)),
     Column("text", free=True),
 )
 
@@ -137,23 +137,24 @@ def advice_for(id: str, data: Path) -> str:
     with suppress(Failed):  # as on a node of an earlier release
         if found := list(_tasks_named(id, data)):
             ways = [
-                f"that of {one['handle']} has ended"
-                if one["state"] in ENDED
-                else f"`crewlet task cancel {one['handle']} {argument(id)}` cancels it"
-                for one in found
+                f"that of {handle} has ended"
+                if state in ENDED
+                else f"`crewlet task cancel {handle} {argument(id)}` cancels it"
+                for handle, state in found
             ]
             return f"{id!r} is the id of a task, not of a turn: {'; '.join(ways)}"
     return ""
 
 
-def _tasks_named(id: str, data: Path) -> Iterator[Mapping[str, Any]]:
+def _tasks_named(id: str, data: Path) -> Iterator[tuple[str, str]]:
+    """Yield the seat and the state of each task with this id."""
     if not id.isprintable():
         return
     (company,) = map(json.loads, ask(data, "company.show"))
     for seat in (one for one in company["seats"] if one["kind"] == "agent"):
         (status,) = map(json.loads, ask(data, "task.show", {"handle": seat["handle"], "id": id}))
         if status["state"] != "unknown":
-            yield status
+            yield seat["handle"], status["state"]
 
 
 task = OrderedGroup("task", help="Tasks that have an id.", commands=[show, cancel, ls, progress])

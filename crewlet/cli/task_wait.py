@@ -47,6 +47,7 @@ class TaskWait:
         self._data = data
         self._timeout_s = timeout_s
         self._limit_s = timeout_s or delay_s + TIMEOUT_S
+        self._is_due_later = delay_s > self._limit_s
         self._told = set[bytes]()
 
     def finish(self, out: Output) -> None:
@@ -113,6 +114,9 @@ class TaskWait:
             from crewlet.turns.contract.branch import with_subject  # only with a workspace
 
             click.echo(f"crewlet: {visible_lines(with_subject(work))}", err=True)
+        if result["outcome"] == "timeout" and self._is_due_later:
+            way = f"`crewlet task ls {handle}` lists it"
+            raise Failed(f"the task is not due within {self._limit_s:g} s; {way}", PARTIAL)
         if result["outcome"] == "timeout":
             where = visible(where_task_waits(result.get("awaits", ())))
             raise Failed(

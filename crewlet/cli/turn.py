@@ -154,8 +154,8 @@ def _running_on(key: str, data: Path) -> list[Mapping[str, Any]]:
 def _check_item(key: str, data: Path) -> None:
     try:
         list(ask(data, "state.read", {"verb": "work.show", "args": {"key": key, "comments": 1}}))
-    except Failed as failure:
-        raise Failed(f"no turn is running on {key}: {failure}", REFUSED) from None
+    except Failed:
+        raise Failed(f"no turn is running on {key}, and no such item was found", REFUSED) from None
 
 
 turn = OrderedGroup("turn", help="Past and running turns.", commands=[ls, show, stop])

@@ -118,6 +118,7 @@ def test_delayed_tasks_are_listed_cancelled_and_run(run, turns):
     assert run("task cancel ops pay")["outcome"] == "stopped"
     assert [row["id"] for row in run("task ls")] == [late]
     assert run("send dev Soon --delay .2 --wait")["answer"] == "done"
+    assert "`crewlet task ls dev`" in run("send dev Later --delay 1h --timeout 0.1", 4)
     run("seat pause dev")
     assert "expired" in run("send dev Late --expires 0.2 --wait", 1)
     assert [turn.text for turn in turns] == ["Soon"]
