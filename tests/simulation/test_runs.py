@@ -159,7 +159,8 @@ def test_a_ledger_that_forgets_is_found(monkeypatch: pytest.MonkeyPatch):
         return {}
 
     monkeypatch.setattr(Ledger, "worked", nothing)
-    found = {one.invariant for seed in range(1, 8) for one in play(Task(seed, "mail")).violations}
+    outcomes = (planned.played("mail", seed, 300.0) for seed in range(1, 8))
+    found = {one.invariant for outcome in outcomes for one in outcome.violations}
     assert found == {"S10"}
 
 
