@@ -33,7 +33,7 @@ def test_a_lead_tells_running_blocked_and_waiting_work_apart(acme):
     waiting = acme.file("dev", *work("touch left"))
     acme.wait(lambda: acme.waiting(waiting))
     running = acme.file("dev", lambda _: released.wait(60) and "Done.")
-    blocked = acme.file("writer", blocked_by=[running])
+    blocked = acme.file("lead", blocked_by=[running])
     acme.plans[blocked] = obeys
     try:
         acme.write("work.comment", key=blocked, text="Keep it short")
