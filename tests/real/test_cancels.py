@@ -4,6 +4,7 @@
 import asyncio
 import threading
 import uuid
+from contextlib import suppress
 
 import psutil
 import pytest
@@ -12,8 +13,9 @@ from crewlet.errors import TaskFailed
 from tests.programs.company import until
 from tests.real import test_adapters as adapters
 from tests.real.test_adapters import _libraries
-from tests.real.test_programs import COMMENTS, WITHIN_S, in_loop, model, start
+from tests.real.test_programs import COMMENTS, in_loop, model, start
 from tests.real.vendor_server import shell
+from tests.workspaces.conftest import origin
 
 each = pytest.mark.parametrize(
     "make", [adapters.with_pydantic_ai, adapters.with_langgraph, adapters.with_openai_agents]
@@ -26,15 +28,22 @@ def name():
 
 
 async def reaches(node, handle, id, **wanted):
-    async def has():
-        status = await node.status(handle, id)
-        return all(getattr(status, key) == value for key, value in wanted.items())
+    seen = []
 
-    await until(has, WITHIN_S, poll_s=0.1)
+    async def has():
+        seen[:] = [await node.status(handle, id)]
+        return (
+            all(getattr(seen[0], key) == value for key, value in wanted.items())
+            or seen[0].has_ended
+        )
+
+    with suppress(TimeoutError):
+        await until(has, poll_s=0.1)
+    assert {key: getattr(seen[0], key) for key in wanted} == wanted, seen[0]
 
 
 @in_loop
-async def test_claude_code_shows_its_tool_and_ends_with_a_cancel(start, name, model):
+async def test_claude_code_shows_its_tool_and_ends_with_a_cancel(start, name, model, origin):
     seconds = f"600.{uuid.uuid4().int % 10**6}"
 
     async def is_gone():
@@ -44,8 +53,8 @@ async def test_claude_code_shows_its_tool_and_ends_with_a_cancel(start, name, mo
             if one.info["cmdline"]
         )
 
-    model.script = [shell(name, f"timeout 900 tail -f /dev/null -s {seconds}"), "Next."]
-    async with start(workspace={"sandbox": "required"}) as acme:
+    model.script = [shell(name, f"python3 -c 'import time; time.sleep(600)' {seconds}"), "Next."]
+    async with start(workspace={"repo": str(origin), "sandbox": "required"}) as acme:
         node = acme.node
         await node.send("dev", "wait", id="a")
         await node.send("dev", "never", id="b")
