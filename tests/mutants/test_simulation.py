@@ -49,6 +49,7 @@ def test_every_promise_has_a_mutant_that_breaks_it_first() -> None:
     assert named == set(PROMISED) - {"L5", "L6"}
 
 
+@pytest.mark.certifies(2181)
 @pytest.mark.parametrize("mutant", _each())
 @pytest.mark.sampled(every=4)
 def test_a_seed_catches_the_mutant(mutant: Mutant) -> None:

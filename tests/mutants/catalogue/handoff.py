@@ -63,7 +63,7 @@ def pause_during_a_hand_off_is_lost(patch: Patches) -> None:
 # -- the hand-off machine -------------------------------------------------------------------
 
 
-@TIER.fault(default("S28"), lines=(272,))
+@TIER.fault(default("S28"), lines=(272, 2181))
 def a_seat_is_released_during_its_turn(patch: Patches) -> None:
     """A move does not wait for the running turn, so its work is refused and done again."""
 
@@ -74,7 +74,7 @@ def a_seat_is_released_during_its_turn(patch: Patches) -> None:
     patch.item(handoff._TABLE, (State.HELD, handoff.GiveUp), at_once)
 
 
-@TIER.fault(default("L9"), lines=(272,))
+@TIER.fault(default("L9"), lines=(272, 2181))
 def a_move_forgets_its_target(patch: Patches) -> None:
     """The release does not name the next owner, so `seat move` leaves the seat on any node."""
     write_release = Handoff._write_release
@@ -86,20 +86,20 @@ def a_move_forgets_its_target(patch: Patches) -> None:
     patch.set(Handoff, "_write_release", for_any_node)
 
 
-@TIER.fault(default("L9"), lines=(272,))
+@TIER.fault(default("L9", 2), lines=(272, 2181))
 def a_lost_release_is_not_repeated(patch: Patches) -> None:
     """After a release that got no reply, the node keeps the seat and runs no turn on it."""
     patch.item(handoff._TABLE, (State.RELEASING, handoff.NotReleased), lambda machine, _: None)
 
 
-@TIER.fault(default("S29"), lines=(280,))
+@TIER.fault(default("S29"), lines=(280, 2181))
 def a_leaving_seat_is_not_fenced(patch: Patches) -> None:
     """A seat that waits for its turn to end ignores the end of its session, so that turn runs
     beside the next owner's."""
     patch.item(handoff._TABLE, (State.LEAVING, handoff.Fence), lambda machine, _: None)
 
 
-@TIER.fault(default("L2"), lines=(272,))
+@TIER.fault(default("L2"), lines=(272, 2181))
 def a_lost_claim_is_not_reported(patch: Patches) -> None:
     """A node that lost the race for a seat goes on claiming it, and so can never take it."""
     patch.item(handoff._TABLE, (State.CLAIMING, handoff.NotClaimed), lambda machine, _: None)
@@ -108,7 +108,7 @@ def a_lost_claim_is_not_reported(patch: Patches) -> None:
 # -- the lease machines ---------------------------------------------------------------------
 
 
-@TIER.fault(default("S29"), lines=(280,))
+@TIER.fault(default("S29"), lines=(280, 2181))
 def a_session_never_lapses(patch: Patches) -> None:
     """A node that is cut off lets its turns run until it reaches the broker again."""
     end = SessionMachine._end
@@ -122,7 +122,7 @@ def a_session_never_lapses(patch: Patches) -> None:
     patch.set(SessionMachine, "_end", unless_lapsed)
 
 
-@TIER.fault(default("L8"), lines=(272,))
+@TIER.fault(default("L8"), lines=(272, 2181))
 def a_late_renewal_does_not_lift_the_hold(patch: Patches) -> None:
     """After a short outage the node keeps its seats, and never starts a turn again."""
     do = SessionMachine._do
@@ -134,7 +134,7 @@ def a_late_renewal_does_not_lift_the_hold(patch: Patches) -> None:
     patch.set(SessionMachine, "_do", not_again)
 
 
-@TIER.fault(default("S28"), lines=(272,))
+@TIER.fault(default("S28"), lines=(272, 2181))
 def a_lost_reply_ends_the_session(patch: Patches) -> None:
     """A node takes its own unanswered renewal for another's write, and cuts all its turns."""
     compare = SessionMachine._compare
@@ -145,13 +145,13 @@ def a_lost_reply_ends_the_session(patch: Patches) -> None:
     patch.set(SessionMachine, "_compare", never_ours)
 
 
-@TIER.fault(default("L10"), lines=(272,))
+@TIER.fault(default("L10"), lines=(272, 2181))
 def a_node_leaves_without_ending_its_session(patch: Patches) -> None:
     """The fleet counts a stopped node for a TTL, and its next process may wait that long."""
     patch.set(SessionMachine, "_leave", lambda machine, now: machine._left())
 
 
-@TIER.fault(default("L1", 2), lines=(272,))
+@TIER.fault(default("L1", 4), lines=(272, 2181))
 def a_dead_node_is_noticed_only_by_the_sweep(patch: Patches) -> None:
     """No timer is set for the end of a silent session, so a takeover is up to 5 s late."""
     patch.set(LeaseCache, "next_silence", lambda cache: float("inf"))

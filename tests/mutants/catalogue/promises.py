@@ -16,7 +16,7 @@ from crewlet.broker.memory.mailbox import MemoryMailbox
 from crewlet.broker.memory.server import MemoryServer
 from crewlet.events.ids import named_id
 from crewlet.node import timer_rows
-from crewlet.node.tasks import owner, timers
+from crewlet.node.tasks import timers
 from crewlet.node.tasks.owner import TaskOwner
 from crewlet.node.tasks.service import Tasks
 from crewlet.node.tasks.timers import Timers
@@ -166,19 +166,25 @@ def a_late_cancel_replaces_the_answer(patch: Patches) -> None:
 
 
 @TIER.fault(default("S31"), lines=(2182,))
-def a_cancel_only_removes_the_timers(patch: Patches) -> None:
+def a_cancel_ends_only_a_delayed_task(patch: Patches) -> None:
     """A cancelled task runs all the same if it is in the inbox already."""
+    real = TaskOwner.cancel
 
-    async def timers_only(self: TaskOwner, seat: Any, task: str, cancel: Any) -> None:
-        await self._ender.close(seat.handle, task, cancel.result, cancel.by)
+    async def if_delayed(self: TaskOwner, seat: Any, task: str, cancel: Any) -> None:
+        if (row := await self._rows.get(task)) is None or row.due_at is not None:
+            await real(self, seat, task, cancel)
 
-    patch.set(TaskOwner, "cancel", timers_only)
+    patch.set(TaskOwner, "cancel", if_delayed)
 
 
 @TIER.fault(default("S31"), lines=(2182,))
 def only_the_scheduler_expires_a_task(patch: Patches) -> None:
     """The owner does not look at the expiry, so a task starts late while the scheduler is away."""
-    patch.set(owner, "has_expired", lambda expires_at, now, *, has_begun: False)
+
+    async def never(self: TaskOwner, handle: str, message: Any) -> bool:
+        return False
+
+    patch.set(TaskOwner, "_is_expired", never)
 
 
 @TIER.fault(default("S32"), lines=(2182,))
