@@ -20,10 +20,10 @@ from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.memory.handover import PROGRAM_SESSION
 from crewlet.agents.services import agents_of
 from crewlet.company import Company
-from crewlet.company.sections.directory import Contact
 from crewlet.events import types
 from crewlet.sources import native
 from crewlet.sources.ci import is_failed_run
+from crewlet.sources.generic_rule import PREFIX
 from crewlet.sources.registry import contact_kind
 from crewlet.storage.statelog.envelope import OPERATOR
 from crewlet.turns.context import now_of
@@ -60,19 +60,19 @@ def ends(stop: Stop, event: TurnEvent, company: Company) -> bool:
     if native.is_native(event.source):
         is_about_another = event.metadata.get("reason") == native.UNBLOCKED
         return event.metadata.get("author_role") == OPERATOR and not is_about_another
-    return _ends_at_a_vendor(event, company)
+    return _is_from_a_human_seat(event, company)
 
 
-def _ends_at_a_vendor(event: TurnEvent, company: Company) -> bool:
-    """If no person has an account there, as with a custom webhook, any sender's event counts.
-    Otherwise the conversation would stay stopped for ever."""
-    if is_failed_run(event.source, event.event_type, event.metadata):
+def _is_from_a_human_seat(event: TurnEvent, company: Company) -> bool:
+    """Any other sender may be a machine that retries, or the stranger who has caused the stop."""
+    kind = contact_kind(event.source)
+    sender = company.by_contact(kind, event.sender) if kind and event.sender else None
+    if sender is None or sender.is_agent:
         return False
-    if (kind := contact_kind(event.source)) not in Contact.__struct_fields__:
+    if event.source.startswith(PREFIX):  # a custom webhook has no better proof of its sender
         return True
-    if sender := company.by_contact(kind, event.sender):
-        return not sender.is_agent and from_insiders([event], company)
-    return not any(seat.account(kind) for seat in company.seats if not seat.is_agent)
+    is_by_ci = is_failed_run(event.source, event.event_type, event.metadata)
+    return not is_by_ci and from_insiders([event], company)
 
 
 async def unless_stopped(
