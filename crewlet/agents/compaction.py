@@ -90,6 +90,10 @@ class Compactor:
     def _context_bytes(self) -> float:
         return min(self._chain.context_tokens * self._bytes_per_token, self._refused_bytes)
 
+    def context_tokens(self) -> int:
+        """The context's size. A refusal lowers it, also one that states no size."""
+        return round(self._context_bytes / self._bytes_per_token)
+
     def request(self) -> list[Json]:
         """The messages of the next request. They are kept until the log has a new row."""
         if self._built[0] != self._log.last:

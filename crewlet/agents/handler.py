@@ -17,7 +17,7 @@ from crewlet.company.sections.agent import ROUNDS, AgentSpec
 from crewlet.company.sections.models import ModelSpec
 from crewlet.errors import ConfigError
 from crewlet.events.phases import Round
-from crewlet.turns.contract.turn import Ack, Misconfigured, Outcome, Turn, Unavailable, state_of
+from crewlet.turns.contract.turn import Ack, Misconfigured, Outcome, Turn, Unavailable
 
 if TYPE_CHECKING:
     import httpx
@@ -36,7 +36,6 @@ class LoopHandler:
         session = await agent_session(turn, flush=False)  # the loop does, before it asks or calls
         if (answer := session.log.answer) is not None:
             return Ack(answer or None)
-        state_of(turn).context_tokens = lambda: self._chain.context_tokens
         return await unless_stopped(turn, session.log, partial(self._work, turn, session))
 
     async def _work(self, turn: Turn, session: AgentSession) -> Outcome:

@@ -11,7 +11,7 @@ import pytest
 from crewlet import Node
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
-from tests.doubles import Answer, Vendor
+from tests.doubles import Answer, Failure, Vendor
 from tests.node.operated import Operated
 from tests.tools.servers import tiny
 from tests.workspaces.conftest import person, sh
@@ -98,6 +98,21 @@ def test_a_read_is_as_long_as_the_context_and_the_turns_limits_allow(tmp_path, o
     found = results(work(tmp_path, *[reads_on] * 30, **keys))
     assert len(found) == reads
     assert "".join(re.sub(r"\[lines .*", "", one) for one in found) == LONG
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(2310)
+def test_reads_get_shorter_after_a_refusal_that_states_no_size(tmp_path, origin):
+    def small_model(request):
+        if request.tokens > 8000:
+            return Failure(400, "Your input exceeds the context window of this model.")
+        if not request.tools or "line 0001" in request.messages[-1]["text"]:
+            return "done"
+        return calling("workspace_read", path="long.txt")
+
+    commit(origin, {"long.txt": LONG})
+    vendor = work(tmp_path, small_model, agent={"rounds": 6})
+    assert "line 0001" in results(vendor)[-1] and len(results(vendor)[-1]) < 8000
 
 
 @pytest.mark.certifies(2310)
