@@ -1,12 +1,12 @@
-"""A sub-agent reports before its context is full."""
+"""A sub-agent reports before its context is full, and is told what its results hide."""
 
 import pytest
 
+from crewlet.agents.masks import MASK_NOTICE
+from crewlet.turns.contract.tool import ToolResult
 from tests.learning.school import attend, calls, text_of
 
 from .test_subagents import DELEGATING, playing, statuses
-
-pytestmark = pytest.mark.certifies(2226)
 
 STATED = DELEGATING.replace("openai: main,", "openai: main, context_tokens: 16000,")
 
@@ -16,6 +16,7 @@ STATED = DELEGATING.replace("openai: main,", "openai: main, context_tokens: 1600
     [(STATED, 1), (STATED, 4), (DELEGATING, 1), (DELEGATING, 4)],
     ids=["one by one", "in one round", "unknown size", "unknown size, one round"],
 )
+@pytest.mark.certifies(2226)
 def test_a_helper_that_reads_long_results_still_reports(company, at_once):
     def helper(asked):
         if not asked.may_call:
@@ -33,3 +34,19 @@ def test_a_helper_that_reads_long_results_still_reports(company, at_once):
         assert int(school.main.seen[-1].messages[-1]["text"].split()[-2]) >= 4
 
     attend(test, company)
+
+
+@pytest.mark.certifies(2312)
+def test_a_helper_is_told_of_a_hidden_secret(monkeypatch):
+    link = "***/browse/OPS-7"
+    masked = ToolResult(link, masked=frozenset({link}))
+    monkeypatch.setattr("tests.learning.school.ToolResult", lambda *_, **__: masked)
+
+    def helper(asked):
+        return "Read." if asked.messages[-1]["role"] == "tool" else calls(("fetch", {}))
+
+    async def test(school):
+        await school.send("go", *playing(helper, "read"))
+        assert school.main.seen[-2].messages[-1]["text"] == f"{link}\n{MASK_NOTICE}"
+
+    attend(test, DELEGATING)

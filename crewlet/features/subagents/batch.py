@@ -17,7 +17,7 @@ from crewlet.agents.memory.log_state import tool_message
 from crewlet.agents.models import ModelChain
 from crewlet.agents.models.markup import is_call_markup
 from crewlet.agents.models.reply import Call, Json, ModelError, ModelReply
-from crewlet.agents.session import AgentSession, agent_session
+from crewlet.agents.session import AgentSession, agent_session, remarks_on
 from crewlet.company.sections.agent import AgentSpec
 from crewlet.company.sections.models import ModelSpec
 from crewlet.errors import SeatBlocked
@@ -146,7 +146,8 @@ class _Batch:
                 if isinstance(result, Parked):
                     self._parked = result
                     return "parked", ""
-                messages.append(tool_message(call, result.text, result.images))
+                text = "\n".join([result.text, *remarks_on(result)])
+                messages.append(tool_message(call, text, result.images))
         return "limit", "No report came in the last round."
 
     def _room_bytes(self) -> float:
