@@ -106,13 +106,13 @@ def test_reads_get_shorter_after_a_refusal_that_states_no_size(tmp_path, origin)
     def small_model(request):
         if request.tokens > 8000:
             return Failure(400, "Your input exceeds the context window of this model.")
-        if not request.tools or "line 0001" in request.messages[-1]["text"]:
+        if not request.tools or "line 0140" in request.messages[-1]["text"]:
             return "done"
         return calling("workspace_read", path="long.txt")
 
     commit(origin, {"long.txt": LONG})
     vendor = work(tmp_path, small_model, agent={"rounds": 6})
-    assert "line 0001" in results(vendor)[-1] and len(results(vendor)[-1]) < 8000
+    assert "line 0140" in results(vendor)[-1] and len(results(vendor)[-1]) < 8000
 
 
 @pytest.mark.certifies(2310)
