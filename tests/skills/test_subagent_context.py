@@ -50,3 +50,19 @@ def test_a_helper_is_told_of_a_hidden_secret(monkeypatch):
         assert school.main.seen[-2].messages[-1]["text"] == f"{link}\n{MASK_NOTICE}"
 
     attend(test, DELEGATING)
+
+
+@pytest.mark.certifies(2226)
+def test_results_that_fit_the_context_are_not_cut(monkeypatch):
+    page = ToolResult("word " * 1500 + "THE END")
+    monkeypatch.setattr("tests.learning.school.ToolResult", lambda *_, **__: page)
+
+    def helper(asked):
+        return calls(*[("fetch", {"n": n}) for n in range(3)]) if asked.may_call else "Read."
+
+    async def test(school):
+        school.main.context_tokens = 8000
+        await school.send("go", *playing(helper, "read"))
+        assert text_of(school.main.seen[-2]).count("THE END") == 3
+
+    attend(test, STATED.replace("16000", "8000"))

@@ -23,7 +23,7 @@ from crewlet.company.sections.models import ModelSpec
 from crewlet.errors import SeatBlocked
 from crewlet.events.bodies.learning import SubagentTask
 from crewlet.events.phases import Spend
-from crewlet.features.subagents.room import bytes_of, cut_to, room_bytes
+from crewlet.features.subagents.room import bytes_of, cut_to, full_bytes, room_bytes
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.tool import Tool, ToolResult, instructions_of
 from crewlet.turns.contract.turn import Turn, state_of
@@ -125,7 +125,8 @@ class _Batch:
             if self._is_spent():
                 return "limit", "The turn has nearly reached its limit of tokens or cost."
             has_read = any(one["role"] == "tool" for one in messages)
-            is_last = not left or (has_read and bytes_of(messages) > self._room_bytes())
+            room = room_bytes(self._chain.context_tokens) - self._fixed_bytes()
+            is_last = not left or (has_read and bytes_of(messages) > room)
             reply = await (self._ask_for_report if is_last else self._ask)(messages)
             if has_read and not is_last and _may_be_too_long(reply):
                 is_last = True
@@ -150,9 +151,8 @@ class _Batch:
                 messages.append(tool_message(call, text, result.images))
         return "limit", "No report came in the last round."
 
-    def _room_bytes(self) -> float:
-        fixed = len(self._system.encode()) + bytes_of(list(self._tools.values()))
-        return room_bytes(self._chain.context_tokens) - fixed
+    def _fixed_bytes(self) -> int:
+        return len(self._system.encode()) + bytes_of(list(self._tools.values()))
 
     async def _ask(self, messages: Sequence[Json], final: bool = False) -> ModelReply | ModelError:
         request = request_messages(self._system, messages)
@@ -163,7 +163,8 @@ class _Batch:
         self, messages: Sequence[Json], was_refused: bool = False
     ) -> ModelReply | ModelError:
         """The context's size may be unknown, so each refusal halves the results."""
-        sent = cut_to(messages, min(self._room_bytes(), bytes_of(messages) / (1 + was_refused)))
+        room = full_bytes(self._chain.context_tokens) - self._fixed_bytes()
+        sent = cut_to(messages, min(room, bytes_of(messages) / (1 + was_refused)))
         while _may_be_too_long(reply := await self._ask([*sent, hint(LAST)], final=True)):
             if bytes_of(shorter := cut_to(messages, bytes_of(sent) / 2)) >= bytes_of(sent):
                 break

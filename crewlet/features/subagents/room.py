@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from crewlet.agents.compaction import COMPACT_AT, SCHEMA_BYTES_PER_TOKEN
+from crewlet.agents.compaction import COMPACT_AT, FULL, SCHEMA_BYTES_PER_TOKEN
 from crewlet.agents.memory.log_state import shortened, without_images
 from crewlet.agents.models.messages import size_of
-from crewlet.agents.models.reply import Json
+from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json
 
 LEAST_CHARS: Final = 200
 
@@ -19,6 +19,11 @@ LEAST_CHARS: Final = 200
 def room_bytes(context_tokens: int) -> float:
     """Results are often JSON or code, which has more tokens than prose."""
     return COMPACT_AT * context_tokens * SCHEMA_BYTES_PER_TOKEN
+
+
+def full_bytes(context_tokens: int) -> float:
+    """The last request may use all room: a cut loses paid reading, and a refusal costs nothing."""
+    return FULL * context_tokens * BYTES_PER_TOKEN
 
 
 def bytes_of(messages: Sequence[Json]) -> int:
