@@ -170,9 +170,10 @@ def a_cancel_ends_only_a_delayed_task(patch: Patches) -> None:
     """A cancelled task runs all the same if it is in the inbox already."""
     real = TaskOwner.cancel
 
-    async def if_delayed(self: TaskOwner, seat: Any, task: str, cancel: Any) -> None:
+    async def if_delayed(self: TaskOwner, seat: Any, task: str, cancel: Any) -> bool:
         if (row := await self._rows.get(task)) is None or row.due_at is not None:
-            await real(self, seat, task, cancel)
+            return await real(self, seat, task, cancel)
+        return True
 
     patch.set(TaskOwner, "cancel", if_delayed)
 
@@ -201,19 +202,20 @@ def a_timer_is_rounded_down(patch: Patches) -> None:
 
 
 @TIER.fault(default("L11"), lines=(2182,))
-def a_new_scheduler_forgets_the_stored_timers(patch: Patches) -> None:
+def a_new_scheduler_deletes_the_stored_timers(patch: Patches) -> None:
     """The delayed tasks of a scheduler that has died never run."""
     watch = Timers._watch
 
     async def only_new_rows(self: Timers) -> Any:
         watching = await watch(self)
-        self._times.clear()
+        for key in list(self._times):
+            await self._host.timers.delete(key)
         return watching
 
     patch.set(Timers, "_watch", only_new_rows)
 
 
-@TIER.fault(default("S33"), lines=(2183,))
+@TIER.fault(default("S33", 2), lines=(2183,))
 def a_skipped_message_sends_no_reflection(patch: Patches) -> None:
     """A crash between a turn's completion and its publish loses the reflection."""
 
