@@ -195,8 +195,8 @@ class TaskOwner:
             return await run()
         self._serving[work] = None
         try:
-            outcome = await self._checked(work, self._begin)
-            outcome = outcome or (await run() if work.messages else Ack())
+            deferral = await self._checked(work, self._begin)
+            outcome = deferral or (await run() if work.messages else Ack())
         finally:
             del self._serving[work]
         if not seat.unfinished:

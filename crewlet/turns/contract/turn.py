@@ -333,7 +333,8 @@ class Turn(Struct, frozen=True, kw_only=True, dict=True):
         It does not block, and any thread may call it. The first 1,000 characters are kept, until
         the attempt ends. Outside a node it does nothing.
         """
-        if isinstance(context := self.desk, AttemptContext):
+        context: object = self.desk
+        if isinstance(context, AttemptContext):
             context.set_progress(str(text))
 
     def notes(self, phase: str = "", round: int = 0) -> Sequence[Note]:
