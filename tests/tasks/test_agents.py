@@ -7,6 +7,8 @@ import pytest
 from crewlet.errors import TaskFailed
 from tests.callers.office import Office, ask, reply
 from tests.handlers.model_server import calls, text
+from tests.learning import school
+from tests.learning.test_outsiders import seat_of
 from tests.loop.rig import Rig
 
 
@@ -90,3 +92,35 @@ def test_an_agent_shows_its_tool_and_makes_no_call_after_a_cancel(monkeypatch):
         assert [name for name, *_ in rig.made] == ["look"]
 
     rig.run(before=before, wait_s=5)
+
+
+@pytest.mark.parametrize("when", ["asked", "approved", "after a reply", "a week before"])
+@pytest.mark.certifies(2102)
+def test_the_next_task_of_a_conversation_makes_no_call_of_a_cancelled_one(when):
+    async def test(scene):
+        node = scene.node
+        steps = [school.calls(("merge", {"result": "MERGED"}))]
+        if when == "after a reply":
+            steps.insert(0, school.calls(("a2a_ask", {"handle": "triage", "brief": "Safe?"})))
+        scene.main.script = [lambda asked: steps.pop(0) if seat_of(asked) == "dev" else "Yes."] * 9
+        await node.send("dev", "Merge", id="a", conversation="c")
+        await asyncio.sleep(10)
+        (request,) = await scene.ask("todo")
+        if when == "approved":
+            await scene.ask("seat.pause", handle="dev")
+            await scene.ask("run.answer", handle="dev", run_id=request["id"], text="yes")
+            await asyncio.sleep(10)
+        assert (await node.cancel("dev", "a")).outcome == "stopped"
+        await scene.ask("seat.resume", handle="dev")
+        if when == "a week before":
+            await node.stop()
+            await asyncio.sleep(8 * 86400)
+            await scene.move("later")
+        scene.main.script = ["Sunny."]
+        assert (
+            await scene.node.request("dev", "Weather?", conversation="c", timeout_s=60) == "Sunny."
+        )
+        assert not await scene.ask("todo")
+        assert not [one for one in scene.main.seen[-1].messages if one["text"] == "MERGED"]
+
+    school.attend(test, school.COMPANY)

@@ -149,10 +149,12 @@ class ConversationLog:
         now: datetime,
         first: Callable[[], Awaitable[Start]] | None = None,
         fold: Callable[[LogState, datetime], Start] = next_start,
+        has_cancelled: Callable[[Sequence[str], datetime], Awaitable[bool]] | None = None,
     ) -> None:
         """Read the log. Unless these events continue its current turn, start a new one.
 
         `first` returns the first row of a new log. A `start` row is stored with the next row.
+        `has_cancelled` tells whether a turn with these events and this start must not go on.
         """
         self._store = store
         if store is not None:
@@ -163,8 +165,14 @@ class ConversationLog:
         if self.state.start is None and first is not None:
             with self.guarded():
                 await self.stage(await first())
-        if not self.state.continues(turn_id, event_ids):
-            await self.stage(fold(self.state, now))
+        state = self.state
+        continues = state.continues(turn_id, event_ids)
+        if continues and state.start is not None and state.end is None and has_cancelled:
+            others = [id for id in state.event_ids if id not in event_ids]
+            with self.guarded():
+                continues = not await has_cancelled(others, state.start.at)
+        if not continues:
+            await self.stage(fold(state, now))
 
     @contextmanager
     def guarded(self) -> Iterator[None]:

@@ -31,6 +31,7 @@ from crewlet.node.tasks.host import TaskHost
 from crewlet.node.tasks.state import Activity, tasks_among
 from crewlet.node.timer_rows import key_of
 from crewlet.turns.attempt import STOPPED
+from crewlet.turns.cancelled import note_cancelled
 from crewlet.turns.inquiry import Inquiry
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.ledger import TAKEN, Result
@@ -135,11 +136,13 @@ class TaskOwner:
             await seat.remove(task)  # it has just become a dead letter
             return
         inquiries = await self._inquiries.of(seat.handle, [task])
-        turns = self._turns_of(seat.handle, messages_of(task, inquiries))
+        messages = messages_of(task, inquiries)
+        turns = self._turns_of(seat.handle, messages)
         for work in turns:
             if not _serves_others(seat, task, _triggers(work)):
                 work.stop(StopRequest(cancel.by or HOST, cancel.result.reason), self._host.turns)
         if not turns:
+            await note_cancelled(self._host.store, seat.handle, messages, cancel.at)
             await self._ender.record(seat.handle, task, cancel.id, cancel.result, seat.lease.fence)
             await self._ender.close(seat.handle, task, cancel.result, cancel.by or HOST)
             seat.unfinished.discard(task)
