@@ -55,8 +55,9 @@ def test_the_id_of_a_cancelled_task_is_free_after_its_seven_days():
     play(test, ids=ALONE)
 
 
+@pytest.mark.parametrize("after_s", [0, 8 * 3600])
 @pytest.mark.parametrize("order", ["approval", "run", "outage"])
-def test_the_next_owner_finishes_a_cancel_that_was_only_stored(monkeypatch, order):
+def test_the_next_owner_finishes_a_cancel_that_was_only_stored(monkeypatch, order, after_s):
     async def test(fleet):
         await fleet.far.send("dev", order, id="a")
         await asyncio.sleep(5)
@@ -66,7 +67,7 @@ def test_the_next_owner_finishes_a_cancel_that_was_only_stored(monkeypatch, orde
             with pytest.raises(NodeRefused, match="it may be stored, and a repeat is safe"):
                 await fleet.far.cancel("dev", "a", within_s=2)
             await fleet.nodes.pop().node.stop()
-        await fleet.restart()
+        await fleet.restart(after_s)
         assert (await fleet.reaches("a", "failed")).reason == "cancelled"
         await fleet.verb("seat.resume", handle="dev")
         await fleet.drained()

@@ -34,7 +34,7 @@ from crewlet.turns.attempt import STOPPED
 from crewlet.turns.cancelled import note_cancelled
 from crewlet.turns.inquiry import Inquiry
 from crewlet.turns.inquiry_store import InquiryStore
-from crewlet.turns.ledger import TAKEN, Result
+from crewlet.turns.ledger import TAKEN, Result, resumed_key
 from crewlet.turns.pending import PendingTurn, StopRequest
 from crewlet.turns.runs.events import ENDS, triggers_of
 from crewlet.turns.runs.state_machine import Run, waits_for
@@ -182,8 +182,10 @@ class TaskOwner:
             cancel = seat.rows.get(task)
             if cancel is None or task in seat.unfinished or cancel.at + KEPT >= since:
                 continue
+            # A colleague may reply late, and a later owner may have ended the task's run.
             has_asked = bool(await self._inquiries.of(seat.handle, [task]))
-            if not has_asked or cancel.is_outdated(since):
+            has_waited = has_asked or await self._host.ledger.has(seat.handle, resumed_key(task))
+            if not has_waited or cancel.is_outdated(since):
                 await seat.remove(task)
 
     # -- in the pipeline ----------------------------------------------------------------
