@@ -1,7 +1,7 @@
 """Keeps the messages of cancelled tasks known for as long as a conversation's log may have them.
 
 A task can be cancelled while its turn waits for a person or a retry. Its log then has open calls,
-which the conversation's next turn must not make.
+which the conversation's next turn must not make. Nor may `auto` merge its branch.
 """
 
 from __future__ import annotations
@@ -29,11 +29,15 @@ async def note_cancelled(store: Store, handle: str, messages: Iterable[str], at:
 
 
 async def has_cancelled(
-    store: Store, handle: str, messages: Iterable[str], began: datetime
+    store: Store, handle: str, messages: Iterable[str], began: datetime | None = None
 ) -> bool:
-    """Whether a turn that `began` with these messages has lost one. Raises StoreUnavailable."""
+    """Whether one of the messages is of a cancelled task. Raises StoreUnavailable.
+
+    `began` is the start of their turn, if it is known."""
     for id in filter(is_derived, messages):
         entry = await store.get(CANCELLED, ledger_key(handle, id))
-        if entry and began < msgspec.json.decode(entry.value, type=datetime) + SAME_TASK:
+        if entry is None:
+            continue
+        if began is None or began < msgspec.json.decode(entry.value, type=datetime) + SAME_TASK:
             return True
     return False

@@ -182,6 +182,8 @@ class TaskOwner:
             cancel = seat.rows.get(task)
             if cancel is None or task in seat.unfinished or cancel.at + KEPT >= since:
                 continue
+            if open_runs(self._host, seat.handle, {task}):  # its end is not yet in the inbox
+                continue
             # A colleague may reply late, and a later owner may have ended the task's run.
             has_asked = bool(await self._inquiries.of(seat.handle, [task]))
             has_waited = has_asked or await self._host.ledger.has(seat.handle, resumed_key(task))
