@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Final
 
@@ -78,7 +78,7 @@ class SeatSources:
     fleet: FleetService
     runtime: SeatRuntime
     outages: ProviderHealth
-    reflecting_s: Callable[[str], float | None] = {}.get
+    reflecting_s: Callable[[str], float | None] = field(default=lambda handle: None)
 
 
 async def with_history(core: NodeCore, roster: Roster, rows: Sequence[SeatRow]) -> list[SeatRow]:
