@@ -61,6 +61,9 @@ class PydanticAi(Adapter):
                 deps=None if self._deps is None else self._deps(run.turn),
                 **options,
             )
+        except Exception as error:
+            run.meter.note_stop(error, _KEY)  # no hook reports an error inside a stream
+            raise
         finally:
             if (usage := reporter.usage) is not None:
                 run.meter.add_rest(run.meter.model, usage.input_tokens, usage.output_tokens)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from crewlet.agents.models.ending import Ending, was_sent
-from crewlet.agents.models.exceptions import safety_stop_in
+from crewlet.agents.models.exceptions import has_stop_body, safety_stop_in
 from crewlet.agents.models.model import OUTPUT_TOKENS
 from crewlet.agents.models.payment import Payment, Request
 from crewlet.agents.models.prices import PriceList, price_list_of
@@ -31,9 +31,15 @@ class Meter:
         """Whether the latest request got no answer."""
         return self._failed or bool(self._open)
 
-    def note_stop(self, error: BaseException | None) -> bool:
-        """Note a provider's safety stop in the error. True after any such stop of this attempt."""
-        if error is not None and (stop := safety_stop_in(error)):
+    def note_stop(self, error: BaseException | None, key: object = None) -> bool:
+        """Note a provider's safety stop in the error. True after any such stop of this attempt.
+
+        The text counts only if the error has ended the request `key`: a tool's may say anything."""
+        if (
+            error is not None
+            and (key in self._open or has_stop_body(error))
+            and (stop := safety_stop_in(error))
+        ):
             state_of(self._turn).safety_stop = stop.reason
         return bool(state_of(self._turn).safety_stop)
 
@@ -69,7 +75,7 @@ class Meter:
         self, key: object, error: BaseException | None = None, written: str = ""
     ) -> None:
         """`written` is what had arrived of the answer."""
-        self.note_stop(error)
+        self.note_stop(error, key)
         if (payment := self._open.pop(key, None)) is not None:
             self._failed = True
             size = len(written.encode(errors="replace"))

@@ -8,7 +8,7 @@ import pytest
 from crewlet import adapters
 from crewlet.errors import TaskFailed
 from tests.checks import shop as checks
-from tests.doubles.monitor import FORMS, WORDS, has_reasoning, stop
+from tests.doubles.monitor import ERROR, FORMS, WORDS, has_reasoning, stop
 from tests.real import test_adapters as base
 from tests.real.test_adapters import _libraries, call, chat_model, shop  # noqa: F401
 from tests.real.vendor_server import VendorServer, handler_for, shell
@@ -67,6 +67,26 @@ def test_a_frameworks_conversation_waits_for_a_person(make, form):
             assert not has_reasoning(vendor.seen[-1])
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("make", [base.with_pydantic_ai, base.with_langgraph])
+def test_the_code_in_the_error_of_an_own_tool_is_no_stop(make, monkeypatch):
+    errors = [ValueError(f"cannot parse the line `code: {ERROR['code']}`")]
+
+    def stock(item: str) -> str:
+        """Count an item."""
+        if errors:
+            raise errors.pop()
+        return "17 in stock"
+
+    monkeypatch.setattr(base, "stock", stock)
+
+    async def main():
+        async with shop(make, call(("stock", {"item": "a"})), "Hello.") as (co, _):
+            assert await co.request("support", "count") == "Hello."
+
+    asyncio.run(main())
+    assert not errors
 
 
 @pytest.mark.parametrize("form", FORMS)

@@ -72,6 +72,12 @@ def safety_stop_in(error: BaseException) -> ModelError | None:
     return None
 
 
+def has_stop_body(error: BaseException) -> bool:
+    """Whether a vendor's library has decoded a safety stop. No text can pass for that."""
+    bodies = (getattr(cause, "body", None) for cause in _causes(error))
+    return any(isinstance(body, dict) and body.get("code") == SAFETY_STOP for body in bodies)
+
+
 def _causes(error: BaseException | None) -> Iterator[BaseException]:
     """Yield the exception and those that it wraps, outermost first."""
     for _ in range(10):
