@@ -51,7 +51,7 @@ def stop_in(note: str) -> Stop | None:
 
 def ends(stop: Stop, event: TurnEvent, company: Company) -> bool:
     """Whether a person has written or acted in the conversation, after the stop."""
-    if event.timestamp < stop.at or event.id in stop.events:
+    if (event.sent_at or event.timestamp) < stop.at or event.id in stop.events:
         return False
     if message_in(event, company) or words_of_verdict(event):
         return True

@@ -17,7 +17,7 @@ from crewlet.company import Company
 from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import TaskAssigned
-from crewlet.events.bodies.tasks import DUE_AT, EXPIRES_AT, TASK_ID, task_id_of
+from crewlet.events.bodies.tasks import DUE_AT, EXPIRES_AT, SENT_AT, TASK_ID, task_id_of
 from crewlet.events.ids import is_named, named_id, new_id
 from crewlet.node.core import NodeCore
 from crewlet.node.ingress import check_storage
@@ -60,11 +60,13 @@ def new_task(
         expires_s=expires_s,
     )
     check_seat(core.company, handle)
-    due_at = core.clock.now() + timedelta(seconds=delay_s)
+    now = core.clock.now()
+    due_at = now + timedelta(seconds=delay_s)
     if id is None and (delay_s or expires_s):
         id = new_id()
     own: dict[str, object] = {} if id is None else {TASK_ID: id}
     if delay_s:
+        own[SENT_AT] = now
         own[DUE_AT] = due_at
     if expires_s:
         own[EXPIRES_AT] = due_at + timedelta(seconds=expires_s)

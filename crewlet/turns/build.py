@@ -15,7 +15,7 @@ from crewlet.broker.queue.decode import conversation_identity, event_of, partiti
 from crewlet.company import Seat
 from crewlet.events import Trace, types
 from crewlet.events.bodies import Basis, WorkItem
-from crewlet.events.bodies.tasks import task_id_of
+from crewlet.events.bodies.tasks import sent_at_of, task_id_of
 from crewlet.events.ids import new_id
 from crewlet.sources.native import POSITION, TRACKER, is_native
 from crewlet.turns.coalesce import Trigger
@@ -182,6 +182,7 @@ def turn_event(one: Constituent, message: ReceivedMessage | None = None) -> Turn
         trigger_position=None if message is None else _position(message, one),
         description=one.description,
         task_id="" if message is None else task_id_of(event_of(message)),
+        sent_at=None if message is None else sent_at_of(event_of(message)),
     )
 
 

@@ -175,6 +175,20 @@ def test_a_message_from_before_the_stop_starts_no_session():
 
 
 @pytest.mark.slow
+def test_a_delayed_task_counts_from_when_it_was_sent():
+    async def test(night, vendor):
+        node = night.first.node
+        await node.send("dev", "Remind me", conversation="kim", delay_s=30)
+        await sleep(1)
+        await node.send("dev", "Tidy up", conversation="kim")
+        await sleep(60)
+        assert len(vendor.seen) == 1
+        assert await node.request("dev", "Go on", conversation="kim", delay_s=5) == "Done."
+
+    with_vendor(test, stop("status"), "Done.")
+
+
+@pytest.mark.slow
 def test_the_stop_of_a_sub_agent_ends_the_turn_before_its_next_call():
     async def test(night, vendor):
         with pytest.raises(TaskFailed, match=WORDS):

@@ -159,6 +159,7 @@ class TurnEvent(Struct, frozen=True, kw_only=True):
     `trigger_position` is the log position of a change in the tracker or the pages, else None.
     `description` is the text of the issue or pull request that it is about, if its source sent it.
     `task_id` is the id that a task's sender gave it, else empty.
+    `sent_at` is when a delayed task was sent, else None. Its `timestamp` is when it was due.
     """
 
     id: str
@@ -178,6 +179,7 @@ class TurnEvent(Struct, frozen=True, kw_only=True):
     trigger_position: str | None = None
     description: str = ""
     task_id: str = ""
+    sent_at: datetime | None = None
 
 
 class ItemCost(Struct, frozen=True, kw_only=True):
