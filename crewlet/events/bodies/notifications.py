@@ -154,8 +154,8 @@ class DeadLetterStored(Body, frozen=True, kw_only=True):
 class AnswerPost(Body, frozen=True, kw_only=True):
     """What became of a turn's answer.
 
-    `outcome` is `posted`, `already_wrote`, `shortened` or `refused`. `text` is an answer that was
-    not posted, or not all of it.
+    `outcome` is `posted`, `already_wrote`, `left_out`, `shortened` or `refused`. `text` is an
+    answer that was not posted, or not all of it.
     """
 
     turn_id: str

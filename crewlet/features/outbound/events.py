@@ -8,11 +8,12 @@ from typing import Final
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import AnswerPost
 from crewlet.events.ids import derived_id
-from crewlet.features.outbound.post_tool import ALREADY_WROTE, POSTED, SHORTENED, OwedPost
+from crewlet.features.outbound.post_tool import ALREADY_WROTE, LEFT_OUT, POSTED, SHORTENED, OwedPost
 from crewlet.turns.contract.tool import ToolResult
 
 _REASONS: Final = {
     ALREADY_WROTE: "the turn has written the same there",
+    LEFT_OUT: "no seat has asked for it, and the item has it already or is another agent's",
     SHORTENED: "it needs too many posts, so a part before its end is left out",
 }
 

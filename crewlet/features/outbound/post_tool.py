@@ -30,6 +30,7 @@ POST_ANSWER: Final = Tool(
 )
 POSTED: Final = "posted"
 ALREADY_WROTE: Final = "already_wrote"
+LEFT_OUT: Final = "left_out"
 SHORTENED: Final = "shortened"
 KEPT_IDS: Final = 20
 
@@ -76,7 +77,8 @@ class PostTool:
                 posted = await add(
                     turn.seat.handle, key, arguments["text"], owed.marker, owed.since, turns
                 )
-                return ToolResult(POSTED if posted else ALREADY_WROTE)
+                skipped = LEFT_OUT if owed.is_unasked else ALREADY_WROTE
+                return ToolResult(POSTED if posted else skipped)
             async with self._poster.connect(turn.seat.handle, owed.place) as connection:
                 post = partial(self._post, connection, arguments["text"])
                 return ToolResult(await connection.at_or_direct(owed.place, post))

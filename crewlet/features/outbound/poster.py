@@ -46,7 +46,9 @@ class Items(Protocol):
     async def result(
         self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
     ) -> bool:
-        """Like `answer`, but it closes no question and wakes no seat."""
+        """Like `answer`, but it closes no question and wakes no seat.
+
+        It is not posted on another agent's open item."""
 
     async def notice(self, handle: str, key: str, text: str, marker: str) -> None:
         """Post a notice for people."""

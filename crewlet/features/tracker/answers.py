@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from crewlet.company import Company
 from crewlet.errors import CrewletError, StoreUnavailable
-from crewlet.features.domains.seats import is_agent_or_program
+from crewlet.features.domains.seats import is_agent, is_agent_or_program
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.redaction import redacted_for_storage
 from crewlet.sources import native
@@ -80,9 +80,14 @@ class ItemComments:
         self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
     ) -> bool:
         from crewlet.features.tracker import queries, questions
+        from crewlet.features.tracker.items import OPEN_STATES
 
         with _as_post_failure():
             shown = await self._service.read(questions.SHOW, queries.Show(key=key), surface="seat")
+        assignee = shown.value.assignee or handle
+        is_colleagues = assignee != handle and is_agent(self._company(), assignee)
+        if is_colleagues and shown.value.state in OPEN_STATES:
+            return False  # it would hold that agent's merge as news which no turn reads
         own = _written_in(turns, since, shown.value.comments)
         if any(one.split() == text.split() for one in own):
             return False
