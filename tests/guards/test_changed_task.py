@@ -21,8 +21,8 @@ def at(seconds):
     return BEGAN + timedelta(seconds=seconds)
 
 
-def asks(around, conversation="tracker:ENG-2", **fields):
-    source = Source(conversation=conversation, began=BEGAN)
+def asks(around, conversation="tracker:ENG-2", goal_read=None, **fields):
+    source = Source(conversation=conversation, began=BEGAN, goal_read=goal_read)
     row = Landing(repo="app", work=Work(seat="dev", branch="b"), source=source, **fields)
     return bool(why_changed(row, "ENG-2", around, COMPANY))
 
@@ -52,6 +52,11 @@ def added(text, by="ada", field="comment", second=1, **more):
 )
 def test_which_addition_to_a_goal_asks(around, expected):
     assert asks(around) == expected
+
+
+@pytest.mark.parametrize(("goal_read", "expected"), [(0, True), (1, False), (None, False)])
+def test_a_nodes_fast_clock_hides_no_addition(goal_read, expected):
+    assert asks(added("Make it required", second=-30), goal_read=goal_read) == expected
 
 
 def test_a_turn_in_a_chat_was_never_given_the_goal():

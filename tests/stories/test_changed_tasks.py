@@ -1,7 +1,10 @@
 """`auto` asks if the task may have changed without its agent."""
 
+from datetime import timedelta
+
 import pytest
 
+from crewlet.features.checks.turn import review
 from tests.checks.shop import call, work
 from tests.forge.team import working
 from tests.stories.test_pull_requests import forge  # noqa: F401 - a fixture
@@ -37,6 +40,15 @@ def test_a_correction_of_a_goal_keeps_its_running_part_for_a_yes(shop, change):
 
     shop.say(key, "yes")
     shop.reaches(key, "done")
+
+
+@pytest.mark.certifies(2283)
+def test_a_correction_asks_although_the_nodes_clock_is_ahead(shop, monkeypatch):
+    began = review.began
+    monkeypatch.setattr(review, "began", lambda log: began(log) + timedelta(minutes=1))
+    goal = shop.file("ada")
+    key = shop.file("dev", writes_on(shop, goal, comment=REQUIRED), *work(A), parent=goal)
+    assert f"its goal {goal}" in why_asked(shop, key)
 
 
 @pytest.mark.parametrize("change", [{"comment": "Thanks!"}, {"priority": "high"}])

@@ -36,10 +36,13 @@ async def changed_task(host: Host, row: Landing, read: Read) -> str:
 
 
 def why_changed(row: Landing, key: str, around: Surroundings, company: Company) -> str:
-    """A turn on the item is given its goal after it `began`. A turn in a chat is never given it."""
+    """A turn on the item is given its goal after it `began`. A turn in a chat is never given it.
+
+    That time is the node's, and an addition's is the broker's. So positions count too, if known."""
     given = row.source.began if row.source.conversation == f"{TRACKER}:{key}" else NEVER
+    read = row.source.goal_read
     for one in words_among(around.additions, company):
-        if one.act.at >= given:
+        if one.act.at >= given or (read is not None and one.act.position > read):
             what = f"{one.act.by} added to its goal {one.goal}"
             return f"{key} was under way when {what}, so a person decides."
     yes = row.yes or row.last_yes
