@@ -140,11 +140,9 @@ def _comment(comment: Payload) -> str:
     """Only a comment whose HTML adds nothing to its plain text can be a yes."""
     plain = _plain(comment, "comment")
     html = fields.text(comment, "comment_html")
-    shown = plane_html.text(html)
     if plain.strip() and _words(plane_html.text(html, mentions=False)) in ([], _words(plain)):
-        # The plain text has no mentions, and `@bob yes` is for Bob.
-        may_be_yes = _CONSENT.search(plain) and not _REFUSAL.search(plain)
-        return shown if may_be_yes and "@" in shown else plain
+        return plain
+    shown = plane_html.text(html)
     # Formatting must undo neither a no, nor a question that a later yes may answer.
     if _REFUSAL.search(plain) or _may_hide_question(plain, shown):
         return with_attached(plain, shown)

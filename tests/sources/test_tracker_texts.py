@@ -140,14 +140,7 @@ def test_html_with_too_many_tags_keeps_its_words():
 
 @pytest.mark.parametrize("html", ["<p>yes</p>", f"<p>{MENTION} <b>yes</b></p><p></p>"])
 def test_a_plain_yes_on_plane_counts(html):
-    assert read_comment(plane("comment", html), [UUID]).meaning == "yes"
-
-
-@pytest.mark.parametrize("html", ["{} yes", "yes {}", "{} approve", "{} LGTM, merge it"])
-@pytest.mark.certifies(2255)
-def test_a_yes_to_a_colleague_on_plane_is_words(html):
-    said = plane("comment", f"<p>{html.format(MENTION)}</p>")
-    assert read_comment(said, ["dev"]).meaning == "words"
+    assert read_comment(plane("comment", html)).meaning == "yes"
 
 
 PIECES = ["<p>", "<br>", " ", "Thanks", "yes", "approve", "ship", "merge", "it", "please", MENTION]

@@ -19,7 +19,7 @@ from crewlet.events import Event, decode, types
 from crewlet.events.bodies import NotificationSkipped
 from crewlet.events.ids import derived_id
 from crewlet.features.approvals import chat, grammar, wording
-from crewlet.features.approvals.names import own_names_in
+from crewlet.features.approvals.names import hides_other_mention, own_names_in
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.feature import Host
 from crewlet.inbound.acts import Act, act_of
@@ -166,6 +166,8 @@ class TakeVerdicts:
             return grammar.read_answer(act.said)
         names = own_names_in(event, act.said, self._company(), run.handle)
         read = grammar.read_comment(act.said, names, for_tool=run.request.tool != MERGE)
+        if read.meaning in ("yes", "go-ahead") and hides_other_mention(event, names):
+            return grammar.Answer("text", act.said)
         is_models = run.request.tool == MERGE and self._host.is_agent_or_program(run.handle)
         names_it = grammar.has_typed_id(act.said) if is_models else bool(read.run_id)
         is_bare = read.meaning == "yes" and not names_it

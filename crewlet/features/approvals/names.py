@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Set
+
 from msgspec.structs import astuple
 
 from crewlet.company import Company, Seat
@@ -37,6 +39,14 @@ def own_names_in(event: Event, said: str, company: Company, handle: str) -> set[
             return own_names(company, handle)
         mentioned -= {one.casefold() for one in others}
     return own_names(company, handle, *mentioned)
+
+
+def hides_other_mention(event: Event, names: Set[str]) -> bool:
+    """Whether the message mentions somebody outside `names`. Plane's plain text omits mentions."""
+    found = event.value("notification", Notification, None)
+    if found is None or found.source != "plane":
+        return False
+    return any(one.casefold() not in names for one in found.addressed)
 
 
 def _names_of(seat: Seat) -> set[str]:
