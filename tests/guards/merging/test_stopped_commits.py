@@ -3,11 +3,13 @@
 from msgspec.structs import replace
 
 from crewlet.features.checks.machine import inputs, pull_inputs, sentences
+from crewlet.features.checks.machine.hint import is_discussed
 from crewlet.features.checks.machine.pull import Pull, PullRequest, ReviewRequest
 from crewlet.features.checks.machine.reason import Facts, Offer, ruling
 from crewlet.features.checks.machine.row import Move
 from crewlet.features.checks.machine.rules import step
 from crewlet.features.checks.machine.snapshot import with_pull
+from crewlet.features.checks.machine.thread import Post, Thread, effects
 from crewlet.features.checks.machine.yes import Pass
 from crewlet.features.forge.status_text import of_open
 from tests.checks.exploration import ITEM, answered, work
@@ -65,6 +67,18 @@ def test_a_closing_is_a_stop_however_soon_it_comes():
     back = inputs.TakingBack(MOVE)
     expect(step(closed(step(SUBMITTED, back), 90), CLAIM), claim="", refused_at=at(87))
     expect(step(step(closed(SUBMITTED, 30), back), CLAIM), claim="")
+
+
+def test_a_go_ahead_from_before_a_closing_makes_auto_ask_even_before_it_is_taken():
+    found = PullRequest(number=2, head="a", base="main")
+    row = step(closed(SUBMITTED, 90.5), pull_inputs.Reopened(found))
+    for second, effect in [(86, "words"), (87, "yes")]:
+        post = Post(
+            by="ada", at=at(second), position=1, place=2, meaning="go-ahead", is_approver=True
+        )
+        judged = effects(row, Thread(posts=(post,), now=at(100), merge="auto"))
+        assert judged == [(post, effect)]
+        assert is_discussed(row, judged) == (effect == "words")
 
 
 def test_the_status_comment_names_a_review_only_if_one_helps():

@@ -140,7 +140,9 @@ def _effect(row: Landing, thread: Thread, earlier: Effects, post: Post) -> Comme
         is_harmless = not (post.position or post.meaning == "no" or may_be_for_agent)
         return "courtesy" if is_harmless and _was_always_quiet(earlier) else "words"
     if is_go_ahead:  # it is clear in any thread
-        return "yes" if was_shown(row, post.at) else "words"
+        # The row will refuse an outdated one. As a yes, it would hold nothing until then.
+        is_outdated = row.refused_at is not None and post.at < second_of(row.refused_at)
+        return "yes" if was_shown(row, post.at) and not is_outdated else "words"
     if not _is_quiet(row, thread, earlier, post.by):
         return "words"  # it may answer what was said last
     if may_be_for_agent and (post.says_more or not is_answer):  # it may accept the agent's offer
