@@ -11,8 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from actors.simulation.checkers import FAMILIES, Checker, Fail, Rules, all_checkers
-from tests.simulation import histories, test_checkers, test_liveness
+from actors.simulation.checkers import FAMILIES, Checker, Fail, Handoffs, Rules, all_checkers
+from tests.simulation import (
+    histories,
+    test_checkers,
+    test_handoffs,
+    test_liveness,
+    test_timed_tasks,
+)
 
 Site = tuple[str, int]
 """The file and line of a `fail` call."""
@@ -33,6 +39,12 @@ class Said:
         self.of: list[dict[str, set[Site]]] = []
 
     def checkers(self, rules: Rules, fail: Fail) -> Sequence[Checker]:
+        return all_checkers(rules, self._noting(fail))
+
+    def handoffs(self, rules: Rules, fail: Fail) -> Checker:
+        return Handoffs(rules, self._noting(fail))
+
+    def _noting(self, fail: Fail) -> Fail:
         mine: dict[str, set[Site]] = {}
         self.of.append(mine)
 
@@ -42,7 +54,7 @@ class Said:
             mine.setdefault(invariant, set()).add(site)
             fail(invariant, text)
 
-        return all_checkers(rules, heard)
+        return heard
 
     def alone(self) -> set[Site]:
         """The calls that were alone in reporting a promise for some history."""
@@ -59,6 +71,11 @@ def play_all() -> None:
     for name, test in vars(test_liveness).items():
         if name.startswith("test_"):
             test()
+    for name, test in (*vars(test_handoffs).items(), *vars(test_timed_tasks).items()):
+        marks = {mark.name: mark for mark in getattr(test, "pytestmark", ())}
+        if name.startswith("test_") and "slow" not in marks:
+            for case in marks["parametrize"].args[1] if "parametrize" in marks else [()]:
+                test(*case)
 
 
 def test_each_check_is_the_only_one_to_catch_some_history(
@@ -66,5 +83,6 @@ def test_each_check_is_the_only_one_to_catch_some_history(
 ):
     said = Said()
     monkeypatch.setattr(histories, "all_checkers", said.checkers)
+    monkeypatch.setattr(test_handoffs, "Handoffs", said.handoffs)
     play_all()
     assert set(written()) - said.alone() == set()

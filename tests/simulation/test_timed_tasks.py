@@ -34,6 +34,8 @@ def ended(t, key, kind="task_result"):
         ([*ran(11.0), ended(12.0, "turn 1"), ended(13.0, "turn 2", "task_status")], ["S30"]),
         ([ASKED, *ran(11.0), ended(12.0, "turn 1"), ended(13.0, "cancelled")], ["S30"]),
         ([ended(12.0, "cancelled")], ["S30"]),
+        ([ended(12.0, "turn 1")], ["S30"]),
+        ([*ran(11.0), ended(12.0, "turn 1", "task_status")], ["S30"]),
         ([ended(15.0, "expired")], ["S30"]),
         ([*ran(11.0), ended(16.0, "expired")], ["S30"]),
         ([ended(16.0, "expired")], []),
