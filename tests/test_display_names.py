@@ -24,7 +24,8 @@ from crewlet.web.live.seat_states import HELD, with_condition, with_state
 def test_every_outcome_and_hold_has_words():
     names = ("FINISHED", "STOPPED", "ABANDONED", "SUSPENDED", "UNAVAILABLE", "OVER_BUDGET")
     outcomes = {getattr(attempt, name) for name in (*names, "MISCONFIGURED")}
-    assert WORDS["outcome"].keys() == WORDS["did"].keys() == {*outcomes, "nak", "defer", "running"}
+    outcomes |= {"nak", "defer", "running", "interrupted"}
+    assert WORDS["outcome"].keys() == WORDS["did"].keys() == outcomes
     assert WORDS["cause"].keys() == HELD.keys() <= WORDS["state"].keys()
 
 

@@ -60,6 +60,7 @@ def test_a_question_is_shown_again_only_if_it_is_asked_again(monkeypatch, capsys
 @virtual
 async def test_a_task_waits_only_for_a_request_that_resumes_its_turn(monkeypatch, approval, waits):
     monkeypatch.setattr(awaited.InquiryStore, "of", AsyncMock(return_value=[]))
+    monkeypatch.setattr(awaited, "as_shown", lambda run, disabled: run)
     run = Mock(state=RunState.ASKING, handle="dev", request=approval, origin=Mock(triggers=["m1"]))
     host = Mock(runs=Mock(all=AsyncMock(return_value=[run])))
     rows = await awaited.awaited_requests(host, "dev", "", "m1")

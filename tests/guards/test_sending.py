@@ -109,9 +109,9 @@ def test_a_turn_without_an_answer_gives_an_empty_text():
 
 def test_a_call_that_cannot_succeed_is_not_sent(monkeypatch):
     monkeypatch.setattr(call, "MAX_TASK_BYTES", 100)
-    assert Task("dev", "x" * 34).checked() == Task("dev", "x" * 34)
+    assert Task("dev", "x" * 74).checked() == Task("dev", "x" * 74)
     with pytest.raises(NodeRefused, match="101 bytes"):
-        Task("dev", "x" * 35).checked()
+        Task("dev", "x" * 75).checked()
 
 
 def test_a_rate_limit_keeps_no_call_from_another_node_or_past_its_limit():

@@ -80,6 +80,7 @@ class Desk:
         partition = Partition("", messages, Fields(fence=FENCE))
         work = Fields(seat=ACME.seat("dev"), handler=self, messages=messages, partition=partition)
         work.has_model = False
+        work.cancel = None
         place = Fields(conversation_identity="chat:C1")
         turn = Fields(turn_id="t1", events=[Fields(sender=sender)], conversation=place)
         context = Fields(state=self.state, inquiries=None)

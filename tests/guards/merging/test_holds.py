@@ -101,7 +101,10 @@ def test_the_reads_before_a_merge_are_never_stale():
         spy = AsyncMock(wraps=logs.read)
         spied = SimpleNamespace(read=spy, domains=logs.domains)
         host = SimpleNamespace(
-            state_logs=spied, company=board.host.company, is_agent_or_program=lambda handle: True
+            state_logs=spied,
+            store=board.host.store,
+            company=board.host.company,
+            is_agent_or_program=lambda handle: True,
         )
         holds = Holds(host, "dev", exact=True)
         for read in (holds.lost, holds.finished_goals, holds.doubt, holds.on_items):
