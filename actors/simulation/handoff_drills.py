@@ -190,7 +190,9 @@ class HandoffDrills:
     async def _move_back(self, seats: Sequence[str], host: Host) -> None:
         """Nothing is left over that keeps the node from having these seats again."""
         await self._balanced()
-        for seat in seats:
+        # A seat that is there already is not moved, so the rebalancer may still take it away.
+        present = self.fleet.seats_of(host)
+        for seat in (one for one in seats if one not in present):
             self._note("move", seat=seat, node=host.name)
             self._move_to(seat, host)
         await asyncio.sleep(PROMPT_S)
