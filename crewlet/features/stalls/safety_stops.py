@@ -9,6 +9,7 @@ from crewlet.features.tracker.progress import CHASE_MARK
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.turns.ending import Ending
+from crewlet.wording import argument
 
 
 async def ask_on_item(host: Host, ending: Ending) -> bool:
@@ -25,9 +26,10 @@ async def ask_on_item(host: Host, ending: Ending) -> bool:
     person = next(iter(host.approvers_to_ask(handle)), None)
     if person is None or await items.own(item.id) is None:
         return False
+    conversation = f"{TRACKER}:{item.id}"
     text = (
         f"The provider has stopped the model of {handle} as unsafe:\n\n> {stop.words}\n\n"
-        f"`crewlet seat log {handle} {TRACKER}:{item.id}` shows what it did. "
+        f"`crewlet seat log {handle} {argument(conversation)}` shows what it did. "
         "Your comment starts a fresh session."
     )
     await items.ask(item.id, person, text, derived_op_id(stop.at, item.id, handle, step="stop"))
