@@ -42,7 +42,7 @@ def own_names_in(event: Event, said: str, company: Company, handle: str) -> set[
 
 
 def hides_other_mention(event: Event, names: Set[str]) -> bool:
-    """Whether the message mentions somebody outside `names`. Plane's plain text omits mentions."""
+    """Whether the message mentions a person outside `names`. Plane's plain text omits mentions."""
     found = event.value("notification", Notification, None)
     if found is None or found.source != "plane":
         return False
