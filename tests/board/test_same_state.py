@@ -79,18 +79,14 @@ def test_the_answer_after_a_colleagues_comment_is_posted_if_it_finishes_the_item
 
 
 @slow
-@pytest.mark.parametrize("is_named", [False, True])
-def test_a_question_to_a_person_and_its_answer_wake_the_filer_only_if_it_is_named(is_named) -> None:
+def test_the_filer_of_an_item_hears_a_question_to_a_person_and_its_answer() -> None:
     def silent(team, request):
         return Step("reply", {"text": ""}) if request.seat == "dev" else "Noted."
 
     async def test(team) -> None:
-        followers = ("lead",) if is_named else ()
-        await team.new(by=LEAD, assignee="dev", followers=followers)
+        await team.new(by=LEAD, assignee="dev")
         await team.comment("Which licence?", by=seat("dev"), ask="ada")
         await team.comment("MIT", by=ADA, answers=1)
-        assert len(team.asked("lead")) == 2 * is_named
-        await team.comment("Mind the tax.", by=ADA)
-        assert len(team.asked("lead")) == 2 * is_named + 1
+        assert len(team.asked("lead")) == 2
 
     in_team(test, silent)

@@ -98,26 +98,12 @@ class _Record:
         return replace(change, text=f"{question}`crewlet answer {argument(key)} TEXT`")
 
     def _planners(self, change: Change) -> set[str]:
-        """Return the models that follow a part only because they filed it or have its parent.
-
-        Of another item, the filer hears each step but a question to a person and its answer."""
-        planners = {self.item.opened_by}
-        if self.item.parent:
-            planners.add(by_id(self.tables, self.item.parent).assignee)
-        elif not self._is_for_or_from_a_person():
+        """Return the models that follow a part only because they filed it or have its parent."""
+        if not self.item.parent:
             return set()
+        planners = {self.item.opened_by, by_id(self.tables, self.item.parent).assignee}
         workers = {change.metadata["assignee"], *self.fields.get("assignee", ())}
         return set(filter(self._is_model, planners - workers - self._named_followers()))
-
-    def _is_for_or_from_a_person(self) -> bool:
-        """Whether the record is only a question to a person, or the answer to one."""
-        if self.fields.keys() - {"followers"} != {"comment"}:
-            return False
-        asked = self.tables.all(
-            "SELECT ask FROM comment WHERE item = ?1 AND ask != '' AND ?2 IN (number, answered_in)",
-            (self.item.id, int(self.fields["comment"][1])),
-        )
-        return bool(asked) and all(is_person(self.company, handle) for (handle,) in asked)
 
     def _named_followers(self) -> set[str]:
         """A close names the parent's assignee by itself, so it does not count."""
