@@ -182,7 +182,6 @@ FORMS = {
 @pytest.mark.parametrize("form", FORMS)
 @pytest.mark.certifies(2162)
 def test_each_form_of_function_runs_once_for_each_turn(form):
-    """A function that needs the node's loop shows that in its first call, which may run twice."""
     seen = []
 
     async def main():
@@ -190,7 +189,34 @@ def test_each_form_of_function_runs_once_for_each_turn(form):
         return [await function.call(event(id), 60, pytest.fail) for id in "ABC"]
 
     assert asyncio.run(main()) == [None] * 3
-    assert seen == [*"ABC"] or (form == "executor" and sorted(seen) == [*"AABC"])
+    assert seen == [*"ABC"]
+
+
+@pytest.mark.real
+@pytest.mark.quick
+def test_the_first_error_of_an_executor_is_the_failure():
+    function = ReflectFunction(lambda _: asyncio.get_event_loop().run_in_executor(None, int, "x"))
+    assert isinstance(asyncio.run(function.call(event("A"), 60, pytest.fail)), ValueError)
+
+
+@pytest.mark.real
+@pytest.mark.quick
+def test_a_function_may_make_a_task_on_a_stored_loop_in_debug_mode():
+    seen, made = [], []
+
+    async def main():
+        loop = asyncio.get_running_loop()
+
+        def tasked(event):
+            made.append(note(seen, event))
+            return loop.create_task(made[-1])
+
+        function = ReflectFunction(tasked)
+        return [await function.call(event(id), 60, pytest.fail) for id in "AB"]
+
+    assert asyncio.run(main(), debug=True) == [None] * 2
+    made[0].close()  # the loop refused it from the thread
+    assert seen == [*"AB"]
 
 
 @pytest.mark.real

@@ -13,8 +13,11 @@ from crewlet.events import Event
 from crewlet.user_code import is_async, run_in_thread
 from crewlet.user_code.loops import LoopBorrower
 
-_NO_LOOP: Final = ("no running event loop",)
-"""The arguments of asyncio's RuntimeError for a call that needs the loop's thread."""
+_NO_LOOP: Final = (
+    "no running event loop",
+    "Non-thread-safe operation invoked on an event loop other than the current one",
+)
+"""asyncio's RuntimeErrors for a call that needs the loop's thread. Only debug mode has the last."""
 
 
 class ReflectFunction:
@@ -63,9 +66,10 @@ class ReflectFunction:
         self, event: Event, threads: list[asyncio.Future[Any]]
     ) -> BaseException | None:
         try:
-            result = None if self._needs_loop else await self._in_thread(event, threads)
             if self._needs_loop:
                 result = self._function(event)
+            else:
+                result = await self._in_thread(event, threads)
             if inspect.isawaitable(result):
                 await result
         except (Exception, SystemExit) as error:  # asyncio would stop the node for a SystemExit
@@ -75,15 +79,29 @@ class ReflectFunction:
     async def _in_thread(self, event: Event, threads: list[asyncio.Future[Any]]) -> object:
         """A plain function that makes a task, like `lambda event: asyncio.gather(...)`, works only
         on the node's loop. Its first call shows that."""
-        function = self._borrower.with_loop(self._function)
+        function = self._borrower.with_loop(self._on_lent_loop)
         threads.append(thread := run_in_thread(function, event, f"reflect {event.id}"))
         try:
             result = await asyncio.shield(thread)  # only this future shows when the thread ends
         except RuntimeError as error:
-            if error.args != _NO_LOOP:
+            if str(error) not in _NO_LOOP:
                 raise
         else:
             if not asyncio.isfuture(result) or result.get_loop() is asyncio.get_running_loop():
                 return result
         self._needs_loop = True
-        return None
+        return self._function(event)
+
+    def _on_lent_loop(self, event: Event) -> object:
+        """In the thread. The work of a future without a task, as from `run_in_executor`, has begun,
+        so this call is finished here and not repeated."""
+        result = self._function(event)
+        if not asyncio.isfuture(result):
+            return result
+        loop = result.get_loop()
+        if loop.is_running() or asyncio.all_tasks(loop):
+            return result
+        self._needs_loop = True
+        while not result.done():  # another thread may set it without waking this loop
+            loop.run_until_complete(asyncio.wait([result], timeout=0.1))
+        return result.result()
