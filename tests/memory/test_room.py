@@ -37,6 +37,8 @@ def file_with(limit, price=PRICE):
         ({}, PRICE, 64_000),
         ({"max_tokens": 80_000}, PRICE, 8000),
         ({"max_tokens": 640_000}, PRICE, 64_000),
+        ({"max_tokens": 80_000, "rounds": 2}, PRICE, 40_000),
+        ({"max_tokens": 80_000, "rounds": 50}, PRICE, 8000),
         ({"max_cost_usd": 0.24}, PRICE, 8000),
         ({"max_cost_usd": 0.24, "max_tokens": 40_000}, PRICE, 4000),
         ({"max_cost_usd": 0.4}, PRICE | {"cached": 0.3}, 64_000),
@@ -46,6 +48,15 @@ def file_with(limit, price=PRICE):
 def test_ten_rounds_spend_a_quarter_of_a_limit_on_the_history(limit, price, size):
     found = parse_company(file_with(limit, price), env={})
     assert run_virtual(lambda: affordable_bytes(found, "dev")) == pytest.approx(size, abs=1)
+
+
+@pytest.mark.parametrize("limit", [{"max_tokens": 80_000}, {"max_cost_usd": 0.24}])
+def test_a_model_without_tools_pays_for_one_round(limit):
+    """It has no `read_more`, so what is cut is lost to it."""
+    file = json.loads(file_with(limit))
+    file["models"]["m"]["tools"] = False
+    found = parse_company(json.dumps(file), env={})
+    assert run_virtual(lambda: affordable_bytes(found, "dev")) == 64_000
 
 
 def test_the_smallest_limit_keeps_about_twenty_turns_and_names_the_gap():

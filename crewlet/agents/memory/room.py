@@ -19,7 +19,7 @@ from crewlet.events.phases import Round
 
 ROUNDS: Final = 10
 SHARE: Final = 0.25
-"""In a turn of ROUNDS rounds, the history may use this share of a limit."""
+"""In ROUNDS rounds, or fewer if a turn cannot have that many, the history may use this share."""
 
 
 async def affordable_bytes(company: Company, handle: str) -> int:
@@ -29,15 +29,18 @@ async def affordable_bytes(company: Company, handle: str) -> int:
     if handler is None or (agent := handler.agent) is None:
         return MAX_BYTES
     tokens = MAX_BYTES // BYTES_PER_TOKEN
+    model = company.models.get(agent.models[0])
+    has_tools = model is None or model.endpoint.tools
+    rounds = min(agent.rounds or ROUNDS, ROUNDS) if has_tools else 1
     parts = [1.0]
     if agent.max_tokens:
-        parts.append(SHARE * agent.max_tokens / (ROUNDS * tokens))
-    if agent.max_cost_usd and (model := company.models.get(agent.models[0])):
+        parts.append(SHARE * agent.max_tokens / (rounds * tokens))
+    if agent.max_cost_usd and model:
         # Priced for a request of a thousand tokens: a very long one may have a higher rate.
         prices = await price_list(model)
         first = prices.cost_usd(Round(input_tokens=1000)) or 0.0
         later = prices.cost_usd(Round(input_tokens=1000, cached_tokens=1000)) or 0.0
-        if usd := (first + (ROUNDS - 1) * later) * tokens / 1000:
+        if usd := (first + (rounds - 1) * later) * tokens / 1000:
             parts.append(SHARE * agent.max_cost_usd / usd)
     return int(min(parts) * MAX_BYTES)
 
