@@ -13,7 +13,7 @@ from crewlet.turns.contract.tool import ToolResult
 
 _REASONS: Final = {
     ALREADY_WROTE: "the turn has written the same there",
-    LEFT_OUT: "no seat has asked for it, and the item has it already or is another agent's",
+    LEFT_OUT: "no seat has asked for it, and the item has it already or has another seat's work",
     SHORTENED: "it needs too many posts, so a part before its end is left out",
 }
 

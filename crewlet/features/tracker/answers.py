@@ -35,6 +35,8 @@ class ItemComments:
         self._company = company
         self.ending: Callable[[str, Detail], Awaitable[str]] | None = None
         """Returns the node's sentence below a seat's answer on an item, or ''."""
+        self.has_other_claim: Callable[[str, Detail], Awaitable[bool]] | None = None
+        """Whether another seat's work waits on the item, as it does after a hand-over."""
 
     async def answer(
         self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
@@ -84,9 +86,10 @@ class ItemComments:
 
         with _as_post_failure():
             shown = await self._service.read(questions.SHOW, queries.Show(key=key), surface="seat")
+            is_claimed = self.has_other_claim and await self.has_other_claim(handle, shown.value)
         assignee = shown.value.assignee or handle
         is_colleagues = assignee != handle and is_agent(self._company(), assignee)
-        if is_colleagues and shown.value.state in OPEN_STATES:
+        if (is_colleagues or is_claimed) and shown.value.state in OPEN_STATES:
             return False  # it would hold that agent's merge as news which no turn reads
         own = _written_in(turns, since, shown.value.comments)
         if any(one.split() == text.split() for one in own):
