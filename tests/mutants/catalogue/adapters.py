@@ -22,4 +22,4 @@ def a_guardrail_is_asked_again(patch: Patches) -> None:
     async def retry(run: Any, ending: Any) -> Nak:
         return Nak(ending.reason)
 
-    patch.set(adapter, "_give_up", retry)
+    patch.set(adapter, "_without_answer", retry)

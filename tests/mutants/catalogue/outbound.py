@@ -88,7 +88,7 @@ def a_thread_without_an_answer_is_not_told(patch: Patches) -> None:
 @TIER.fault(f"{ENDINGS}[repeated_error-schedule-R]", lines=(1960,))
 def an_abandoned_task_has_no_row(patch: Patches) -> None:
     """A schedule's turn that is given up reaches no person."""
-    patch.set(endings, "how_badly", lambda ending, *, at_limit, is_told: None)
+    patch.set(endings, "how_badly", lambda ending, *, at_limit, is_told, may_push=True: None)
 
 
 @TIER.fault(f"{UNANSWERED}[command-first]", lines=(1962,))
