@@ -13,6 +13,7 @@ from crewlet.company import parse_company
 from crewlet.events import decode, ids
 from crewlet.node.answers import Answers
 from crewlet.node.send import store_task
+from crewlet.node.timer_rows import TimerRows
 from crewlet.testing import simulation
 from crewlet.testing.simulated.company import CompanySite
 from crewlet.turns.ledger import Ledger
@@ -41,6 +42,7 @@ class RepeatingSite(CompanySite):
             node_id="host",
             trouble=lambda: None,
             sending=nullcontext(),
+            timers=TimerRows(self._outside.store),
         )
         self.answers = Answers(self.core, Ledger(self._outside.store))
         self.callers = []
