@@ -68,12 +68,12 @@ def test_missing_rare_events_are_reported_for_a_single_seed(capsys: pytest.Captu
     assert " of 35 rare events were met; for the others this run shows nothing\n" in output
 
 
-def test_without_options_it_plays_ten_seeds(monkeypatch: pytest.MonkeyPatch):
+def test_by_default_each_seed_has_five_minutes_of_all_faults(monkeypatch: pytest.MonkeyPatch):
     from crewlet.testing.simulated import campaign
 
     outcome, asked = campaign.play(campaign.Task(1, "swarm", 6.0)), []
     monkeypatch.setattr(campaign, "play", lambda task: asked.append(task) or outcome)
-    assert run(["simulate"]) == 0
+    assert run(["simulate", "--seeds", "1..10"]) == 0
     assert asked == [campaign.Task(seed, "swarm", 300.0) for seed in range(1, 11)]
 
 

@@ -82,7 +82,7 @@ def seeds(invariant: str, plan: str, last: int, *, first: int = 1, minutes: int 
 
 
 def default(invariant: str, seed: int = 1) -> str:
-    """Return the test id for one of the seeds that `crewlet simulate` plays without options."""
+    """Return the test id for a seed as `crewlet simulate` plays it without other options."""
     return seeds(invariant, "default", seed, first=seed, minutes=5)
 
 

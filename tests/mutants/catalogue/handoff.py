@@ -1,4 +1,4 @@
-"""Faults of hand-offs and sessions. `crewlet simulate` without options finds the last ten."""
+"""Faults of hand-offs and sessions. `crewlet simulate --seeds 1..10` finds the last ten."""
 
 from __future__ import annotations
 
