@@ -89,21 +89,25 @@ def recap(rules: Rules, item: Detail, shown: str) -> str:
 def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
     """What the assignee wrote in its last turn, and the comments since, such as the node's.
 
-    If that turn's answer was not posted, only its landing has the answer and the verdict."""
-    turns = [one.turn for one in part.comments if one.by == part.assignee and one.turn]
+    If that turn's answer was not posted, only its landing has the answer and the verdict. One that
+    was posted unasked may be only "Done", so it does not displace the turn before it."""
+    own = next((row for row in landings if row.seat == part.assignee), None)
+    unasked = own if own is not None and not own.source.posts else None
+    written = (one for one in part.comments if not (unasked and _has_answer(one, unasked)))
+    turns = [one.turn for one in written if one.by == part.assignee and one.turn]
     first = next((one.number for one in part.comments if one.turn in turns[-1:]), 0)
     last = [one for one in part.comments if one.number >= first]
     # The node posts an agent's notices under its name, without a turn.
     said = [one for one in last if one.turn or one.by != part.assignee or not turns]
     # What would have merged the part is out of date, now that it is closed.
     said = [replace(one, text=without_hint(one.text)) for one in said if not _is_hint(one)]
-    own = next((row for row in landings if row.seat == part.assignee), None)
     unposted = []
-    if own is not None and not own.source.posts and own.check is not None:
-        said = [one for one in said if not _is_about_older_commit(one, own)]
-        answer = _quoted(with_work(own.answer, own.check.text))
-        if not any(_has_answer(one, own) for one in said):
-            unposted = [f"The last answer of {own.seat} on {part.key} was not posted:\n{answer}"]
+    if unasked is not None and unasked.check is not None:
+        said = [one for one in said if not _is_about_older_commit(one, unasked)]
+        answer = _quoted(with_work(unasked.answer, unasked.check.text))
+        if not any(_has_answer(one, unasked) for one in said):
+            seat = unasked.seat
+            unposted = [f"The last answer of {seat} on {part.key} was not posted:\n{answer}"]
     texts = [f"On {part.key}, {one.by} wrote:\n{_quotation(one)}" for one in said[-MAX_RESULT:]]
     return "\n\n".join(texts + unposted) or f"{part.key} has no comment with a result."
 
