@@ -19,7 +19,7 @@ def test_a_closed_goal_in_the_inbox_and_on_its_page(open_tab, axe):
         shop.file("dev", *work("touch a"), parent=goal, title="Accept a prefix " * 12)
         shop.after(goal, turns=2)
         tab = open_tab(shop)
-        shows(tab.go("/"), f"lead says: {WARNING}")
+        shows(tab.go("/"), f"lead says: `no change` {WARNING}")
         tab.shot("answers")
         assert tab.violations(axe) == []
         verdict = tab.go(f"/work/{goal}").locator(".linked .status", has_text="merged")
