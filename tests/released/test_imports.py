@@ -332,7 +332,7 @@ def test_the_project_uses_only_current_names():
         for folder in folders
         for path in (ROOT / folder).rglob("*.py")
         if Path(__file__).parent not in path.parents
-        and path != ROOT / "tests/upgrade/broker_program.py"  # it runs on the released code too
+        and not path.match("tests/upgrade/*_program.py")  # these run on the released code too
         for line, name in old_names_in(path.read_text(encoding="utf-8"))
     ]
     assert not found, "compat.py has the current name of:\n" + "\n".join(found)
