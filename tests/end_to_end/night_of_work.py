@@ -64,7 +64,7 @@ def running(folder):
 def work_a_night(shop):
     """ENG-1 is merged, ENG-2 waits for a yes, a task has failed, and one waits for a paused seat.
 
-    Return the arguments of the reads that need some."""
+    Another is due in a day. Return the arguments of the reads that need some."""
     began = datetime.now(UTC) - timedelta(hours=1)
     shop.say(shop.file("dev", *work("echo one > one.txt")), "yes")
     shop.reaches("ENG-1", "done")
@@ -97,6 +97,7 @@ def work_a_night(shop):
     shop.wait(lambda: not any(one.get("in_flight") for one in shop.call("seats")))
     shop.call("seat.pause", handle="qa")
     shop.call("send", handle="qa", text=shop.task("Late."))
+    shop.call("send", handle="dev", text=shop.task("Reminded."), id="tomorrow", delay_s=86_400)
     return _arguments_of_reads(shop, began, sent, dead)
 
 
@@ -133,6 +134,7 @@ def _arguments_of_reads(shop, began, sent, dead):
         "seat.episodes seat.log seat.memory seat.prompt seat.show tools.ls": dev,
         "skill.show": {"name": "review"},
         "stalls.seats": {"handles": list(SEATS)},
+        "task.show": dev | {"id": "tomorrow"},
         "tools.show": dev | {"tool": "billing__get_customer"},
         "turn.position": dev | {"turn_id": turn["turn_id"]},
         "work.history work.show workspace.branches": {"key": "ENG-2"},

@@ -27,6 +27,7 @@ NOT_ASKED = {
     "retention.backed-up": "it notes a backup",
     "retention.plan": "it is refused unless a log is damaged",
     "state.read": "it carries the reads of the state logs, which are all asked",
+    "task.progress": "a running turn reports with it",
     "tools.authorize": "it begins a login",
     "trace.on": "it shows only what happens from now on",
 }
