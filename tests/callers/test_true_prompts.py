@@ -111,6 +111,25 @@ def test_a_goal_reads_the_words_about_the_merged_commit(is_changed):
         assert ("Commas." in told) is not is_changed
 
 
+@pytest.mark.real
+@pytest.mark.parametrize("dev", [{"check": "sh check.sh"}, {"repo": "none"}])
+def test_a_goal_keeps_the_answer_of_a_part_beside_later_unasked_ones(dev):
+    with embedded({"lead": {"repo": "none"}, "dev": dev}, answers=None) as shop:
+        goal = shop.file("lead", "Planned.")
+        shop.after(goal)
+        work = [run("echo , > a"), PUSH, "Commas."] * ("check" in dev)
+        part = shop.file("dev", *work, "Commas.", parent=goal)
+        shop.after(part)
+        for turn, (state, words) in enumerate([("review", "Soon."), ("done", "Last words.")], 2):
+            shop.plans[part] = [call("work_update", key=part, state=state), words]
+            comment = call("work_comment", key=part, text=f"Finish it, {turn}")
+            shop.call("send", handle="lead", text=shop.task(comment, "Said."))
+            shop.after(part, turn)
+        shop.after(goal, 2)
+        told = shop.requests[goal][-1]
+        assert told.index("Commas.") < told.index("Last words.")
+
+
 @pytest.mark.certifies(1987)
 def test_closed_items_are_listed_latest_first():
     def page(asked):

@@ -16,12 +16,14 @@ from crewlet.features.tracker.results import CommentView, Detail
 from crewlet.features.tracker.schema import time_text
 from crewlet.features.tracker.standing import Act
 from crewlet.inbound.quotes import own_words
+from crewlet.sources.mentions import mentions
+from crewlet.sources.native import NODE
 from crewlet.wording import with_work
 
 MAX_CHARS: Final = 8000
 MAX_COMMENTS: Final = 10
 MAX_RESULT: Final = 4
-"""Comments of a closed part that its parent reads."""
+"""Comments of a closed part that its parent reads: so many of the assignee, and of all others."""
 
 
 def note_about(acts: Sequence[Act], item: Detail, seat: str, *, by_person: bool = True) -> str:
@@ -89,16 +91,13 @@ def recap(rules: Rules, item: Detail, shown: str) -> str:
 def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
     """What the assignee wrote in its last turn, and the comments since, such as the node's.
 
-    If that turn's answer was not posted, only its landing has the answer and the verdict. One that
-    was posted unasked may be only "Done", so it does not displace the turn before it."""
+    If that turn's answer was not posted, only its landing has the answer and the verdict."""
     own = next((row for row in landings if row.seat == part.assignee), None)
     unasked = own if own is not None and not own.source.posts else None
-    written = (one for one in part.comments if not (unasked and _has_answer(one, unasked)))
-    turns = [one.turn for one in written if one.by == part.assignee and one.turn]
-    first = next((one.number for one in part.comments if one.turn in turns[-1:]), 0)
+    first = _start_of_result(part, unasked.source.origin.turn_id if unasked else "")
     last = [one for one in part.comments if one.number >= first]
     # The node posts an agent's notices under its name, without a turn.
-    said = [one for one in last if one.turn or one.by != part.assignee or not turns]
+    said = [one for one in last if one.turn or one.by != part.assignee or not first]
     # What would have merged the part is out of date, now that it is closed.
     said = [replace(one, text=without_hint(one.text)) for one in said if not _is_hint(one)]
     unposted = []
@@ -108,8 +107,33 @@ def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
         if not any(_has_answer(one, unasked) for one in said):
             seat = unasked.seat
             unposted = [f"The last answer of {seat} on {part.key} was not posted:\n{answer}"]
-    texts = [f"On {part.key}, {one.by} wrote:\n{_quotation(one)}" for one in said[-MAX_RESULT:]]
+    its_own = [one for one in said if one.by == part.assignee]
+    others = [one for one in said if one.by != part.assignee]
+    kept = sorted(its_own[-MAX_RESULT:] + others[-MAX_RESULT:], key=lambda one: one.number)
+    texts = [f"On {part.key}, {one.by} wrote:\n{_quotation(one)}" for one in kept]
     return "\n\n".join(texts + unposted) or f"{part.key} has no comment with a result."
+
+
+def _start_of_result(part: Detail, unasked_turn: str) -> int:
+    """The number of the first comment of the assignee's last turn, or 0.
+
+    A turn that nobody asked may say only "Done", so the turn before it counts too."""
+    first, turn, follows_remark = 0, "", False
+    for comment in part.comments:
+        if comment.by == part.assignee and comment.turn:
+            is_unasked = follows_remark or comment.turn == unasked_turn
+            if not first or (comment.turn != turn and not is_unasked):
+                first = comment.number
+            turn = comment.turn
+        elif comment.by not in (part.assignee, NODE):
+            follows_remark = _is_remark(comment, part.assignee or "")
+    return first
+
+
+def _is_remark(comment: CommentView, seat: str) -> bool:
+    """Whether it is an agent's comment that does not address the seat."""
+    is_named = seat == comment.ask or seat in map(str.lower, mentions(comment.text))
+    return bool(comment.turn) and not comment.choice and not is_named
 
 
 def _has_answer(comment: CommentView, row: Landing) -> bool:
