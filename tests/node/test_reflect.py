@@ -3,7 +3,9 @@
 import asyncio
 import functools
 import json
+import sqlite3
 import threading
+from contextlib import closing
 
 import pytest
 from structlog.testing import capture_logs
@@ -217,6 +219,25 @@ def test_a_function_may_make_a_task_on_a_stored_loop_in_debug_mode():
     assert asyncio.run(main(), debug=True) == [None] * 2
     made[0].close()  # the loop refused it from the thread
     assert seen == [*"AB"]
+
+
+@pytest.mark.real
+@pytest.mark.quick
+@pytest.mark.parametrize("is_awaitable", [True, False])
+def test_a_plain_function_may_use_a_database_that_the_loops_thread_has_opened(is_awaitable):
+    with closing(sqlite3.connect(":memory:")) as db:
+        db.execute("CREATE TABLE turns (id)")
+
+        def audit(event):
+            db.execute("INSERT INTO turns VALUES (?)", (event.id,))
+            return asyncio.sleep(0) if is_awaitable else None
+
+        async def main():
+            function = ReflectFunction(audit)
+            return [await function.call(event(id), 60, pytest.fail) for id in "AB"]
+
+        assert asyncio.run(main()) == [None] * 2
+        assert db.execute("SELECT id FROM turns").fetchall() == [("A",), ("B",)]
 
 
 @pytest.mark.real

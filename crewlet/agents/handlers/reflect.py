@@ -19,6 +19,9 @@ _NO_LOOP: Final = (
 )
 """asyncio's RuntimeErrors for a call that needs the loop's thread. Only debug mode has the last."""
 
+_OTHER_THREAD: Final = "SQLite objects created in a thread can only be used in that same thread"
+"""Part of sqlite3's error, which libraries such as SQLAlchemy wrap in their own."""
+
 
 class ReflectFunction:
     """The result of a call is ignored, but awaited if it is awaitable."""
@@ -65,15 +68,21 @@ class ReflectFunction:
     async def _error_of(
         self, event: Event, threads: list[asyncio.Future[Any]]
     ) -> BaseException | None:
+        is_on_loop = self._needs_loop
         try:
-            if self._needs_loop:
+            if is_on_loop:
                 result = self._function(event)
             else:
                 result = await self._in_thread(event, threads)
             if inspect.isawaitable(result):
                 await result
         except (Exception, SystemExit) as error:  # asyncio would stop the node for a SystemExit
-            return error
+            if is_on_loop or _OTHER_THREAD not in str(error):
+                return error
+            self._needs_loop = True
+            again = await self._error_of(event, threads)
+            self._needs_loop = _OTHER_THREAD not in str(again)  # else a third thread has opened it
+            return again
         return None
 
     async def _in_thread(self, event: Event, threads: list[asyncio.Future[Any]]) -> object:
