@@ -130,6 +130,27 @@ def test_a_goal_keeps_the_answer_of_a_part_beside_later_unasked_ones(dev):
         assert told.index("Commas.") < told.index("Last words.")
 
 
+@pytest.mark.real
+@pytest.mark.parametrize("cause", ["change", "comment for another", "new task"])
+def test_a_goal_keeps_the_answer_of_a_part_unless_that_was_asked_for_another(cause):
+    with embedded({"lead": {"repo": "none"}, "dev": {"repo": "none"}}, answers=None) as shop:
+        goal = shop.file("lead", "Planned.")
+        shop.after(goal)
+        part = shop.file("dev", "Commas.", parent=goal)
+        shop.after(part)
+        shop.plans[part] = [call("work_update", key=part, state="done"), "Last words."]
+        if cause == "change":
+            shop.write("work.set", key=part, state="review")
+        elif cause == "new task":
+            shop.write("work.set", key=part, body="Use semicolons.")
+        else:
+            shop.write("work.comment", key=part, text="@ada this looks right to me")
+        shop.after(goal, 2)
+        told = shop.requests[goal][-1]
+        assert "Last words." in told
+        assert ("Commas." in told) is (cause != "new task")
+
+
 @pytest.mark.certifies(1987)
 def test_closed_items_are_listed_latest_first():
     def page(asked):
@@ -164,5 +185,5 @@ def test_a_merged_part_is_not_called_unmerged():
         CommentView(number=2, by="crewlet", at="", text=hint),
         CommentView(number=3, by="crewlet", at="", text="Merged."),
     ]
-    told = result_of(SimpleNamespace(key="ENG-2", assignee="dev", comments=comments))
+    told = result_of(SimpleNamespace(key="ENG-2", assignee="dev", comments=comments, history=[]))
     assert told == "On ENG-2, dev wrote:\n> Fixed.\n\nOn ENG-2, crewlet wrote:\n> Merged."

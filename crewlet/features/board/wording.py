@@ -118,22 +118,35 @@ def _start_of_result(part: Detail, unasked_turn: str) -> int:
     """The number of the first comment of the assignee's last turn, or 0.
 
     A turn that nobody asked may say only "Done", so the turn before it counts too."""
-    first, turn, follows_remark = 0, "", False
+    first, turn, follows_remark, quiet_since = 0, "", False, ""
+    changes = list(_changes_that_ask_nothing(part))
     for comment in part.comments:
         if comment.by == part.assignee and comment.turn:
-            is_unasked = follows_remark or comment.turn == unasked_turn
+            follows_change = quiet_since and any(quiet_since <= at <= comment.at for at in changes)
+            is_unasked = follows_remark or follows_change or comment.turn == unasked_turn
             if not first or (comment.turn != turn and not is_unasked):
                 first = comment.number
-            turn = comment.turn
+            turn, quiet_since = comment.turn, comment.at
         elif comment.by not in (part.assignee, NODE):
-            follows_remark = _is_remark(comment, part.assignee or "")
+            follows_remark, quiet_since = _is_remark(comment, part.assignee or ""), ""
     return first
 
 
+def _changes_that_ask_nothing(part: Detail) -> Iterator[str]:
+    """Their times. A person's new description or state addresses the assignee, unless in review."""
+    filed = {one.position for one in part.history if one.field == "created"}
+    state = None
+    for one in part.history:
+        state = one.new if one.field == "state" else state
+        is_new_task = not one.turn and one.field in ("body", "state") and state != "review"
+        if one.by not in (part.assignee, NODE) and one.position not in filed and not is_new_task:
+            yield one.at
+
+
 def _is_remark(comment: CommentView, seat: str) -> bool:
-    """Whether it is an agent's comment that does not address the seat."""
-    is_named = seat == comment.ask or seat in map(str.lower, mentions(comment.text))
-    return bool(comment.turn) and not comment.choice and not is_named
+    """Whether it does not address the seat. A person's does, unless it names only others."""
+    named = {comment.ask, *map(str.lower, mentions(comment.text))} - {""}
+    return bool(comment.turn or named) and not comment.choice and seat not in named
 
 
 def _has_answer(comment: CommentView, row: Landing) -> bool:
