@@ -16,6 +16,7 @@ from crewlet.node.verbs.operator_tools import assistant_tools
 from tests.board import team as teams
 from tests.board.team import in_team, writes
 from tests.learning.school import REFLECTING, School, attend, remember, text_of
+from tests.node.operated import COMPANY, on_nodes
 from tests.node.revised import FLEET
 from tests.wakes.scene import ADA, in_scene
 
@@ -103,6 +104,26 @@ def test_a_python_handler_gets_an_assistants_note_unchanged() -> None:
 
     notes = []
     in_scene(test, handler)
+
+
+@pytest.mark.certifies(2147)
+def test_a_hosts_function_in_an_agents_place_gets_an_assistants_note_unchanged() -> None:
+    async def test(one) -> None:
+        await one.node.send("dev", "Work")
+        await asyncio.sleep(2)
+        await tell(one.node, "stop")
+        await asyncio.sleep(10)
+        assert notes == ["stop"]
+
+    async def handler(turn):
+        await asyncio.sleep(5)
+        notes.extend(note.text for note in turn.notes())
+
+    notes = []
+    models = 'models: {main: {openai: m, base_url: "http://scripted.invalid/v1"}}'
+    on_nodes(
+        test, turn=handler, company=f"{COMPANY}{models}\nhandler: {{agent: {{models: [main]}}}}"
+    )
 
 
 @pytest.mark.parametrize(("by", "is_order"), [(ADA, True), (replace(ADA, guest=True), False)])
