@@ -174,6 +174,21 @@ def test_a_task_that_answers_a_question_is_done(story):
     story(test)
 
 
+@pytest.mark.certifies(2110)
+def test_a_delayed_task_answers_only_a_question_that_was_open_when_it_was_sent(story):
+    async def test(fleet):
+        await fleet.far.send("dev", "run", id="a", conversation="c")
+        await fleet.reaches("a", "running", "waits for the run run-1")
+        await fleet.far.send("dev", "remind", id="b", conversation="c", delay_s=2)
+        await asyncio.sleep(0.01)
+        await fleet.far.runs.asks("dev", "run-1", "Which branch?")
+        assert (await fleet.reaches("b", "done")).answer == "REMIND"
+        assert await fleet.far.request("dev", "main", conversation="c", delay_s=0.1) == ""
+        assert (await fleet.near.runs.take("dev", "run-1")).value("text", str, "") == "main"
+
+    story(test)
+
+
 @pytest.mark.certifies(2103)
 def test_of_a_batch_only_a_waiting_task_is_cancelled(story):
     async def test(fleet):

@@ -22,6 +22,7 @@ from crewlet.broker.queue.decode import conversation_identity, event_of
 from crewlet.errors import PublishUnknown, StoreUnavailable
 from crewlet.events import Event, decode, encode, types
 from crewlet.events.bodies.runs import AnswerOutcome, AnswerRoute
+from crewlet.events.bodies.tasks import sent_at_of
 from crewlet.events.ids import derived_id, new_id
 from crewlet.turns.contract.outcomes import answered
 from crewlet.turns.ledger import Ledger
@@ -396,7 +397,7 @@ class Runs:
             for run in self._active.asking(handle)
             if run.origin.conversation_identity == identity
             and run.question is not None
-            and event.timestamp > run.question.at
+            and (sent_at_of(event) or event.timestamp) > run.question.at
             and (not run.of or person() in run.of)
         ]
         return min(found)[2] if found and not event.value(OUTSIDER, bool, False) else None
