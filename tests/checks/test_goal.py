@@ -33,7 +33,7 @@ def test_a_goal_of_four_parts_needs_the_person_once():
         assert report["needs_you"] == []
         outcomes = {row["key"]: row["text"] for row in report["done"]}
         assert outcomes["ENG-1"] == "4 parts merged"
-        assert outcomes["ENG-5"].endswith("failed its check or had a conflict once")
+        assert outcomes["ENG-5"].endswith("failed its check or had a conflict once, filed by lead")
         merges = shop.git("dev", "git rev-list --first-parent --merges --reverse main").split()
         assert [one["commit"] for one in report["merges"]] == merges
         assert shop.command("work", "show", "ENG-1").stdout.count(b"(done, merged, dev)") == 4
