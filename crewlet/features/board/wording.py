@@ -117,7 +117,8 @@ def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
 def _start_of_result(part: Detail, unasked_turn: str) -> int:
     """The number of the first comment of the assignee's last turn, or 0.
 
-    A turn that nobody asked may say only "Done", so the turn before it counts too."""
+    If no change addressed the assignee, its answer may be only "Done". The result then begins with
+    the turn before."""
     first, turn, follows_remark, quiet_since = 0, "", False, ""
     changes = list(_changes_that_ask_nothing(part))
     for comment in part.comments:
