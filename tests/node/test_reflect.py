@@ -241,6 +241,39 @@ def test_a_plain_function_may_use_a_database_that_the_loops_thread_has_opened(is
 
 
 @pytest.mark.real
+@pytest.mark.quick
+def test_a_plain_function_may_read_what_the_loops_thread_keeps_in_a_thread_local():
+    local = threading.local()
+    local.seen = []
+
+    async def save(seen, event):
+        seen.append(event.id)
+
+    async def main():
+        function = ReflectFunction(lambda event: save(local.seen, event))
+        return [await function.call(event(id), 60, pytest.fail) for id in "AB"]
+
+    assert asyncio.run(main()) == [None] * 2
+    assert local.seen == [*"AB"]
+
+
+@pytest.mark.real
+@pytest.mark.quick
+def test_a_plain_function_with_a_misspelt_attribute_is_called_once_and_never_on_the_loop():
+    threads = []
+
+    def audit(event):
+        threads.append(threading.current_thread())
+        return event.anwser
+
+    error = asyncio.run(ReflectFunction(audit).call(event("A"), 60, pytest.fail))
+
+    assert isinstance(error, AttributeError)
+    assert len(threads) == 1
+    assert threading.main_thread() not in threads
+
+
+@pytest.mark.real
 def test_a_plain_function_does_not_block_the_loop_and_is_awaited_beyond_its_limit():
     release = threading.Event()
 

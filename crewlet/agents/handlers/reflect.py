@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
+import threading
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -21,6 +22,13 @@ _NO_LOOP: Final = (
 
 _OTHER_THREAD: Final = "SQLite objects created in a thread can only be used in that same thread"
 """Part of sqlite3's error, which libraries such as SQLAlchemy wrap in their own."""
+
+
+def _is_in_wrong_thread(error: BaseException | None) -> bool:
+    """Whether an SQLite connection or a `threading.local` was used outside its thread."""
+    if isinstance(error, AttributeError):
+        return isinstance(error.obj, threading.local)
+    return _OTHER_THREAD in str(error)
 
 
 class ReflectFunction:
@@ -77,11 +85,11 @@ class ReflectFunction:
             if inspect.isawaitable(result):
                 await result
         except (Exception, SystemExit) as error:  # asyncio would stop the node for a SystemExit
-            if is_on_loop or _OTHER_THREAD not in str(error):
+            if is_on_loop or not _is_in_wrong_thread(error):
                 return error
             self._needs_loop = True
             again = await self._error_of(event, threads)
-            self._needs_loop = _OTHER_THREAD not in str(again)  # else a third thread has opened it
+            self._needs_loop = not _is_in_wrong_thread(again)  # else it belongs to a third thread
             return again
         return None
 
