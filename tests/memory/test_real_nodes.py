@@ -13,7 +13,7 @@ from tests.defaults.conftest import acme, folder, vendor  # noqa: F401
 from tests.loop.rig import unfenced
 from tests.memory.costs import measure
 from tests.memory.talks import GAP, document
-from tests.released.checkout import LAST_RELEASE, checkout
+from tests.released.checkout import LAST_RELEASE, WITH_INQUIRIES, checkout
 from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = pytest.mark.real
@@ -23,6 +23,12 @@ FILLER = "Some background. " * 90
 
 def read(asked):
     return "\n".join(one["text"] for one in asked.messages)
+
+
+def without_time(asked):
+    """A turn that goes on in a later minute may be told the time again."""
+    *earlier, last = asked.messages
+    return earlier if last["text"].startswith("It is ") else [*earlier, last]
 
 
 def chat(acme, text):
@@ -80,13 +86,18 @@ def test_a_chat_quotes_a_document_and_its_own_draft_three_days_later(acme, vendo
 
 @pytest.mark.long
 @pytest.mark.certifies(1906)
-def test_a_conversation_moves_between_the_releases_during_its_turns(folder, vendor, tmp_path):
+@pytest.mark.parametrize(("release", "kept_ends"), [(WITH_INQUIRIES, 0), (LAST_RELEASE, 1)])
+def test_a_conversation_moves_between_the_releases_during_its_turns(
+    folder, vendor, tmp_path, release, kept_ends
+):
+    """0.7.0 cuts off the end of an old text, and later releases cut out its middle."""
+
     def crash(_):
         acme.wait(lambda: sent)
         acme.process.kill()
         return "Too late."
 
-    old, sent = checkout(tmp_path, LAST_RELEASE), []
+    old, sent = checkout(tmp_path, release), []
     with AcmeProcess(folder, vendor, old) as acme:
         for move, code in enumerate((None, old, None)):
             vendor.script = ["Noted."]
@@ -100,13 +111,15 @@ def test_a_conversation_moves_between_the_releases_during_its_turns(folder, vend
 
             assert answer_to(acme, sent.pop()) == "Filed."
             before, after = vendor.seen[-2:]
-            assert after.messages == before.messages and f"text{move}3-end" in read(after)
+            assert without_time(after) == without_time(before)
+            assert f"text{move}3-end" in read(after)
 
         assert len(acme.call("state.read", verb="work.ls", args={})[0]["items"]) == 3
         vendor.script = [call("read_more", result="conversation", start=8000), "Found."]
         answer_to(acme, chat(acme, "How did the first text end?"))
         before, after = map(read, vendor.seen[-2:])
-        assert GAP in before and "text00-end" not in before and "text00-end" in after
+        assert GAP in before
+        assert [one.count("text00-end") for one in (before, after)] == [kept_ends, kept_ends + 1]
 
 
 @pytest.mark.long
