@@ -4,8 +4,8 @@ import asyncio
 import json
 from contextlib import contextmanager
 
-from benchmarks.peers.servers import free_port
 from crewlet import AsyncClient
+from tests.broker.ports import free_ports
 from tests.end_to_end.harness import Company
 from tests.end_to_end.test_web_hosts import cli
 
@@ -37,7 +37,7 @@ class Served:
         folder.mkdir(exist_ok=True)
         (folder / "shouting.py").write_text(HANDLER)
         (folder / "calls").touch()
-        port = free_port()
+        (port,) = free_ports(1)
         (folder / "own.yaml").write_text(json.dumps({"dashboard": {"port": port}}))
         self.company = Company(folder, COMPANY)
         self.folder = folder

@@ -8,7 +8,7 @@ import urllib.request
 
 import pytest
 
-from benchmarks.peers.servers import free_port
+from tests.broker.ports import free_ports
 from tests.docs.pages import section
 from tests.end_to_end.harness import COMPANY, Company, until
 from tests.end_to_end.test_examples import ROOT
@@ -32,7 +32,7 @@ class Fleet:
             company.log = folder / f"{n}.log"
 
     def choose_ports(self):
-        ports = {f"630{n}": str(free_port()) for n in ALL}
+        ports = {f"630{n}": str(port) for n, port in zip(ALL, free_ports(3), strict=True)}
         for n in ALL:
             text = (ROOT / "examples" / "fleet" / f"node-{n}.yaml").read_text()
             self.file(n).write_text(re.sub(r"630\d", lambda port: ports[port[0]], text))

@@ -17,7 +17,7 @@ import httpx
 import psutil
 import pytest
 
-from benchmarks.peers.servers import free_port
+from tests.broker.ports import free_ports
 from tests.end_to_end.harness import Company, until
 from tests.end_to_end.test_embedding import PROGRAMS
 from tests.end_to_end.test_examples import ROOT
@@ -72,14 +72,14 @@ def kill(node):
 
 def start_fleet(folder, stack):
     """Return three nodes with a server each, by their ids, and the addresses of their APIs."""
-    routes = [free_port() for _ in range(3)]
+    routes = free_ports(3)
     peers = [f"127.0.0.1:{port}" for port in routes]
     env = {"CREWLET_CLUSTER_SECRET": secrets.token_hex(32)}
     nodes, urls = {}, []
     for name, route in zip(("n1", "n2", "n3"), routes, strict=True):
         (home := folder / name).mkdir()
         (home / "noting.py").write_text(HANDLER.format(path=str(folder / "calls")))
-        port = free_port()
+        (port,) = free_ports(1)
         stream = {"replicas": 3, "cluster": {"name": "acme", "port": route, "peers": peers}}
         settings = {"node": {"id": name}, "stream": stream, "dashboard": {"port": port}}
         (file := home / "fleet.yaml").write_text(json.dumps(settings))
