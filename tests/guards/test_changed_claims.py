@@ -1,0 +1,62 @@
+"""Each item that a branch claims is looked at before `auto` merges it."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from crewlet.errors import StoreUnavailable
+from crewlet.features.checks.machine.evidence import Work
+from crewlet.features.checks.machine.row import Item, Landing, Source
+from crewlet.features.checks.people.changed_task import changed_task
+from crewlet.features.tracker.surroundings import Surroundings
+from crewlet.storage.statelog.refusals import BadParams
+from tests.guards.test_changed_task import BEGAN, COMPANY, added
+from tests.guards.virtual import virtual
+
+pytestmark = pytest.mark.certifies(2283)
+
+SAME = Surroundings()
+CHANGED = added("Make it required")
+OLDER_NODES = BadParams("no such question")
+HOST = SimpleNamespace(company=lambda: COMPANY, is_agent_or_program=lambda handle: handle == "dev")
+
+
+async def why(*found, seat="dev"):
+    items = {f"ENG-{number}": one for number, one in enumerate(found, 2)}
+
+    async def read(_, item):
+        if isinstance(around := items[item.key], Exception):
+            raise around
+        return around
+
+    work, source = Work(seat=seat, branch="b"), Source(conversation="chat:ada", began=BEGAN)
+    claimed = tuple(Item(key=key, id=key, claim="done") for key in items)
+    row = Landing(repo="app", work=work, source=source, items=claimed)
+    return await changed_task(HOST, row, read)
+
+
+@pytest.mark.parametrize(
+    ("found", "named"),
+    [
+        ((), ""),
+        ((SAME, SAME), ""),
+        ((OLDER_NODES,), ""),
+        ((CHANGED, SAME), "ENG-2"),
+        ((SAME, CHANGED), "ENG-3"),
+        ((OLDER_NODES, CHANGED), "ENG-3"),
+    ],
+)
+@virtual
+async def test_the_request_names_the_claimed_item_that_has_changed(found, named):
+    assert (await why(*found)).partition(" ")[0] == named
+
+
+@virtual
+async def test_a_tracker_that_does_not_answer_is_not_taken_for_no_change():
+    with pytest.raises(StoreUnavailable):
+        await why(StoreUnavailable("no leader"))
+
+
+@virtual
+async def test_the_work_of_a_seat_without_an_agent_or_a_program_does_not_ask():
+    assert await why(CHANGED, seat="code") == ""
