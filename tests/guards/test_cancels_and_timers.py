@@ -32,7 +32,7 @@ from crewlet.turns.ledger import Ledger, Result
 from crewlet.turns.pending import PendingTurn, SeatHandler
 from crewlet.turns.runs.publication import MERGE
 from crewlet.turns.runs.request import Request
-from crewlet.turns.runs.state_machine import Origin, Process, Run, RunState
+from crewlet.turns.runs.state_machine import Origin, Process, Run, RunNotice, RunState
 from tests.guards.virtual import now, virtual
 from tests.inbound.inbound_bench import START
 
@@ -40,6 +40,7 @@ HOUR, DAY = 3600, 86_400
 A, B = (named_id("dev", name) for name in "ab")
 PLAIN = "00000000-0000-4000-8000-000000000000"
 ASKED = Question("channel", "ops")
+WHICH = RunNotice("q1", START, "Which one?")
 
 
 def at(seconds):
@@ -217,6 +218,38 @@ async def test_a_wait_that_also_serves_another_task_is_shared(what, other, is_sh
     seen = await host.owner.look(await host.cancels(), A)
     progress = "waits for the run r1" if what == "run" else "waits for ops"
     assert (seen.is_running, seen.is_shared, seen.progress) == (True, is_shared, progress)
+
+
+@pytest.mark.parametrize(
+    ("runs", "progress"),
+    [
+        ([], ""),
+        ([run_for(A, question=WHICH, state=RunState.ASKING)], "waits for an operator"),
+        ([run_for(A, question=WHICH, state=RunState.ASKING, of=("ann",))], "waits for ann"),
+        ([run_for(A, question=WHICH, of=("ann",))], "waits for the run r1"),
+    ],
+    ids=["nothing", "asks anyone", "asks a person", "has its answer"],
+)
+@virtual
+async def test_progress_names_a_person_only_while_their_answer_is_missing(runs, progress):
+    host = await Host.start()
+    host.open = runs
+    assert (await host.owner.look(await host.cancels(), A)).progress == progress
+
+
+@pytest.mark.parametrize("progress", ["", "3 of 9"], ids=["about to start", "started"])
+@virtual
+async def test_the_progress_of_a_turn_outranks_that_of_a_wait(progress):
+    host, seen = await Host.start(), []
+    host.open = [run_for(A)]
+    work = host.work(task("a"))
+    work.running = SimpleNamespace(latest_progress=progress) if progress else None
+
+    async def look():
+        seen.append(await host.owner.look(await host.cancels(), A))
+
+    await host.serve(work, look)
+    assert [(one.is_running, one.progress) for one in seen] == [(True, progress)]
 
 
 # -- cancels ----------------------------------------------------------------------------

@@ -43,6 +43,17 @@ def test_only_a_persons_own_account_ends_the_stop(source, sender, metadata, coun
     assert ends(Stop("unsafe", NOON, ()), event, PEOPLE) == counts
 
 
+@pytest.mark.parametrize(
+    ("kind", "counts"), [("workflow_run.completed", False), ("issue_comment.created", True)]
+)
+def test_a_failed_ci_run_is_no_act_of_the_person_who_has_pushed(kind, counts):
+    fields = {"source": "github", "sender": "ada", "metadata": {"conclusion": "failure"}}
+    event = TurnEvent(
+        id="new", type="external_notification", timestamp=NOON, event_type=kind, **fields
+    )
+    assert ends(Stop("unsafe", NOON, ()), event, PEOPLE) == counts
+
+
 async def kinds_with_the_words(night):
     rows = (await night.report())["needs_you"]
     return [row["kind"] for row in rows if "It went astray." in str(row)]
