@@ -9,6 +9,7 @@ import pytest
 
 from crewlet.adapters.adapter import Adapter, refuse_options
 from crewlet.adapters.endings import NoAnswer
+from crewlet.adapters.run import Waits
 from crewlet.agents.models.reply import SAFETY_STOP, Call, Failed, ModelError
 from crewlet.errors import ConfigError, TaskFailed
 from crewlet.turns.contract.turn import state_of
@@ -208,5 +209,75 @@ def test_a_turn_that_has_its_answer_does_not_run_the_agent_again():
         night.handler = crashes_once
         assert await agent.ask() == "First."
         assert (agent.outcomes, len(agent.read)) == (["Ack", "Ack"], 1)
+
+    play(test)
+
+
+@pytest.mark.parametrize("wrapped", [ValueError("a tool has failed"), TOO_LONG])
+def test_a_call_that_waits_suspends_the_turn_whatever_the_framework_makes_of_it(wrapped):
+    async def waits(run):
+        await run.before_request("a", "m", [], 10)
+        run.halt = Waits("r1")
+        raise wrapped
+
+    async def test(night):
+        agent = Framework(night, "Noted.")
+        for word in ("one ", "two "):
+            await agent.ask(word * 1000)
+        del agent.read[:], agent.outcomes[:]
+        agent.steps = [waits]
+        await agent.node.send("code", "Go", conversation="kim")
+        await asyncio.sleep(5)
+        assert (agent.outcomes, len(agent.read)) == (["Suspend"], 1)
+
+    play(test)
+
+
+def test_an_error_that_has_halted_the_run_is_not_taken_for_the_models():
+    async def halted(run):
+        await run.before_request("a", "m", [], 10)
+        run.halt = TOO_LONG
+        raise ValueError("a tool has failed")
+
+    async def test(night):
+        agent = Framework(night, halted, "Done.")
+        assert await agent.ask() == "Done."
+        assert agent.outcomes == ["raised", "Ack"]
+
+    play(test)
+
+
+def test_a_request_that_the_framework_leaves_open_is_charged():
+    rounds = []
+
+    async def leaves_it_open(run):
+        await run.before_request("a", "m", ["x" * 400], 10)
+        rounds.append(run.phase.rounds)
+        return "Done."
+
+    async def test(night):
+        assert await Framework(night, leaves_it_open).ask() == "Done."
+        assert [one.estimated and one.input_tokens > 0 for one in rounds[0]] == [True]
+
+    play(test)
+
+
+def test_a_declined_request_counts_as_a_guards_ending():
+    async def test(night):
+        agent = Framework(night, refused(Failed(ModelError("declined", "filtered"))))
+        with pytest.raises(TaskFailed, match="filtered"):
+            await agent.ask()
+        assert agent.guard == "abandoned"
+
+    play(test)
+
+
+def test_a_task_whose_slips_follow_a_write_can_be_replayed():
+    async def test(night):
+        slip = NoAnswer("slip", "no such tool")
+        agent = Framework(night, raises(slip, after=CREATE), raises(slip))
+        with pytest.raises(TaskFailed, match="no such tool"):
+            await agent.ask()
+        assert agent.outcomes == ["Nak"] * 3
 
     play(test)

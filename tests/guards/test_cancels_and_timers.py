@@ -4,6 +4,7 @@ import asyncio
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -22,17 +23,17 @@ from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.cancels import CANCELS, Cancel, SeatCancels, forget_seat
 from crewlet.node.tasks.ending import open_runs
 from crewlet.node.tasks.owner import TaskOwner
-from crewlet.node.tasks.state import tasks_among
+from crewlet.node.tasks.state import Activity, Facts, status_of, tasks_among
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, TimerRows, key_of
 from crewlet.turns.cancelled import has_cancelled, note_cancelled
 from crewlet.turns.inquiry import Inquiry, Question
 from crewlet.turns.inquiry_store import InquiryStore
-from crewlet.turns.ledger import Ledger, Result
+from crewlet.turns.ledger import Ledger, Result, Worked
 from crewlet.turns.pending import PendingTurn, SeatHandler
 from crewlet.turns.runs.publication import MERGE
 from crewlet.turns.runs.request import Request
-from crewlet.turns.runs.state_machine import Origin, Process, Run, RunNotice, RunState
+from crewlet.turns.runs.state_machine import Origin, Process, Run, RunNotice, RunState, Used
 from tests.guards.virtual import now, virtual
 from tests.inbound.inbound_bench import START
 
@@ -126,10 +127,10 @@ class Host:
         self.sent.append((round(now(), 1), event.value("text", str, "")))
         return SimpleNamespace(receipt=SimpleNamespace(position=7))
 
-    def work(self, *events, receipt="leased:1"):
+    def work(self, *events, receipt="leased:1", handle="dev"):
         delivery = SimpleNamespace(receipt=receipt)
         letters = (ReceivedMessage(delivery, e.id, "c", 0, LazyEvent(encode(e))) for e in events)
-        seat = SeatHandler(SimpleNamespace(handle="dev"), None, 60)
+        seat = SeatHandler(SimpleNamespace(handle=handle), None, 60)
         return PendingTurn(Partition("c", tuple(letters), self.lease), seat)
 
     async def serve(self, work, during=None, outcome=None):
@@ -250,6 +251,13 @@ async def test_the_progress_of_a_turn_outranks_that_of_a_wait(progress):
 
     await host.serve(work, look)
     assert [(one.is_running, one.progress) for one in seen] == [(True, progress)]
+
+
+@pytest.mark.parametrize(("work", "verdict"), [("", ""), ("pushed 1 commit", "passed")])
+def test_the_status_of_a_finished_task_has_its_work_and_verdict(work, verdict):
+    worked = Worked("t1", A, "n1", START, Result("ack", "Done.", work=work, verdict=verdict))
+    status = status_of("dev", "a", Facts(worked=worked))
+    assert (status.state, status.work, status.verdict) == ("done", work, verdict)
 
 
 # -- cancels ----------------------------------------------------------------------------
@@ -392,6 +400,88 @@ async def test_a_cancel_ends_the_program_that_a_task_waits_for():
     assert ended == [("dev", "t1", Nak("its task was cancelled"))]
 
 
+@pytest.mark.parametrize(("by", "named"), [("ann", "ann"), ("", "the host")])
+@virtual
+async def test_a_cancel_withdraws_a_request_so_that_its_no_answers_no_later_call(by, named):
+    host = await Host.start()
+    host.runs.decide, host.runs.apply = AsyncMock(), AsyncMock()
+    host.open = [run_for(A, request=Request(kind="approval", tool="pay"))]
+    await host.cancel(by=by)
+    _, verdict, _ = host.runs.decide.await_args.args
+    assert (verdict.answer, verdict.by, verdict.is_withdrawal) == ("no", named, True)
+    assert isinstance(host.runs.apply.await_args.args[1], Used)
+
+
+@virtual
+async def test_a_cancelled_task_no_longer_waits_for_its_colleague():
+    host = await Host.start()
+    await host.ask_colleague(A)
+    await host.cancel()
+    assert await host.owner.look(await host.cancels(), A) == Activity()
+
+
+@virtual
+async def test_a_run_is_no_longer_shared_once_its_other_task_is_cancelled():
+    host = await Host.start()
+    await host.cancel("b")
+    host.open = [run_for(A, B)]
+    assert not (await host.owner.look(await host.cancels(), A)).is_shared
+
+
+@virtual
+async def test_a_cancel_stops_no_turn_of_another_seat():
+    host = await Host.start()
+    work = host.work(task("a"), handle="ops")
+    await host.serve(work, host.cancel)
+    assert (work.cancel, await host.reason()) == (None, "cancelled")
+
+
+@virtual
+async def test_a_task_that_takes_a_cancelled_id_a_week_later_can_be_cancelled_too():
+    host = await Host.start()
+    await host.cancel(by="ann")
+    await asyncio.sleep(8 * DAY)
+    await host.cancel(by="bob")
+    await host.serve(host.work(task("a", 8 * DAY)))
+    assert (host.ran, await host.reason()) == ([], "cancelled by bob")
+
+
+@virtual
+async def test_a_cancel_that_an_outage_has_cut_is_finished_soon_after_it():
+    host = await Host.start()
+    async with running(host.owner.attend("dev", host.lease)):
+        await asyncio.sleep(5)
+        host.open, host.runs.failed = [run_for(A)], AsyncMock(side_effect=StoreUnavailable("down"))
+        with pytest.raises(StoreUnavailable):
+            await host.cancel()
+        await asyncio.sleep(5)
+        host.runs.failed = AsyncMock()
+        await asyncio.sleep(5)
+    host.runs.failed.assert_awaited_once_with("dev", "r1", "its task was cancelled")
+
+
+@virtual
+async def test_the_owner_reads_the_cancels_only_once():
+    host = await Host.start()
+    await host.cancels()
+    host.store.down = {"list"}
+    assert (await host.serve(host.work(task("a"))), host.ran) == (Ack(), [[A]])
+
+
+@pytest.mark.parametrize("kept_for", ["the inbox", "its run"])
+@virtual
+async def test_a_cancel_that_is_kept_does_not_keep_the_others(kept_for):
+    host = await Host.start()
+    seat = await host.cancels()
+    await host.owner.cancel(seat, A, Cancel("a", "", at(2 * HOUR)))
+    await host.cancel("b")
+    host.inbox = [SimpleNamespace(at=at(2 * HOUR))] if kept_for == "the inbox" else []
+    host.open = [run_for(A)] if kept_for == "its run" else []
+    async with running(host.owner.attend("dev", host.lease)):
+        await asyncio.sleep(4 * HOUR)
+    assert await host.keys(CANCELS) == [f"dev.{A}"]
+
+
 @virtual
 async def test_a_cancel_deletes_both_timers_of_its_task():
     host = await Host.start()
@@ -519,6 +609,23 @@ async def test_a_task_expires_by_its_owners_clock_unless_it_is_dead(row, after_s
     assert host.told == told
 
 
+@virtual
+async def test_a_task_does_not_expire_while_its_start_is_being_recorded():
+    host = await Host.start()
+    seat, record = await host.cancels(), host.ledger.record
+
+    async def slowly(*args, **more):
+        await asyncio.sleep(5)
+        await record(*args, **more)
+
+    host.ledger.record = slowly
+    serving = asyncio.create_task(host.serve(host.work(task("a", expires_s=1))))
+    await asyncio.sleep(2)
+    assert not await host.owner.expire(seat, A, "a", at(1))
+    await serving
+    assert (host.ran, await host.reason()) == ([[A]], None)
+
+
 # -- timers -----------------------------------------------------------------------------
 
 
@@ -576,6 +683,17 @@ async def test_a_timer_that_changes_while_it_waits_is_neither_early_nor_lost(cha
         "the clock goes back": [(6, "a"), (7, "b")],
     }
     assert host.sent == expected[change]
+
+
+@virtual
+async def test_a_task_is_released_within_a_second_after_a_suspend():
+    host = await Host.start()
+    await host.timers.add_task("dev", task("a", HOUR))
+    async with host.scheduler():
+        await asyncio.sleep(2.5)
+        host.clock = LoopClock(asyncio.get_running_loop(), at(HOUR))
+        await asyncio.sleep(1)
+    assert [text for _, text in host.sent] == ["a"]
 
 
 @virtual

@@ -9,13 +9,15 @@ from structlog.testing import capture_logs
 from actors.delivery import Ack, Mailbox, Nak
 from actors.system import run_virtual
 from crewlet import topics
+from crewlet.errors import PublishUnknown
+from crewlet.events.bodies import TurnCompleted
 from crewlet.events.phases import Spend
 from crewlet.node.reflections import Reflections
 from crewlet.turns.contract.turn import state_of
 from crewlet.turns.reflect_outbox import UNSENT
 from tests.guards.virtual import virtual
 from tests.inbound.inbound_bench import LoopClock, event, on_a_bench, partition
-from tests.turns.test_reflect_outbox import node, reflected
+from tests.turns.test_reflect_outbox import node, once, reflected
 
 
 @pytest.mark.certifies(2161)
@@ -129,3 +131,46 @@ async def test_without_a_function_a_feature_gets_the_turns_of_only_the_seats_tha
 def test_a_function_reads_every_seat_and_a_move_waits_a_minute_for_it():
     reflections = Reflections(print, [], LoopClock())
     assert reflections.reads("ops") and reflections.consumer("ops").drain_s == 60
+
+
+@virtual
+async def test_a_reflection_is_shown_while_it_runs_also_after_the_seat_has_come_back():
+    async def reflect(finished):
+        await asyncio.sleep({"A": 5, "B": 10}[finished.id])
+
+    reflections, shown = Reflections(reflect, [], LoopClock()), []
+    consumer = reflections.consumer("dev")
+    async with asyncio.TaskGroup() as group:
+        for id in "AB":
+            group.create_task(consumer.run(partition(event(id))))
+        await asyncio.sleep(7)
+        shown.append(reflections.running["dev"].turn_id)
+    assert (shown, reflections.running_s("dev")) == (["B"], None)
+
+
+@pytest.mark.parametrize(("guard", "outcome"), [(None, Ack()), ("stall", Nak("no", retry=False))])
+def test_the_event_names_the_guard_and_has_a_spend_without_a_model(guard, outcome):
+    async def ends(turn):
+        state_of(turn).guard = guard
+        return outcome
+
+    async def main(bench):
+        await (await node(bench, ends)).run(event("A"))
+        (finished,) = await bench.mail(topics.reflect_of("dev"))
+        body = finished.read(TurnCompleted)
+        assert (body.guard, body.spend) == (guard or "", Spend())
+
+    on_a_bench(main)
+
+
+def test_a_turn_that_a_guard_has_ended_is_not_repeated_for_its_reflection():
+    async def main(bench):
+        async def stalls(turn):
+            state_of(turn).guard = "stall"
+            once(bench.queue, "publish", PublishUnknown("no leader"))
+            return Nak("stalled", retry=False)
+
+        outcome = await (await node(bench, stalls)).run(event("A"))
+        assert isinstance(outcome, Nak) and await reflected(bench) == []
+
+    on_a_bench(main)

@@ -4,6 +4,7 @@ from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from actors.delivery import Ack, Nak
 from actors.ports import BrokerError, Unavailable
@@ -15,12 +16,13 @@ from crewlet.events.bodies import ExternalNotification, RawWebhook
 from crewlet.inbound.batch_routing import read
 from crewlet.inbound.disabled import DisabledSeats
 from crewlet.inbound.followers import FIRST, Followers
+from crewlet.inbound.last_comment import last_comment
 from crewlet.inbound.router import Router
-from crewlet.sources import native
-from crewlet.sources.skip_reasons import ALREADY_ACCEPTED
+from crewlet.sources import Skip, native
+from crewlet.sources.skip_reasons import ALREADY_ACCEPTED, UNREADABLE_PAYLOAD
 from tests.guards.virtual import virtual
 from tests.inbound.inbound_bench import START, Bench
-from tests.inbound.test_router import HANDLES, SEATS, RouterRig, delivery
+from tests.inbound.test_router import CONVERSATION, HANDLES, SEATS, RouterRig, delivery
 
 CHANGE = native.Change(
     conversation="tracker:ENG-1", event_type="item.created", subject="", text="", to={"dev": "x"}
@@ -190,3 +192,44 @@ async def test_a_seat_that_is_addressed_later_in_a_conversation_follows_it_too()
     for id, text in enumerate(["@octo-dev look", "@octo-ops you too", "more"]):
         await rig.route(delivery(text, id=f"d{id}"))
     assert await rig.waiting() == {"dev": 3, "ops": 2}
+
+
+@virtual
+async def test_an_unreadable_part_of_a_delivery_does_not_lose_the_next():
+    rig = await node(recent=Recent(alone=True))
+    reading = read(delivery())
+    unreadable = Skip(source="github", reason=UNREADABLE_PAYLOAD)
+    assert await rig.router.route_at_once(replace(reading, parsed=(unreadable, *reading.parsed)))
+    assert await rig.waiting() == {"dev": 1}
+    assert [one.reason for one in await rig.skips()] == [UNREADABLE_PAYLOAD]
+
+
+@virtual
+async def test_a_part_that_must_be_tried_again_does_not_delay_the_next():
+    rig = await node(people=AsyncMock(side_effect=StoreUnavailable("down")), recent=Recent(True))
+    first, second = read(delivery(sender="the-boss")), read(delivery("@octo-ops look"))
+    with pytest.raises(Unavailable):
+        await rig.router.route_at_once(replace(first, parsed=(*first.parsed, *second.parsed)))
+    assert (await rig.waiting())["ops"] == 1
+
+
+@pytest.mark.parametrize("alone", [True, False])
+@pytest.mark.parametrize("at_once", [True, False])
+@virtual
+async def test_deliveries_without_an_id_are_not_taken_for_repeats(alone, at_once):
+    rig = await node(recent=Recent(alone))
+    for number in range(2):
+        event = replace(delivery(f"@octo-dev look at {number}", id=""), id=f"raw-{number}")
+        await (rig.router.route_at_once(read(event)) if at_once else rig.route(event))
+    assert len(await rig.deliveries()) == 2
+
+
+@pytest.mark.parametrize(("sender", "is_noted"), [("octo-ops", True), ("reporter", False)])
+@virtual
+async def test_the_loop_guard_learns_of_an_agents_comment(sender, is_noted):
+    rig = await node(recent=Recent(alone=True))
+    reading = read(delivery(sender=sender))
+    comment = replace(reading.parsed[0], event_type="issue_comment.created")
+    await rig.router.route_at_once(replace(reading, parsed=(comment,)))
+    noted = await last_comment(rig.bench.client.store, CONVERSATION)
+    assert noted == (reading.event.id if is_noted else "")

@@ -1,11 +1,14 @@
 """Who ends a safety stop, and where a person reads of it: docs/reference/models.md."""
 
-from datetime import UTC, datetime
+import asyncio
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from crewlet.agents.safety_stop import Stop, ends
 from crewlet.company import parse_company
+from crewlet.errors import TaskFailed
+from crewlet.events import types
 from crewlet.inbound.disabled import SENDER_DISABLED
 from crewlet.turn import TurnEvent
 from tests.guards.test_adapter_endings import UNSAFE, Framework, refused
@@ -21,6 +24,11 @@ roles:
   - {name: Ada, kind: human, contact: {github_login: ada, slack_user_id: UADA}}
   - {name: Dev}
 """)
+
+
+def ends_it(type, **fields):
+    event = TurnEvent(id="new", type=type, timestamp=NOON, **fields)
+    return ends(Stop("unsafe", NOON, ()), event, PEOPLE)
 
 
 @pytest.mark.parametrize(
@@ -39,8 +47,7 @@ roles:
 )
 def test_only_a_persons_own_account_ends_the_stop(source, sender, metadata, counts):
     fields = {"source": source, "sender": sender, "metadata": metadata}
-    event = TurnEvent(id="new", type="external_notification", timestamp=NOON, **fields)
-    assert ends(Stop("unsafe", NOON, ()), event, PEOPLE) == counts
+    assert ends_it(types.EXTERNAL_NOTIFICATION, **fields) == counts
 
 
 @pytest.mark.parametrize(
@@ -48,10 +55,37 @@ def test_only_a_persons_own_account_ends_the_stop(source, sender, metadata, coun
 )
 def test_a_failed_ci_run_is_no_act_of_the_person_who_has_pushed(kind, counts):
     fields = {"source": "github", "sender": "ada", "metadata": {"conclusion": "failure"}}
-    event = TurnEvent(
-        id="new", type="external_notification", timestamp=NOON, event_type=kind, **fields
+    assert (
+        ends_it(types.EXTERNAL_NOTIFICATION, event_type=kind, addressed=False, **fields) == counts
     )
-    assert ends(Stop("unsafe", NOON, ()), event, PEOPLE) == counts
+
+
+@pytest.mark.parametrize(("sent_s", "counts"), [(-1, False), (0, True)])
+def test_a_delayed_task_counts_from_when_it_was_sent(sent_s, counts):
+    sent_at = NOON + timedelta(seconds=sent_s)
+    assert ends_it(types.TASK_ASSIGNED, body="Go on", sent_at=sent_at) == counts
+
+
+def test_the_end_of_a_run_counts_only_with_a_persons_words():
+    assert ends_it(types.RUN_COMPLETED, metadata={"words_by": "ada", "words": "Keep that file"})
+    assert not ends_it(types.RUN_COMPLETED, source="github", sender="ada")
+
+
+def test_a_strangers_task_runs_again_once_a_person_has_written():
+    async def test(night):
+        agent = Framework(night, refused(UNSAFE), "Done.")
+
+        def from_a_stranger():
+            return agent.node.request("code", "Go", conversation="kim", outsider=True)
+
+        for task in (agent.ask, from_a_stranger):
+            with pytest.raises(TaskFailed, match="It went astray"):
+                await task()
+            await asyncio.sleep(1)
+        assert len(agent.read) == 1
+        assert [await agent.ask(), await from_a_stranger()] == ["Done."] * 2
+
+    play(test)
 
 
 async def kinds_with_the_words(night):

@@ -79,6 +79,8 @@ def test_whose_reviews_would_give_a_yes():
         (OPEN, two, [], False, (both, both, True)),
         (OPEN, [remark(50, position=0)], [], True, (bob, bob, True)),
         (stopped, [], [], False, (("ada",), (), True)),
+        (replace(stopped, stopped_by=""), [], [], False, ((), (), True)),
+        (replace(OPEN, stopped_by="ada"), [], [], False, ((), (), False)),
     ]:
         found = objections(row, remarks, approvals, has_claim=has_claim)
         assert (found.by, found.reviewers, found.needs_approver) == expected, (remarks, approvals)
