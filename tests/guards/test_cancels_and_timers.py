@@ -477,8 +477,9 @@ async def test_a_cancel_that_is_kept_does_not_keep_the_others(kept_for):
     await host.cancel("b")
     host.inbox = [SimpleNamespace(at=at(2 * HOUR))] if kept_for == "the inbox" else []
     host.open = [run_for(A)] if kept_for == "its run" else []
+    await asyncio.sleep(4 * HOUR)
     async with running(host.owner.attend("dev", host.lease)):
-        await asyncio.sleep(4 * HOUR)
+        await asyncio.sleep(5)
     assert await host.keys(CANCELS) == [f"dev.{A}"]
 
 

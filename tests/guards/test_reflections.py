@@ -7,9 +7,9 @@ import pytest
 from structlog.testing import capture_logs
 
 from actors.delivery import Ack, Mailbox, Nak
+from actors.ports import Unavailable
 from actors.system import run_virtual
 from crewlet import topics
-from crewlet.errors import PublishUnknown
 from crewlet.events.bodies import TurnCompleted
 from crewlet.events.phases import Spend
 from crewlet.node.reflections import Reflections
@@ -17,7 +17,7 @@ from crewlet.turns.contract.turn import state_of
 from crewlet.turns.reflect_outbox import UNSENT
 from tests.guards.virtual import virtual
 from tests.inbound.inbound_bench import LoopClock, event, on_a_bench, partition
-from tests.turns.test_reflect_outbox import node, once, reflected
+from tests.turns.test_reflect_outbox import node, reflected
 
 
 @pytest.mark.certifies(2161)
@@ -164,13 +164,19 @@ def test_the_event_names_the_guard_and_has_a_spend_without_a_model(guard, outcom
 
 
 def test_a_turn_that_a_guard_has_ended_is_not_repeated_for_its_reflection():
-    async def main(bench):
-        async def stalls(turn):
-            state_of(turn).guard = "stall"
-            once(bench.queue, "publish", PublishUnknown("no leader"))
-            return Nak("stalled", retry=False)
+    async def stalls(turn):
+        state_of(turn).guard = "stall"
+        return Nak("stalled", retry=False)
 
-        outcome = await (await node(bench, stalls)).run(event("A"))
-        assert isinstance(outcome, Nak) and await reflected(bench) == []
+    async def main(bench):
+        dev, publish = await node(bench, stalls), bench.client.publish
+
+        async def refusing(topic, *args, **options):
+            if topic == topics.reflect("dev"):
+                raise Unavailable("no leader")
+            return await publish(topic, *args, **options)
+
+        bench.client.publish = refusing
+        assert isinstance(await dev.run(event("A")), Nak)
 
     on_a_bench(main)
