@@ -87,6 +87,21 @@ def test_a_merge_that_fails_halfway_is_undone(own, monkeypatch, meanwhile, edits
     assert locks(own) == []
 
 
+@pytest.mark.parametrize("has_links", [True, False])
+def test_a_symbolic_link_is_a_link_again_after_an_undone_merge(own, monkeypatch, has_links):
+    if not has_links:
+        monkeypatch.setattr(os, "link", Mock(side_effect=OSError(errno.EXDEV, "another disk")))
+    script = """
+        ln -s z link; git add link; git commit -qm Link; cd ../source
+        git fetch -q ../own; git reset -q --hard FETCH_HEAD; git rm -q link; git commit -qm Gone
+        git rev-parse HEAD^ HEAD
+    """
+    own.old, own.new = sh(own.path, script).split()
+    crash_after(own, "cp .git/index $index; rm link")
+    asyncio.run(own.checkout.recover())
+    assert str((own.path / "link").readlink()) == "z"
+
+
 def test_a_crash_before_the_branch_has_moved_is_undone_but_for_staged_files(own):
     script = f"""
         cp .git/index $index; rm b z; printf new > b; printf new > z; git add b
