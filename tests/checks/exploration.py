@@ -193,6 +193,8 @@ def _plain(row):
         claim="head" if row.is_claimed else "",
         yes=row.yes and replace(row.yes, commit="head", despite=""),
         refused_at=None,
+        stopped_by="",  # like `go_ahead`, it counts only once there is a pull request
+        go_ahead=None,
         reason="",
         base="main",
         starts=(),
