@@ -13,7 +13,7 @@ from tests.defaults.conftest import acme, folder, vendor  # noqa: F401
 from tests.loop.rig import unfenced
 from tests.memory.costs import measure
 from tests.memory.talks import GAP, document
-from tests.released.checkout import LAST_RELEASE, WITH_INQUIRIES, checkout
+from tests.released.checkout import LAST_RELEASE, WITH_INQUIRIES, WITH_REFLECTIONS, checkout
 from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = pytest.mark.real
@@ -86,7 +86,9 @@ def test_a_chat_quotes_a_document_and_its_own_draft_three_days_later(acme, vendo
 
 @pytest.mark.long
 @pytest.mark.certifies(1906)
-@pytest.mark.parametrize(("release", "kept_ends"), [(WITH_INQUIRIES, 0), (LAST_RELEASE, 1)])
+@pytest.mark.parametrize(
+    ("release", "kept_ends"), [(WITH_INQUIRIES, 0), (WITH_REFLECTIONS, 1), (LAST_RELEASE, 1)]
+)
 def test_a_conversation_moves_between_the_releases_during_its_turns(
     folder, vendor, tmp_path, release, kept_ends
 ):

@@ -17,7 +17,8 @@ WITH_CALLS = "b84c956c"
 WITH_CLIENTS = "dc2a5e92"
 WITH_HOSTS = "5837f805"
 WITH_INQUIRIES = "5bd94408"
-LAST_RELEASE = "f567085d"
+WITH_REFLECTIONS = "f567085d"
+LAST_RELEASE = "1e9dec5c"
 ROOT = Path(__file__).parents[2]
 
 # The finder of an editable install supplies the subpackages that the checkout lacks, which

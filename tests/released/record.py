@@ -10,7 +10,6 @@ import tempfile
 from pathlib import Path
 
 from tests.released.checkout import (
-    LAST_RELEASE,
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
     WITH_CALLS,
@@ -19,6 +18,7 @@ from tests.released.checkout import (
     WITH_INQUIRIES,
     WITH_LANDINGS,
     WITH_MERGES,
+    WITH_REFLECTIONS,
     checkout,
     environment,
 )
@@ -34,7 +34,7 @@ LATER = (
     ("0.6", WITH_CLIENTS, "clients"),
     ("0.6.1", WITH_HOSTS, "hosts"),
     ("0.7", WITH_INQUIRIES, "inquiries"),
-    ("0.8", LAST_RELEASE, "reflections"),
+    ("0.8", WITH_REFLECTIONS, "reflections"),
 )
 """The version, commit and program of each release after the first. 0.3.1 and 0.4.0 go by their
 commits."""

@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 
 from tests.released.checkout import (
-    LAST_RELEASE,
     RELEASE,
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
@@ -21,6 +20,7 @@ from tests.released.checkout import (
     WITH_INQUIRIES,
     WITH_LANDINGS,
     WITH_MERGES,
+    WITH_REFLECTIONS,
     checkout,
     environment,
 )
@@ -68,7 +68,7 @@ def test_a_signature_that_refuses_a_released_call_is_found(current, fits):
 @pytest.mark.parametrize(
     ("version", "commit"),
     [
-        ("0.8", LAST_RELEASE),
+        ("0.8", WITH_REFLECTIONS),
         ("0.7", WITH_INQUIRIES),
         ("0.6.1", WITH_HOSTS),
         ("0.6", WITH_CLIENTS),

@@ -15,6 +15,7 @@ from tests.released.checkout import (
     WITH_INQUIRIES,
     WITH_LANDINGS,
     WITH_MERGES,
+    WITH_REFLECTIONS,
 )
 
 
@@ -37,6 +38,7 @@ FORMATS = [
     StorageFormat(number=3, commit=WITH_CLIENTS, protocol=3),
     StorageFormat(number=3, commit=WITH_HOSTS, protocol=3),
     StorageFormat(number=3, commit=WITH_INQUIRIES, protocol=3),
+    StorageFormat(number=3, commit=WITH_REFLECTIONS, protocol=3),
     StorageFormat(number=3, commit=LAST_RELEASE, protocol=3),
 ]
 

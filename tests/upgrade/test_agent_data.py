@@ -19,6 +19,7 @@ from tests.released.checkout import (
     WITH_INQUIRIES,
     WITH_LANDINGS,
     WITH_MERGES,
+    WITH_REFLECTIONS,
     checkout,
     environment,
 )
@@ -140,6 +141,7 @@ def test_a_killed_data_folder_and_its_backup_open_whole(tmp_path):
         WITH_CLIENTS,
         WITH_HOSTS,
         WITH_INQUIRIES,
+        WITH_REFLECTIONS,
         LAST_RELEASE,
     ],
 )
@@ -171,6 +173,7 @@ def test_the_stores_and_the_running_program_of_a_release_go_on(tmp_path, commit)
         WITH_CLIENTS,
         WITH_HOSTS,
         WITH_INQUIRIES,
+        WITH_REFLECTIONS,
         LAST_RELEASE,
     ],
 )

@@ -7,7 +7,14 @@ import sys
 import pytest
 
 from tests.checks.shop import call, finished, running
-from tests.released.checkout import LAST_RELEASE, ROOT, WITH_INQUIRIES, checkout, environment
+from tests.released.checkout import (
+    LAST_RELEASE,
+    ROOT,
+    WITH_INQUIRIES,
+    WITH_REFLECTIONS,
+    checkout,
+    environment,
+)
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -19,7 +26,7 @@ SEATS = {
 }
 
 
-@pytest.mark.parametrize("commit", [WITH_INQUIRIES, LAST_RELEASE])
+@pytest.mark.parametrize("commit", [WITH_INQUIRIES, WITH_REFLECTIONS, LAST_RELEASE])
 @pytest.mark.parametrize("is_node_old", [False, True], ids=["old commands", "old node"])
 def test_commands_and_a_node_of_different_releases(tmp_path, is_node_old, commit):
     old = checkout(tmp_path, commit)

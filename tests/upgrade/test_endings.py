@@ -1,9 +1,9 @@
-"""The bad endings, kept words, open tasks and fires of the last release go on with today's code."""
+"""The bad endings, kept words, open tasks and fires of a release go on with today's code."""
 
 import pytest
 
 from tests.checks.shop import call, finished, running, unclaimed
-from tests.released.checkout import LAST_RELEASE, checkout
+from tests.released.checkout import LAST_RELEASE, WITH_REFLECTIONS, checkout
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -14,9 +14,9 @@ SEATS = {
 }
 
 
-@pytest.fixture
-def shop(tmp_path):
-    with running(SEATS, code=checkout(tmp_path, LAST_RELEASE)) as shop:
+@pytest.fixture(params=[WITH_REFLECTIONS, LAST_RELEASE])
+def shop(request, tmp_path):
+    with running(SEATS, code=checkout(tmp_path, request.param)) as shop:
         yield shop
 
 

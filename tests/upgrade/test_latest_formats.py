@@ -17,6 +17,7 @@ from tests.released.checkout import (
     WITH_CLIENTS,
     WITH_HOSTS,
     WITH_INQUIRIES,
+    WITH_REFLECTIONS,
     checkout,
     environment,
 )
@@ -38,7 +39,8 @@ pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 
 
 @pytest.fixture(
-    scope="module", params=[WITH_CALLS, WITH_CLIENTS, WITH_HOSTS, WITH_INQUIRIES, LAST_RELEASE]
+    scope="module",
+    params=[WITH_CALLS, WITH_CLIENTS, WITH_HOSTS, WITH_INQUIRIES, WITH_REFLECTIONS, LAST_RELEASE],
 )
 def old(request, tmp_path_factory):
     return checkout(tmp_path_factory.mktemp("code"), request.param)

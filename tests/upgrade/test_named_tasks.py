@@ -13,6 +13,7 @@ from tests.released.checkout import (
     WITH_HOSTS,
     WITH_INQUIRIES,
     WITH_LANDINGS,
+    WITH_REFLECTIONS,
     checkout,
     environment,
 )
@@ -37,7 +38,16 @@ asyncio.run(main())
 
 
 @pytest.mark.parametrize(
-    "commit", [WITH_LANDINGS, WITH_CALLS, WITH_CLIENTS, WITH_HOSTS, WITH_INQUIRIES, LAST_RELEASE]
+    "commit",
+    [
+        WITH_LANDINGS,
+        WITH_CALLS,
+        WITH_CLIENTS,
+        WITH_HOSTS,
+        WITH_INQUIRIES,
+        WITH_REFLECTIONS,
+        LAST_RELEASE,
+    ],
 )
 def test_named_tasks_pass_through_a_release(tmp_path, commit):
     code = {"old": checkout(tmp_path / "code", commit), "new": ROOT}

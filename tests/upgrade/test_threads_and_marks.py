@@ -22,6 +22,7 @@ from tests.released.checkout import (
     WITH_CLIENTS,
     WITH_HOSTS,
     WITH_INQUIRIES,
+    WITH_REFLECTIONS,
     checkout,
     environment,
 )
@@ -165,7 +166,9 @@ def start_old_fleet(fleet, *numbers):
 
 
 @pytest.mark.certifies(1610)
-@pytest.mark.parametrize("commit", [WITH_CLIENTS, WITH_HOSTS, WITH_INQUIRIES, LAST_RELEASE])
+@pytest.mark.parametrize(
+    "commit", [WITH_CLIENTS, WITH_HOSTS, WITH_INQUIRIES, WITH_REFLECTIONS, LAST_RELEASE]
+)
 def test_members_keep_their_marks_through_a_rolling_upgrade(commit, fleet, monkeypatch, tmp_path):
     old = checkout(tmp_path / "code", commit)
 
