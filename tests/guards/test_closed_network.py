@@ -1,0 +1,99 @@
+"""From a seat's `workspace` keys to the command line: which network and files a command gets."""
+
+# ruff: noqa: F811 - the fixtures of test_sandbox.py
+import re
+from types import SimpleNamespace
+
+import pytest
+
+from actors import syscalls
+from crewlet.agents.job import Job
+from crewlet.agents.turn_workspace import sandboxed
+from crewlet.company import parse_company
+from crewlet.errors import SeatBlocked
+from tests.guards.test_sandbox import access_by, after, machine, root  # noqa: F401
+
+PORT = 4711
+
+
+@pytest.fixture
+def command(machine, tmp_path):
+    def build(keys, proxy="a proxy", **options):
+        company = parse_company(f"{{name: A, roles: [{{name: dev, workspace: {{{keys}}}}}]}}")
+        agents = SimpleNamespace(
+            company=lambda: company,
+            data=None,
+            private=machine.paths("docs/.env data/tokens"),
+            workspaces=SimpleNamespace(folder=machine.home / "docs/company"),
+        )
+        gateway = SimpleNamespace(folder=tmp_path, port=PORT, starts={}, proxy=proxy)
+        job = Job(agents=agents, seat=SimpleNamespace(handle="dev"), id="t", gateway=gateway)
+        return sandboxed(["make"], writable=machine.paths("data/tree"), turn=job, **options)
+
+    return build
+
+
+@pytest.mark.parametrize("connects", [True, False])
+@pytest.mark.parametrize(
+    ("keys", "has_hosts_network"),
+    [
+        ("network: []", False),
+        ("network: [example.org]", False),
+        ("network: [], read: []", False),
+        ("network: [], sandbox: auto", False),
+        ("read: []", True),
+        ("memory_mb: 500", True),
+        ("sandbox: required", True),
+    ],
+)
+def test_any_list_of_hosts_takes_the_hosts_network_away(command, keys, has_hosts_network, connects):
+    words = command(keys, connects=connects)
+    assert "/usr/bin/bwrap" in words
+    assert ("--unshare-net" not in words) == has_hosts_network
+
+
+@pytest.mark.parametrize(
+    ("keys", "has_hosts_network"),
+    [("network: []", False), ("network: [example.org]", False), ("read: []", True)],
+)
+def test_on_macos_a_list_of_hosts_leaves_only_the_gateway(command, keys, has_hosts_network):
+    syscalls.MACOS = True
+    (profile,) = after(command(keys), "-p")
+    allowed = re.findall(r'\(allow network-outbound \(remote ip "(.*?)"', profile)
+    assert set(allowed) - {f"localhost:{PORT}"} == ({"*:*"} if has_hosts_network else set())
+
+
+@pytest.mark.parametrize(
+    ("keys", "readable"),
+    [
+        ("read: []", ""),
+        ("read: [~/docs]", "docs/guide.md docs/company/plan.md"),
+        ("read: [plan.md]", "docs/company/plan.md"),
+        ("network: []", "notes.txt docs/guide.md docs/company/plan.md"),
+    ],
+)
+def test_a_command_reads_what_is_listed_and_never_the_nodes_keys(command, machine, keys, readable):
+    access = access_by(command(keys))
+    files = machine.paths("notes.txt docs/guide.md docs/company/plan.md docs/.env data/tokens")
+    assert [one for one in files if access(one) != "none"] == machine.paths(readable)
+    assert access(machine.home / "data/tree/app.py") == "write"
+
+
+@pytest.mark.parametrize("keys", ["network: []", "read: []", "memory_mb: 500", "processes: 50"])
+def test_a_closed_command_never_runs_without_a_sandbox(command, machine, keys):
+    machine.lacks = {"bwrap"}
+    with pytest.raises(SeatBlocked, match="the sandbox is required"):
+        command(keys)
+
+
+@pytest.mark.parametrize("keys", ["memory_mb: 500", "processes: 50"])
+def test_a_limit_is_enforced_or_holds_the_seat(command, keys):
+    assert any(word.endswith("/relay.py") for word in command(keys, connects=False))
+    syscalls.MACOS = True
+    with pytest.raises(SeatBlocked, match="macOS cannot enforce"):
+        command(keys)
+
+
+def test_a_turn_that_began_with_an_open_network_runs_no_command_once_it_is_closed(command):
+    with pytest.raises(SeatBlocked, match="closed during this turn"):
+        command("network: []", proxy=None)
