@@ -71,5 +71,18 @@ def test_the_program_of_the_readme_has_the_actors_that_the_docs_show(tmp_path: P
             assert program.wait(60) == 0
         finally:
             program.kill()
-    kinds = re.compile(r"(\w+) +running +\d")
-    assert set(kinds.findall(tree)) == set(kinds.findall((ROOT / "docs/runtime.md").read_text()))
+    page = (ROOT / "docs/runtime.md").read_text()
+    of_a_repository = {("lander dev", "DutyActor")}
+    assert actors_in(tree) | of_a_repository == actors_in(page)
+
+
+def test_the_page_on_the_runtime_explains_each_actor_of_its_tree() -> None:
+    page = (ROOT / "docs/runtime.md").read_text()
+    shown = {re.sub(r":.*", ":...", name) for name, _ in actors_in(page)}
+    assert "seat dev" in shown
+    assert shown <= set(re.findall(r"(?m)^\| `([^`]+)`", page))
+
+
+def actors_in(tree: str) -> set[tuple[str, str]]:
+    """The name and the kind of each running actor."""
+    return set(re.findall(r"(?m)^ *(\S+(?: \S+)?)  +(\w+) +running +\d", tree))
