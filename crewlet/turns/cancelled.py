@@ -1,7 +1,8 @@
 """Keeps the messages of cancelled tasks known for as long as a conversation's log may have them.
 
 A task can be cancelled while its turn waits for a person or a retry. Its log then has open calls,
-which the conversation's next turn must not make. Nor may `auto` merge its branch.
+which the conversation's next turn must not make. Nor may `auto` merge its branch, or those of the
+colleagues that it has asked.
 """
 
 from __future__ import annotations
@@ -35,9 +36,20 @@ async def has_cancelled(
 
     `began` is the start of their turn, if it is known."""
     for id in filter(is_derived, messages):
-        entry = await store.get(CANCELLED, ledger_key(handle, id))
-        if entry is None:
-            continue
-        if began is None or began < msgspec.json.decode(entry.value, type=datetime) + SAME_TASK:
+        if await _is_noted(store, ledger_key(handle, id), began):
             return True
     return False
+
+
+async def is_cancelled_work(store: Store, handle: str, work_key: str, began: datetime) -> bool:
+    """Like `has_cancelled`, for a turn of which only the `work_key` is known.
+
+    That of one message is the digest in its `ledger_key`. A shared turn is never cancelled."""
+    return bool(work_key) and await _is_noted(store, f"{handle}.{work_key}", began)
+
+
+async def _is_noted(store: Store, key: str, began: datetime | None) -> bool:
+    entry = await store.get(CANCELLED, key)
+    if entry is None:
+        return False
+    return began is None or began < msgspec.json.decode(entry.value, type=datetime) + SAME_TASK

@@ -18,7 +18,8 @@ from tests.guards.virtual import virtual
 
 def question(id, asker="dev", task=None, backend=None):
     item = backend and SimpleNamespace(backend=backend)
-    return SimpleNamespace(id=id, asker=asker, asked_in="", turn_id="t", work_item=item, task=task)
+    turn = {"asked_in": "", "turn_id": "t", "work_key": "k", "work_item": item}
+    return SimpleNamespace(id=id, asker=asker, task=task, **turn)
 
 
 def answering(id):

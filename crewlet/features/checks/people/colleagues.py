@@ -8,14 +8,18 @@ The functions raise StoreUnavailable.
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+
 from crewlet.agents.memory.log_state import LogState
 from crewlet.agents.origins import log_of_event, saved_origin
+from crewlet.events.ids import is_derived, is_named, work_key
 from crewlet.features.a2a.channel import Channel
 from crewlet.features.a2a.events import request_id
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.checks.machine.row import Landing, Source
 from crewlet.features.feature import Host
 from crewlet.sources.native import TRACKER
+from crewlet.turns.cancelled import has_cancelled, is_cancelled_work
 from crewlet.turns.inquiry import reply_id
 
 
@@ -62,14 +66,46 @@ async def is_for_item(host: Host, task: str) -> bool:
     """Whether the task is a question that goes back to an item, also through other seats.
 
     Lead works on ENG-1 and asks Dev, which asks Ops. The tasks of Dev and Ops are for ENG-1."""
-    channels = (stored.channel for stored in await ChannelStore(host.store).all())
-    questions = {log_of_event(request_id(one.id)): one for one in channels}
-    while question := questions.pop(task, None):
+    async for question in _questions_behind(host, task):
         if question.work_item is not None:
             return question.work_item.backend == TRACKER
-        origin = await saved_origin(host.store, question.asker, question.id)
-        task = origin.conversation if origin else ""
     return False
+
+
+async def cancelled_asker(host: Host, task: str) -> str:
+    """Return the seat whose cancelled task has led to this one, also through other seats, or ''.
+
+    A cancel notes the replies that a model waits for. Of other handlers it notes only the task."""
+    async for question in _questions_behind(host, task):
+        asker, asked_at = question.asker, question.opened_at
+        if await has_cancelled(host.store, asker, [reply_id(question.id)], asked_at):
+            return asker
+        if await is_cancelled_work(host.store, asker, question.work_key, asked_at):
+            return asker
+    return ""
+
+
+async def _questions_behind(host: Host, task: str) -> AsyncIterator[Channel]:
+    """Yield the question that the task answers or continues, then the one behind that, and so on.
+
+    A handler without a log saves no origin. Its question has the key of its turn's message."""
+    first = task.removeprefix(log_of_event(""))
+    if first == task or not is_derived(first) or is_named(first):
+        return  # an item, a chat or a sender's task, which spares a read of the week's channels
+    questions = {
+        work_key([message]): stored.channel
+        for stored in await ChannelStore(host.store).all()
+        for message in (request_id(stored.channel.id), reply_id(stored.channel.id))
+    }
+    key = _key_of(task)
+    while question := questions.pop(key, None):
+        yield question
+        origin = await saved_origin(host.store, question.asker, question.id)
+        key = _key_of(origin.conversation) if origin else question.work_key
+
+
+def _key_of(task: str) -> str:
+    return work_key([task.removeprefix(log_of_event(""))])
 
 
 async def continues(host: Host, seat: str, cause: str, source: Source) -> bool:
