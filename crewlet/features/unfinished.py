@@ -20,7 +20,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from crewlet.agents.log_store import digest_of
-from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import LEDGER, UNFINISHED, Entry, Store, update_row
 from crewlet.events import Trace
 
@@ -111,20 +110,14 @@ class UnfinishedStore:
         return Start("task", "an earlier task")
 
     async def _change(self, handle: str, change: Callable[[Tally], Tally]) -> None:
-        replaced = 0
-
         def apply(entry: Entry | None) -> tuple[Tally, bool]:
-            nonlocal replaced
-            replaced = 0 if entry is None else entry.revision
             old = _tally(entry)
             new = change(old)
             return new, new != old
 
         key = f"seat.{handle}"
         what = f"the unfinished tasks of {handle}"
-        updated = await update_row(self._store, UNFINISHED, key, apply, tries=TRIES, what=what)
-        if updated.written and replaced:  # the log would keep each earlier value
-            await discard(self._store, UNFINISHED, key, replaced)
+        await update_row(self._store, UNFINISHED, key, apply, tries=TRIES, what=what)
 
 
 def _tally(entry: Entry | None) -> Tally:

@@ -51,6 +51,7 @@ class Bucket(Struct, frozen=True):
 
     Buckets with the same `log` share one order of revisions, so a row in one can fence a write to
     another. By default a bucket has its own log. One with `history` keeps every value of a key.
+    In any other, a write that expires uncovers no earlier value.
     """
 
     name: str
@@ -191,10 +192,10 @@ class Store(Protocol):
         Returns once the existing entries have been reported, in revision order and without yielding
         to other tasks. If that fails, it raises StoreUnavailable and reports nothing.
 
-        Later writes are reported in order and without omissions, except that a bucket with its own
-        log may skip a value that is already overwritten. After a gap all entries are reported
-        again: a revision may repeat, but never follows a newer one of the same key. Expiry is not
-        reported.
+        Later writes are reported in order and without omissions, except that a value that is
+        already replaced may be skipped: in a bucket with its own log, and after a write with an
+        `age_s`. After a gap all entries are reported again: a revision may repeat, but never
+        follows a newer one of the same key. Expiry is not reported.
         """
 
     async def record(self, bucket: Bucket, rows: Mapping[str, bytes], fence: Fence) -> None:
