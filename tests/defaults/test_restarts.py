@@ -17,7 +17,7 @@ from crewlet.errors import StoreUnavailable
 from crewlet.testing import ScriptedModel, Step
 from tests.checks.shop import call, make_repository, work
 from tests.defaults.acme import AcmeProcess, init, played
-from tests.released.checkout import LAST_RELEASE, checkout
+from tests.released.checkout import LAST_RELEASE, WITH_REFLECTIONS, checkout
 from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.real, pytest.mark.certifies(1651)]
@@ -105,8 +105,9 @@ def test_each_accepted_task_files_one_item_through_a_crash(folder, vendor):
 
 
 @needs_bwrap
-def test_a_company_of_the_last_release_goes_on(folder, vendor, tmp_path):
-    with AcmeProcess(folder, vendor, checkout(tmp_path, LAST_RELEASE)) as acme:
+@pytest.mark.parametrize("release", [WITH_REFLECTIONS, LAST_RELEASE])
+def test_a_company_of_the_last_release_goes_on(folder, vendor, tmp_path, release):
+    with AcmeProcess(folder, vendor, checkout(tmp_path, release)) as acme:
         note = call("page_write", title="Notes", body="Größe: 0")
         key = acme.file("dev", note, *work("touch left"))
         acme.landing(key, "waiting")

@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 
 from tests.released.checkout import (
+    LAST_RELEASE,
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
     WITH_CALLS,
@@ -35,6 +36,7 @@ LATER = (
     ("0.6.1", WITH_HOSTS, "hosts"),
     ("0.7", WITH_INQUIRIES, "inquiries"),
     ("0.8", WITH_REFLECTIONS, "reflections"),
+    ("0.9", LAST_RELEASE, "tasks"),
 )
 """The version, commit and program of each release after the first. 0.3.1 and 0.4.0 go by their
 commits."""

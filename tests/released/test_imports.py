@@ -38,7 +38,7 @@ def names_of(version: str) -> dict[str, dict[str, str]]:
     }
 
 
-VERSIONS = ("0.1", "0.2", "0.3", "078e6b54", "e80f399e", "0.5", "0.6", "0.6.1", "0.7", "0.8")
+VERSIONS = ("0.1", "0.2", "0.3", "078e6b54", "e80f399e", "0.5", "0.6", "0.6.1", "0.7", "0.8", "0.9")
 RELEASES = [names_of(version) for version in VERSIONS]
 RELEASED: dict[str, dict[str, str]] = {}
 for release in RELEASES:
@@ -112,6 +112,7 @@ def test_the_list_is_complete():
         (1581, 9781),
         (1600, 9875),
         (1639, 10160),
+        (1684, 10447),
     ]
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.released.checkout import (
+    LAST_RELEASE,
     RELEASE,
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
@@ -68,6 +69,7 @@ def test_a_signature_that_refuses_a_released_call_is_found(current, fits):
 @pytest.mark.parametrize(
     ("version", "commit"),
     [
+        ("0.9", LAST_RELEASE),
         ("0.8", WITH_REFLECTIONS),
         ("0.7", WITH_INQUIRIES),
         ("0.6.1", WITH_HOSTS),
