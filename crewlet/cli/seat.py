@@ -175,7 +175,8 @@ ACTS: Final = (
         about="Pause a seat on every node until resume.",
         more="A pause survives restarts and hand-offs. Each change is published once, as "
         "seat_paused or seat_resumed. --stop-running, also on a paused seat, ends the running "
-        "turn at its next checkpoint; its events count as handled.",
+        "turn; its events count as handled. An agent's request to its model is closed, and a "
+        "Python function stops at its next checkpoint.",
         params=(
             handle(),
             click.Option(["--stop-running"], is_flag=True, help="Also end the running turns."),

@@ -96,6 +96,7 @@ class ModelChain:
 
         `final` asks for text and no tool call; some servers ignore that.
         A failure is returned. Raises BudgetExhausted if a budget has no room for the request.
+        In a turn of `agent` or `openai`, a stop closes the request and raises TurnStopped.
         """
         phase = state_of(turn).current_phase()
         if phase is None:
