@@ -69,7 +69,8 @@ def _check_settings(body, version):
     require(kind != "enabled" or version < (4, 7), unsupported, THINKING)
     require(kind != "adaptive" or not (0, 0) < version < (4, 6), unsupported, THINKING)
     name = body.get("model", "")
-    always_on = re.search("fable|mythos|(opus|sonnet)-5-5", name)
+    is_recent = re.search("opus|sonnet", name) and version >= (5, 5)
+    always_on = is_recent or re.search("fable|mythos", name)
     require(kind != "disabled" or not always_on, unsupported, THINKING)
     require(kind != "between_tools" or version == (5, 5), unsupported, THINKING)
     if kind == "enabled":

@@ -125,6 +125,9 @@ def test_which_requests_are_marked(model, url, more, marks, at_the_top):
     [
         ("claude-sonnet-5-5", "between_tools"),
         ("us.anthropic.claude-sonnet-5-5", "between_tools"),
+        ("claude-sonnet-5-6", "adaptive"),
+        ("us.anthropic.claude-sonnet-5-6", "adaptive"),
+        ("claude-sonnet-6", "adaptive"),
         ("claude-sonnet-5", "disabled"),
         ("claude-haiku-5-5", "disabled"),
         ("claude-opus-5", "disabled"),
@@ -139,6 +142,13 @@ def test_no_effort_is_the_least_thinking_that_the_model_takes(model, kind):
     fields = anthropic_wire.request(endpoint, HELLO, ())
     assert fields["thinking"] == {"type": kind}
     assert fields.get("output_config") == ({"effort": "low"} if kind == "adaptive" else None)
+
+
+@pytest.mark.parametrize("model", ["claude-sonnet-5-5", "claude-sonnet-5-6"])
+def test_sonnet_answers_without_an_effort(model):
+    spec = spec_of(f"anthropic: {model}, reasoning_effort: none")
+    client = Model(spec, Vendor("Hello.").transport).client
+    assert run_virtual(lambda: client.complete(HELLO, TOOLS, max_tokens=1000)).text == "Hello."
 
 
 # -- spend limits -----------------------------------------------------------------------

@@ -82,10 +82,11 @@ def _thinking(endpoint: ModelEndpoint) -> Json:
 
 def _least_thinking(model: str, version: tuple[int, int]) -> Json:
     """The newer models refuse `disabled`. Some of them always think."""
-    if "fable" in model or "mythos" in model or ("opus" in model and version >= (5, 5)):
-        return {"thinking": {"type": "adaptive"}, "output_config": {"effort": "low"}}
-    if "sonnet" in model and version >= (5, 5):
+    if "sonnet" in model and version == (5, 5):
         return {"thinking": {"type": "between_tools"}}
+    is_recent = ("opus" in model or "sonnet" in model) and version >= (5, 5)
+    if is_recent or "fable" in model or "mythos" in model:
+        return {"thinking": {"type": "adaptive"}, "output_config": {"effort": "low"}}
     return {"thinking": {"type": "disabled"}}
 
 
