@@ -167,6 +167,10 @@ async def note(seen, event):
     seen.append(event.id)
 
 
+def moves_in(logs):
+    return sum((one["event"], one["log_level"]) == ("reflect_on_loop", "warning") for one in logs)
+
+
 FORMS = {
     "plain": lambda seen, event: seen.append(event.id),
     "async": note,
@@ -190,8 +194,10 @@ def test_each_form_of_function_runs_once_for_each_turn(form):
         function = ReflectFunction(functools.partial(FORMS[form], seen))
         return [await function.call(event(id), 60, pytest.fail) for id in "ABC"]
 
-    assert asyncio.run(main()) == [None] * 3
+    with capture_logs() as logs:
+        assert asyncio.run(main()) == [None] * 3
     assert seen == [*"ABC"]
+    assert moves_in(logs) == (form in ("task", "gather", "executor"))
 
 
 @pytest.mark.real
@@ -236,7 +242,9 @@ def test_a_plain_function_may_use_a_database_that_the_loops_thread_has_opened(is
             function = ReflectFunction(audit)
             return [await function.call(event(id), 60, pytest.fail) for id in "AB"]
 
-        assert asyncio.run(main()) == [None] * 2
+        with capture_logs() as logs:
+            assert asyncio.run(main()) == [None] * 2
+        assert moves_in(logs) == 1
         assert db.execute("SELECT id FROM turns").fetchall() == [("A",), ("B",)]
 
 
@@ -255,6 +263,18 @@ def test_a_plain_function_may_read_what_the_loops_thread_keeps_in_a_thread_local
 
     assert asyncio.run(main()) == [None] * 2
     assert local.seen == [*"AB"]
+
+
+@pytest.mark.real
+def test_a_function_that_fails_in_every_thread_is_warned_of_once():
+    function = ReflectFunction(lambda _: threading.local().seen)
+
+    async def main():
+        return [type(await function.call(event(id), 60, pytest.fail)) for id in "AB"]
+
+    with capture_logs() as logs:
+        assert asyncio.run(main()) == [AttributeError] * 2
+    assert moves_in(logs) == 1
 
 
 @pytest.mark.real

@@ -9,6 +9,8 @@ import threading
 from collections.abc import Callable
 from typing import Any, Final
 
+import structlog
+
 from crewlet.agents.handlers.overdue import GRACE_S, disown
 from crewlet.events import Event
 from crewlet.user_code import is_async, run_in_thread
@@ -22,6 +24,10 @@ _NO_LOOP: Final = (
 
 _OTHER_THREAD: Final = "SQLite objects created in a thread can only be used in that same thread"
 """Part of sqlite3's error, which libraries such as SQLAlchemy wrap in their own."""
+
+_ON_LOOP: Final = "it cannot run in a thread, so it now runs on the node's loop and must not block"
+
+log = structlog.get_logger(__name__)
 
 
 def _is_in_wrong_thread(error: BaseException | None) -> bool:
@@ -38,6 +44,7 @@ class ReflectFunction:
         self._function = function
         self._borrower = LoopBorrower()
         self._needs_loop = is_async(function)
+        self._has_warned = False
         self._tasks: set[asyncio.Task[BaseException | None]] = set()
         while isinstance(function, functools.partial):
             function = function.func
@@ -87,7 +94,7 @@ class ReflectFunction:
         except (Exception, SystemExit) as error:  # asyncio would stop the node for a SystemExit
             if is_on_loop or not _is_in_wrong_thread(error):
                 return error
-            self._needs_loop = True
+            self._move_to_loop()
             again = await self._error_of(event, threads)
             self._needs_loop = not _is_in_wrong_thread(again)  # else it belongs to a third thread
             return again
@@ -106,8 +113,15 @@ class ReflectFunction:
         else:
             if not asyncio.isfuture(result) or result.get_loop() is asyncio.get_running_loop():
                 return result
-        self._needs_loop = True
+        self._move_to_loop()
         return self._function(event)
+
+    def _move_to_loop(self) -> None:
+        self._needs_loop = True
+        if not self._has_warned:
+            self._has_warned = True
+            fix = "declare it with `async def`"
+            log.warning("reflect_on_loop", function=self.name, reason=_ON_LOOP, fix=fix)
 
     def _on_lent_loop(self, event: Event) -> object:
         """In the thread. The work of a future without a task, as from `run_in_executor`, has begun,
@@ -118,7 +132,7 @@ class ReflectFunction:
         loop = result.get_loop()
         if loop.is_running() or asyncio.all_tasks(loop):
             return result
-        self._needs_loop = True
+        self._move_to_loop()
         while not result.done():  # another thread may set it without waking this loop
             loop.run_until_complete(asyncio.wait([result], timeout=0.1))
         return result.result()
