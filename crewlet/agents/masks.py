@@ -29,31 +29,32 @@ class MaskedLines:
     """The lines that one turn's model has seen with a mask."""
 
     def __init__(self, earlier_results: Iterable[str] = ()) -> None:
-        self._lines = {line for result in earlier_results for line in _lines_shown(result)}
+        self._seen = {line for result in earlier_results for line in _seen_in_logged(result)}
 
     def note(self, result: ToolResult) -> ToolResult:
         """Remember the result's lines, and return it as a model gets it."""
-        self._lines |= result.masked
+        self._seen |= result.masked
         if not result.masked or MASK_NOTICE in result.text:
             return result
         return replace(result, notice=f"{MASK_NOTICE} {result.notice}".rstrip())
 
     def are_repeated_in(self, arguments: Mapping[str, Any]) -> bool:
         """Whether an argument has such a line, perhaps with an addition or without its label."""
-        return bool(self._lines) and any(map(self._repeats, _strings(dict(arguments))))
+        return bool(self._seen) and any(map(self._repeats, _nested_strings(dict(arguments))))
 
     def _repeats(self, value: str) -> bool:
         # Stars alone are also a rule in Markdown, so they count only as a whole value.
         if value.strip() == HIDDEN:
-            return any(line.endswith(HIDDEN) for line in self._lines)
+            return any(line.endswith(HIDDEN) for line in self._seen)
         return any(
-            written in line or line in written
+            written in seen or seen in written
             for written in filter(_has_text, lines_with_mask(value))
-            for line in filter(_has_text, self._lines)
+            for seen in filter(_has_text, self._seen)
         )
 
 
 def lines_with_mask(text: str) -> frozenset[str]:
+    """The lines that have the mask's stars, whether or not these hide a secret."""
     return frozenset(line.strip() for line in text.split("\n") if HIDDEN in line)
 
 
@@ -61,27 +62,30 @@ def masked_lines(texts: Iterable[str]) -> frozenset[str]:
     """The lines of a result's blocks that have a secret, as the model sees them."""
     secrets = known_secrets()
 
-    def hidden_in(value: str) -> frozenset[str]:
+    def newly_masked_in(value: str) -> frozenset[str]:
         return lines_with_mask(redacted(value, secrets)) - lines_with_mask(value)
 
     found: set[str] = set()
     for text in texts:
         # A secret in JSON may also be a key or a number.
-        found |= {line for value in _values(text) for line in hidden_in(value)} or hidden_in(text)
+        of_values = {line for value in _texts_in(text) for line in newly_masked_in(value)}
+        found |= of_values or newly_masked_in(text)
     return frozenset(found)
 
 
-def _lines_shown(result: str) -> frozenset[str]:
-    """The same for a result from the log, in which stars of its own cannot be told from a mask."""
+def _seen_in_logged(result: str) -> frozenset[str]:
+    """The lines with stars of a result from the log, if it has the notice of a mask.
+
+    The log does not tell the result's own stars from a mask."""
     text, notice, _ = result.partition(f"\n{MASK_NOTICE}")
-    values = _values(text) if notice else ()
+    values = _texts_in(text) if notice else ()
     return frozenset(line for value in values for line in lines_with_mask(value))
 
 
-def _values(text: str) -> Iterator[str]:
+def _texts_in(text: str) -> Iterator[str]:
     """The text, or its strings if it is JSON: a model writes those back without their escapes."""
     data = _parsed(text)
-    return iter([text]) if data is None else _strings(data)
+    return iter([text]) if data is None else _nested_strings(data)
 
 
 def _parsed(text: str) -> Any:
@@ -91,7 +95,7 @@ def _parsed(text: str) -> Any:
         return None
 
 
-def _strings(data: Any) -> Iterator[str]:
+def _nested_strings(data: Any) -> Iterator[str]:
     unread = [data]
     while unread:
         match unread.pop():

@@ -25,7 +25,7 @@ _MAY_BE_MARKED: Final = frozenset(
         types.RUN_FAILED,
     }
 )
-"""A custom webhook chooses its own metadata."""
+"""The mark counts only on events of these types, because a custom webhook chooses its metadata."""
 
 _LABELS: Final = {types.TASK_ASSIGNED: "an outsider", types.A2A_REQUEST: "for an outsider"}
 
@@ -39,11 +39,15 @@ def serves_outsider(turn: Turn) -> bool:
 
 
 def is_outsiders_log(session: Session | None) -> bool:
-    """A turn without a marked event may go on with an interrupted one, or rework its branch."""
+    """Whether the log has had a marked event, and not only insiders sent this turn's events.
+
+    Such a turn may go on with the outsider's interrupted turn, or rework its branch."""
     return session is not None and bool(session.log.note(OUTSIDER)) and not session.insiders
 
 
 def labelled(author: str, event_type: str, metadata: Mapping[str, Any]) -> str:
-    """Return the author as a model reads it. A marked task may have an operator's name."""
+    """Return the author as a model reads it: with a label if the task or question is marked.
+
+    The name alone would mislead, because a marked task may have an operator's name."""
     label = _LABELS.get(event_type) if metadata.get(OUTSIDER) else None
     return f"{author} ({label})".lstrip() if label else author
