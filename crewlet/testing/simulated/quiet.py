@@ -17,6 +17,7 @@ def _dropped(*_: object) -> dict[str, object]:
 def quiet() -> Iterator[None]:
     """Log nothing inside the block, and restore the configuration afterwards."""
     before = structlog.get_config()
+    was_configured = structlog.is_configured()
     level = logging.root.manager.disable
     structlog.configure(
         processors=[_dropped],
@@ -27,5 +28,9 @@ def quiet() -> Iterator[None]:
     try:
         yield
     finally:
-        structlog.configure(**before)
+        if was_configured:
+            structlog.configure(**before)
+        else:  # a node logs through `logging` only while structlog counts as unconfigured
+            structlog.reset_defaults()
+            structlog.get_config()["processors"][:] = before["processors"]
         logging.disable(level)
