@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from crewlet.client.call import GRACE_S, Call, Pause, Target, Task
+from crewlet.client.call import GRACE_S, Call, Pause, Query, Target, Task
 from crewlet.client.transport import Cause, Miss, miss_of
 from crewlet.errors import CrewletError, NodeRefused, PublishUnknown, StorageFull, TaskFailed
 
@@ -38,7 +38,10 @@ class Nodes:
 
     def call(self, method="request", limit_s=600, id=None):
         call = Call(self.targets, Task("dev", "hi", id=id), limit_s, lambda: self.now)
-        steps, reply = getattr(call, method)(), None
+        return self.play(getattr(call, method)())
+
+    def play(self, steps):
+        reply = None
         try:
             while True:
                 reply = self._take(steps.send(reply))
@@ -157,3 +160,16 @@ def test_a_later_refusal_says_that_the_task_may_be_stored(first):
 @pytest.mark.parametrize("id", [None, "k"])
 def test_a_generated_id_is_never_a_repeat(id):
     assert Nodes(a=[BUSY, REPEATED]).call("send", id=id).repeated is (id is not None)
+
+
+def test_a_cancel_whose_time_ends_during_a_try_reports_the_nodes_last_refusal():
+    no_owner = miss_of("no_owner", "no node has had dev for 8 s", temporary=True)
+    nodes = Nodes(a=[no_owner, SILENT])
+    nodes.targets[0].has_replied = True
+    steps = Query(nodes.targets, 10, lambda: nodes.now).about_task("task.cancel", "dev", "a")
+    with pytest.raises(NodeRefused) as refused:
+        nodes.play(steps)
+    assert str(refused.value) == (
+        "no node confirmed the call within 10 s (a: no node has had dev for 8 s; "
+        "the time ended during a further try); it is safe to repeat"
+    )
