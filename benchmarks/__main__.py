@@ -21,6 +21,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "turns": "from a webhook to a settled turn: rate and latency, beside DBOS and Temporal",
     "slow_disk": "the same with 2 ms added to each sync, beside DBOS",
     "request": "`node.request` beside DBOS in its own process, and beside `send`",
+    "task_control": "`request` beside the last release; `status`; many delayed tasks",
     "agents": "a model round, a tool call and a log, beside pydantic-ai and openai-agents",
     "busy_seat": "twelve items and a chat on an agent with five turns at once, beside the ideal",
     "cache": "the share of a request that a provider's prompt cache can serve",
@@ -60,7 +61,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--base-url", default="", help="for `learning`: an OpenAI-compatible URL")
     args = parser.parse_args(argv)
     if args.list:
-        print("\n".join(f"{name:<12}{question}" for name, question in QUESTIONS.items()))
+        print("\n".join(f"{name:<14}{question}" for name, question in QUESTIONS.items()))
         return 0
     if args.name is None:
         parser.error("name a benchmark: " + ", ".join(NAMES))

@@ -1,21 +1,20 @@
 """What the control of tasks costs: `request` against a release, `status`, and delayed tasks.
 
-    python -m benchmarks.task_control CHECKOUT_OF_THE_RELEASE [--quick]
-
-Each node has its embedded server, with synced writes. The two versions take turns, each round in a
-new process.
+Each node has its embedded server, with synced writes. The last release comes from git. It and this
+code take turns, each round in a new process.
 """
 
 from __future__ import annotations
 
 import asyncio
+import importlib
 import os
 import subprocess
 import sys
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,14 +26,13 @@ import psutil
 from benchmarks import syncs
 from benchmarks.report import Report
 from benchmarks.rounds import compare, in_turns
-from crewlet import Node, Turn, logs
+from crewlet import Node, Turn
 from crewlet.company import parse_company
 from crewlet.node.pauses import PAUSED
 
 ROOT: Final = Path(__file__).parents[1]
 COMPANY: Final = "{name: Bench, roles: [{name: dev}]}"
-RELEASE: Final = "the release"
-TODAY: Final = "today"
+TODAY: Final = "this code"
 FEW: Final = 10
 
 REQUESTS: Final = """
@@ -73,17 +71,37 @@ class Size:
     idle_s: float
 
 
-FULL: Final = Size(rounds=7, requests=1024, tasks=10_000, idle_s=30.0)
-QUICK: Final = Size(rounds=2, requests=96, tasks=200, idle_s=2.0)
+FULL: Final = Size(rounds=5, requests=512, tasks=5000, idle_s=10.0)
+QUICK: Final = Size(rounds=1, requests=32, tasks=200, idle_s=1.0)
 
 
-def beside_release(report: Report, release: Path, size: Size) -> None:
-    code = {RELEASE: release, TODAY: ROOT}
+def run(*, quick: bool) -> Report:
+    report = Report("task_control")
+    size = QUICK if quick else FULL
+    beside_release(report, size)
+    asyncio.run(status_behind(report, size))
+    asyncio.run(with_delayed(report, size))
+    return report
+
+
+def beside_release(report: Report, size: Size) -> None:
+    released = importlib.import_module("tests.released.checkout")
+    commit = released.LAST_RELEASE
+    release = f"release {commit}"
+    if subprocess.call(["git", "-C", str(ROOT), "cat-file", "-e", commit]):
+        report.missing(release, "it needs a clone with full git history")
+        return
+    with tempfile.TemporaryDirectory() as folder:
+        code = {release: released.checkout(Path(folder), commit), TODAY: ROOT}
+        _compare_requests(report, code, release, size)
+
+
+def _compare_requests(report: Report, code: Mapping[str, Path], release: str, size: Size) -> None:
     for callers in (1, 32):
         rates = defaultdict(list)
         for subject in in_turns(list(code), size.rounds):
             rates[subject].append(_requests(code[subject], callers, size.requests)[0])
-        compare(report, rates, RELEASE, f"request with an id, {callers} at once", "1/s")
+        compare(report, rates, release, f"request with an id, {callers} at once", "1/s")
     if why := syncs.missing():
         report.missing("syncs", why)
         return
@@ -91,7 +109,7 @@ def beside_release(report: Report, release: Path, size: Size) -> None:
     for subject, folder in code.items():
         with syncs.counted() as count:
             counts[subject] = [_requests(folder, 1, size.requests // 4, count)[1]]
-    compare(report, counts, RELEASE, "syncs of a request with an id", "1/call")
+    compare(report, counts, release, "syncs of a request with an id", "1/call")
 
 
 def _requests(
@@ -177,16 +195,3 @@ async def _node() -> AsyncIterator[Node]:
         company = parse_company(COMPANY)
         async with Node(company, turn=_time_of_start, data=data, web=False) as node:
             yield node
-
-
-def main(release: Path, size: Size) -> None:
-    logs.configure()
-    report = Report("task_control")
-    beside_release(report, release, size)
-    asyncio.run(status_behind(report, size))
-    asyncio.run(with_delayed(report, size))
-    print(report.as_table())
-
-
-if __name__ == "__main__":
-    main(Path(sys.argv[1]).absolute(), QUICK if "--quick" in sys.argv else FULL)
