@@ -191,3 +191,15 @@ def test_a_variable_names_another_server_program(tmp_path, monkeypatch) -> None:
         server_files.find_program()
     own.touch(0o755)
     assert server_files.find_program() == own
+
+
+@pytest.mark.real
+def test_the_server_program_may_have_another_name(tmp_path, monkeypatch) -> None:
+    own = shutil.copy(server_files.find_program(), tmp_path / "broker_2.15")
+    monkeypatch.setenv("CREWLET_NATS_SERVER", str(own))
+
+    async def play() -> None:
+        async with asyncio.timeout(60), serving(tmp_path / "data") as real:
+            assert real.server.ready
+
+    asyncio.run(play())

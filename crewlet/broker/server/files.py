@@ -122,9 +122,9 @@ def clean(folder: Path) -> None:
 
 def read_port(folder: Path, pid: int) -> int | None:
     """Return the port of the server with this pid, or None if it has not reported one."""
+    path = next((folder / RUN).glob(f"*_{pid}.ports"), None)  # it has the executable's name
     try:
-        text = (folder / RUN / f"{PROGRAM}_{pid}.ports").read_text()
-        addresses = json.loads(text)["nats"]
+        addresses = json.loads(path.read_text())["nats"] if path else []
     except (FileNotFoundError, ValueError, KeyError):
         return None
     return urlsplit(addresses[0]).port if addresses else None
