@@ -14,7 +14,7 @@ from crewlet.features.outbound.failure import PostFailed
 from crewlet.redaction import redacted_for_storage
 from crewlet.sources import native
 from crewlet.storage.statelog.envelope import SEAT, SYSTEM, Author
-from crewlet.storage.statelog.operation_id import derived_op_id
+from crewlet.storage.statelog.operation_id import derived_op_id, renewed
 from crewlet.storage.statelog.refusals import LogRefusal
 from crewlet.storage.statelog.service import StateLogService
 
@@ -65,7 +65,7 @@ class ItemComments:
             for index, part in enumerate(parts):
                 await self._add(
                     by,
-                    derived_op_id(since, marker, step=f"answer{index or ''}"),
+                    self._op_id(since, marker, f"answer{index or ''}"),
                     key,
                     part,
                     answers=answers if index == len(parts) - 1 else None,
@@ -74,7 +74,7 @@ class ItemComments:
         if lacks_choice and is_agent_or_program(self._company(), handle):
             again = _asking_again(asked[-1])
             if all(one.text != again for one in comments):
-                op_id = derived_op_id(since, marker, step="again")
+                op_id = self._op_id(since, marker, "again")
                 await self._add(NODE, op_id, key, again, mentions=(handle,))
         return is_posted or not is_said
 
@@ -96,7 +96,7 @@ class ItemComments:
             return False
         by = Author(name=native.UNASKED_RESULT, role=SEAT, seat=handle, turn=turns[0])
         for index, part in enumerate(_parts(text)):
-            op_id = derived_op_id(since, marker, step=f"answer{index or ''}")
+            op_id = self._op_id(since, marker, f"answer{index or ''}")
             await self._add(by, op_id, key, part)
         return True
 
@@ -108,6 +108,10 @@ class ItemComments:
             await self._add(
                 by, derived_op_id(today, marker, step=f"notice{index or ''}"), key, part
             )
+
+    def _op_id(self, since: datetime, marker: str, step: str) -> str:
+        """An interrupted turn can go on for longer than the tracker accepts an id of its start."""
+        return derived_op_id(renewed(since, self._service.clock.now()), marker, step=step)
 
     async def _add(
         self,

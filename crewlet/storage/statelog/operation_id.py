@@ -15,6 +15,8 @@ DAY_US: Final = 86_400 * 10**6
 MAX_AGE_US: Final = 29 * DAY_US
 """A writer refuses older ids. The ledger keeps a day more, which allows for wrong clocks."""
 
+RENEWED_AFTER: Final = timedelta(days=28)
+
 LEDGER_US: Final = 30 * DAY_US
 
 _ID: Final = re.compile(
@@ -42,6 +44,11 @@ def derived_op_id(at: datetime, *parts: object, step: str = "") -> str:
     """The id that the same time and parts give on every node. Parts count by their `str`."""
     digest = hashlib.sha256(json.dumps([str(part) for part in parts]).encode()).digest()
     return _spelled(at, int.from_bytes(digest[:10]) >> 6, step)
+
+
+def renewed(at: datetime, now: datetime, every: timedelta = RENEWED_AFTER) -> datetime:
+    """Move the time of a derived id on by whole periods, so that no writer refuses it as old."""
+    return at + max((now - at) // every, 0) * every
 
 
 def parse(op_id: str) -> OperationId:
