@@ -5,12 +5,15 @@ from contextlib import asynccontextmanager
 
 import httpx
 import pytest
+from msgspec.structs import replace
 
 from actors.system import run_virtual
 from actors.system.clock import LoopClock
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import check_text, parse_company
 from crewlet.features.outbound import api
+from crewlet.features.polling import poller
+from crewlet.features.polling.feature import VendorPoller
 from crewlet.node import Node
 from tests.doubles.github_issues import TOKEN, GitHub, user
 
@@ -136,6 +139,30 @@ def test_a_rate_limit_is_obeyed_and_loses_nothing(monkeypatch):
             assert await scene.news() == [] and len(github.requests) == 1
             github.instead = None
             assert await scene.news() == [("triage", "issues.opened", issue, "ann")]
+
+    played(monkeypatch, story)
+
+
+def test_a_cursor_that_expires_while_polls_fail_repeats_nothing(monkeypatch):
+    """A month lasts half an hour. After a real one, the ledger would not know the repeat."""
+    published = []
+
+    async def publish(self, one):
+        published.append(one.payload["issue"]["title"])
+
+    monkeypatch.setattr(poller, "POLLS", replace(poller.POLLS, age_s=1800.0))
+    monkeypatch.setattr(VendorPoller, "_publish", publish)
+
+    async def story(scene, github):
+        async with scene.up():
+            github.open("ann", "Before")
+            await asyncio.sleep(120)
+            github.instead = httpx.Response(401, json={"message": "Bad credentials"})
+            await asyncio.sleep(2000)
+            github.open("ann", "Meanwhile")
+            github.instead = None
+            await asyncio.sleep(200)
+            assert published == ["Before", "Meanwhile"]
 
     played(monkeypatch, story)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -80,7 +80,7 @@ class VendorPoller:
     async def _poll(self, settings: PolledIntegration) -> float:
         """Return the seconds for which the vendor asks to be left alone."""
         from crewlet.features.outbound.api import VendorApi, open_client
-        from crewlet.features.polling.poller import RepositoryPoller
+        from crewlet.features.polling.poller import POLLS, RepositoryPoller
         from crewlet.features.polling.received import Received
 
         host = self._host
@@ -89,6 +89,8 @@ class VendorPoller:
         received = Received(host, self.vendor) if settings.secret else None
         for repo in settings.poll:
             began = host.clock.now()
+            # A cursor that has expired while this node ran may have covered the time before.
+            start = max(self._start, began - timedelta(seconds=POLLS.age_s or 0))
             last = self._caught_up.pop(repo, None)
             has_gap = last is None or (began - last).total_seconds() > settings.every_s + GAP_S
             try:
@@ -97,7 +99,7 @@ class VendorPoller:
                     publish = partial(self._publish_missed, received, api)
                     poller = RepositoryPoller(api, repo, host.store, host.clock, publish)
                     if received is None or has_gap:
-                        await poller.poll(self._start)
+                        await poller.poll(start)
                     else:
                         await poller.skip()
             except PostFailed as failure:
