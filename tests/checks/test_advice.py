@@ -70,6 +70,20 @@ def test_the_pull_request_names_an_objector_who_wrote_elsewhere_by_their_login()
     assert on_pull.step == "Ask `octo-ada` to comment `approve` to merge."
 
 
+@pytest.mark.certifies(2251)
+@pytest.mark.parametrize(
+    ("objector", "said"),
+    [
+        ("bob", "so no review merges it without that of `bob`."),
+        ("carol", "and a review alone does not end that."),
+    ],
+)
+def test_the_hint_says_whether_the_objectors_own_review_merges(objector, said):
+    row = replace(IN_CI, items=(replace(IN_CI.items[0], read=9),))
+    (found,) = told(row, f"{objector}: Wait | eve: (approves the commit before)")
+    assert said in found.text
+
+
 @pytest.mark.certifies(2253)
 def test_with_several_requests_the_step_names_one_and_then_works():
     other = replace(REQUEST, run_id="approval-aaaaaaaaaa")

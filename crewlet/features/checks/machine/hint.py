@@ -153,7 +153,12 @@ def is_discussed(row: Landing, found: Effects) -> bool:
 
 def _held(step: Step, objections: Objections, audience: Audience) -> str:
     if step.needs_approver and not objections.allow(step.reviewers):
-        return f"{who_objects(objections, audience)}, and a review alone does not end that."
+        if objections.needs_approver:
+            return f"{who_objects(objections, audience)}, and a review alone does not end that."
+        needed = audience.listed(objections.reviewers)
+        return (
+            f"{who_objects(objections, audience)}, so no review merges it without that of {needed}."
+        )
     if set(objections.by) <= set(step.reviewers):
         return ""
     return f"{who_objects(objections, audience)}, so a colleague's review is no yes."
