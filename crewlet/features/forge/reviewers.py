@@ -80,7 +80,11 @@ async def request_review(visit: Visit, seen: Seen, subjects: Sequence[Subject]) 
     after = max((one.id for one in seen.reviews if one.by in wanted.logins), default=0)
     if made and (made.commit, made.after, made.tried) == (row.head, after, wanted.logins):
         return
-    asked = await _ask(visit, wanted)
+    is_open = made is not None and made.commit == row.head and after <= made.after
+    if made and is_open and wanted.each and set(wanted.logins) < set(made.asked):
+        asked = wanted.logins  # on Gitea, a second request would void a review since the read
+    else:
+        asked = await _ask(visit, wanted)
     await visit.apply(Requested(ReviewRequest(row.head, after, wanted.logins, asked)))
 
 
