@@ -15,7 +15,7 @@ from crewlet.features.forge.client import Forge
 from crewlet.features.forge.connection import connect
 from crewlet.features.forge.detection import detect
 from crewlet.features.forge.facts import Repository
-from crewlet.features.forge.missing_roles import contact_of, how_to_add, is_namesake
+from crewlet.features.forge.missing_roles import contact_of, how_to_add, how_to_add_bot, is_namesake
 from crewlet.features.forge.people import People
 from crewlet.features.forge.workflows import may_stay_silent
 from crewlet.features.outbound.failure import PostFailed
@@ -137,7 +137,9 @@ async def _without_role(company: Company, forge: Forge, check: str) -> AsyncIter
     for login in logins[:MAX_PEOPLE]:
         why = f"{login} has no role, and so can stop a merge, but cannot direct agents or say yes"
         edit = how_to_add(company, forge.address.vendor, login, own)
-        yield "warning", check, why, f"{edit}; a running node needs `crewlet apply`"
+        of_bot = how_to_add_bot(company, forge.address.vendor, login)
+        fix = f"{edit}; for a bot, {of_bot}; a running node needs `crewlet apply`"
+        yield "warning", check, why, fix
     if more := len(logins[MAX_PEOPLE:]):
         why = f"the same holds for {counted(more, 'more member')}"
         yield "warning", check, why, f"add their roles, or make {own} an admin of the repository"

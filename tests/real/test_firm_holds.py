@@ -14,4 +14,5 @@ from tests.stories.test_firm_holds import (
     test_no_later_commit_ends_a_stop,
     test_the_advice_names_the_colleague_whose_request_for_changes_stands,
     test_two_reviewers_who_both_approve_need_no_further_step,
+    test_with_the_role_that_the_node_offers_a_bots_comment_holds_nothing,
 )

@@ -207,6 +207,7 @@ def test_doctor_names_the_nodes_login_in_the_owners_role(forge, init, crewlet):
         assert "set `contact: {gitea_login: ada}` in the role Ada" in said
         (line,) = warnings_with("ada").splitlines()
         assert line.startswith("reviewer has no role, and so can stop a merge")
+        assert "for a bot, add `{name: reviewer, contact: {gitea_login: reviewer}, handler" in line
         forge.api("ada", "PUT", "collaborators/fixer", {"permission": "admin"})
         assert forge.api("fixer", "GET", "collaborators/reviewer/permission")
     assert warnings_with("ada") == ""

@@ -1,10 +1,12 @@
 """A model's claim ends no hold. The pull request names who objects, and a step that merges."""
 
 # ruff: noqa: F401, F811 - a fixture of another file
+import json
 import re
 
 import httpx
 import pytest
+import yaml
 
 from tests.checks.embedded import embedded
 from tests.checks.shop import claim, mend, run, work
@@ -111,6 +113,24 @@ def test_a_review_merges_nothing_over_a_person_whose_right_is_unknown(forge):
         merges_by_approve(team, key, pull, "reviewer")
 
 
+def test_with_the_role_that_the_node_offers_a_bots_comment_holds_nothing(forge):
+    forge.fault = hide_rights
+    with working(forge, merge="ask") as team:
+        forge.label("reviewer", forge.open_issue("ada", "Lint"), "crewlet")
+        team.wait(team.filed)
+        offered = re.search("is a bot, add `(.*?)`", team.item("ENG-1")["body"])[1]
+        company = json.loads((team.folder / "company.yaml").read_text())
+        company["roles"].append(yaml.safe_load(offered))
+        team.call("apply", text=json.dumps(company))
+        next(team._numbers)  # that of the node's item
+        key, _, pull, head = opened(team)
+        forge.comment("reviewer", pull, "Quality gate passed")
+        next_second(team)
+        forge.approve("ada", pull)
+        forge.status(head, "success")
+        team.until_state(key, "done")
+
+
 def test_a_person_whose_right_is_unknown_takes_their_words_back_by_a_review(forge):
     forge.fault = hide_rights
     with working(forge, merge="ask") as team:
@@ -189,9 +209,12 @@ def test_two_reviewers_who_both_approve_need_no_further_step(forge):
         forge.comment("reviewer", pull, "Make it two")
         team.after(key, 3)
         team.ci(key)
+        team.wait(lambda: {"ada", "reviewer"} <= set(forge.requested(pull)))
+        asked = forge.writes.count(f"POST pulls/{pull}/requested_reviewers")
         review(team, pull)
         assert is_asked(team, key, pull)
         advice(team, pull, "ada")
+        assert forge.writes.count(f"POST pulls/{pull}/requested_reviewers") == asked
         forge.approve("ada", pull)
         team.until_state(key, "done")
 

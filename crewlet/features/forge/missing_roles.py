@@ -43,6 +43,13 @@ def how_to_add(company: Company, vendor: str, login: str, tokens_login: str) -> 
     return f"{new}, or set that `contact` in their role if they have one" if unclaimed else new
 
 
+def how_to_add_bot(company: Company, vendor: str, login: str) -> str:
+    """The comments of an agent's account hold no merge, and a human role would be an approver."""
+    handler = 'handler: {command: ["true"]}'
+    role = f"{{{_names(company, vendor, login)}, {contact_of(vendor, login)}, {handler}}}"
+    return f"add `{role}` instead, so that its comments hold no merge"
+
+
 def _names(company: Company, vendor: str, login: str) -> str:
     """Another role may have the login as its handle or name."""
     is_taken = any(is_namesake(seat, login) for seat in company.seats)
@@ -66,7 +73,7 @@ async def ask_for_role(
         why=f"What {login} did on {forge.address.name}#{number_of(act)} reached no agent, "
         f"because {vendor} tells only an admin's token who may push.",
         remedy=f"If {login} may direct agents, {edit}. Run `crewlet apply`, and ask them to do it "
-        "again.",
+        f"again. If {login} is a bot, {how_to_add_bot(company, vendor, login)}.",
     )
 
 
