@@ -3,11 +3,10 @@
 import pytest
 
 from tests.checks.shop import call, running, work
-from tests.dashboard.test_work_pages import shows
 
 pytestmark = [pytest.mark.long, pytest.mark.real]
 
-WARNING = "The <b>export</b> is untested."
+WARNING = "The <b>export</b> is untested.\n- README added\n- Greeting added"
 
 
 @pytest.mark.certifies(2289)
@@ -19,7 +18,8 @@ def test_a_closed_goal_in_the_inbox_and_on_its_page(open_tab, axe):
         shop.file("dev", *work("touch a"), parent=goal, title="Accept a prefix " * 12)
         shop.after(goal, turns=2)
         tab = open_tab(shop)
-        shows(tab.go("/"), f"lead says: `no change` {WARNING}")
+        answer = tab.go("/").locator(".row", has_text="lead says:")
+        assert answer.inner_text().endswith(f"`no change`\n\n{WARNING}")
         tab.shot("answers")
         assert tab.violations(axe) == []
         verdict = tab.go(f"/work/{goal}").locator(".linked .status", has_text="merged")

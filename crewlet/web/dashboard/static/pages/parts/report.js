@@ -42,8 +42,9 @@ function AnswerLine({ row: { key, schedule, seat, text, turn_id: turn } }) {
   const said = text.length > ANSWER_CHARS ? `${text.slice(0, half)} […] ${text.slice(-half)}` : text;
   return html`<li class="row">
     <a class="grow subject" href=${key ? href("work", key) : href("turns", turn)}>
-      <span class="key">${key || schedule}</span> ${seat} says: <bdi>${said}</bdi>
+      <span class="key">${key || schedule}</span> ${seat} says:
     </a>
+    <p class="said" dir="auto">${said}</p>
   </li>`;
 }
 
