@@ -50,6 +50,46 @@ def test_a_later_turn_on_a_part_gets_what_a_person_has_added_to_its_goal(change)
 
 
 @slow
+@pytest.mark.parametrize(
+    ("merge", "assignee", "state", "is_told"),
+    [
+        ("auto", "ops", "todo", True),
+        ("auto", "ops", "dropped", False),
+        ("auto", "dev", "todo", False),
+        ("ask", "ops", "todo", False),
+    ],
+)
+def test_a_lead_is_told_if_a_comment_on_its_goal_stops_auto(merge, assignee, state, is_told):
+    async def test(team) -> None:
+        await split(team)
+        await team.first.ask("seat.pause", handle="ops")  # its repository does not exist
+        await team.new(by=LEAD, parent="ENG-2", assignee=assignee)
+        await team.set("ENG-3", by=LEAD, state=state)
+        await team.comment("How far along is this?", by=ADA)
+        assert "do not see" in team.asked("lead")[-1].text
+        assert ("only after a person's yes" in team.asked("lead")[-1].text) is is_told
+
+    workspace = f"workspace: {{repo: /nowhere, check: make, merge: {merge}}}"
+    in_team(test, company=COMPANY.replace("{name: Ops}", f"{{name: Ops, {workspace}}}"))
+
+
+@slow
+def test_the_briefing_on_an_item_still_holds_after_a_colleagues_answer() -> None:
+    def script(team, request):
+        is_first = request.seat == "lead" and len(team.asked("lead")) == 1
+        return Step("a2a_ask", {"handle": "dev", "brief": "How?"}) if is_first else "Use a flag."
+
+    async def test(team) -> None:
+        await team.new(assignee="lead", wait_s=60)
+        last = team.asked("lead")[-1].text
+        assert "Use a flag." in last
+        assert "no longer holds" not in last
+        assert "set its state" not in team.asked("dev")[-1].text
+
+    in_team(test, script)
+
+
+@slow
 def test_it_comes_from_any_depth_with_the_question_and_without_chatter() -> None:
     async def test(team) -> None:
         await split(team)

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 
 from crewlet.agents.prompt import Told
 from crewlet.company import Company
+from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.tracker.lookup import item_of
-from crewlet.sources.native import PART, TRACKER, UNBLOCKED, UNCLAIMED
+from crewlet.sources.native import PART, UNBLOCKED, UNCLAIMED
 from crewlet.turns.contract.turn import Turn, state_of
 
 if TYPE_CHECKING:
@@ -20,13 +21,13 @@ def item_told(
 ) -> Told:
     """`people` are those to ask, if they are not the seat's approvers."""
     handle = turn.seat.handle
+    key = item_of(turn)
     notes = Told()
     if around is not None:
         from crewlet.features.tracker.item_notes import notes_on  # only with a `project`
 
-        notes = notes_on(item_of(turn), around, company)
-    source, _, key = turn.conversation.conversation_identity.partition(":")
-    if source != TRACKER or company.work_tools.get(handle) in ("read", "none"):
+        notes = notes_on(key, around, company)
+    if not key or company.work_tools.get(handle) in ("read", "none"):
         return notes
     is_about_parts = all(PART in event.metadata for event in turn.events)
     must_wait = around is not None and bool(around.waits_for) and not is_about_parts
@@ -37,11 +38,22 @@ def item_told(
             f"Running parts do not see a comment on {key} or an edit of it until their next turn. "
             "If one changes a part, comment on that part."
         )
+        if seats := [one for one in around.part_seats if _has_auto(company, one)]:
+            sentences.append(
+                f"If a person has edited {key}, or commented more than thanks, a part that "
+                f"{' or '.join(seats)} has begun is now merged only after a person's yes, unless "
+                "it gets another turn. Say so in your answer to that person."
+            )
     if people := people or company.approvers_of(handle):
         sentences.append(
             f'To ask a person, call `work_comment` with ask "{people[0]}", and end your turn.'
         )
     return Told(" ".join(filter(None, sentences)), notes.data)
+
+
+def _has_auto(company: Company, handle: str) -> bool:
+    spec = company.workspaces.get(handle)
+    return spec is not None and spec.merge == "auto" and is_agent_or_program(company, handle)
 
 
 def _task(company: Company, turn: Turn, key: str) -> str:

@@ -59,13 +59,23 @@ class Drop(Struct, frozen=True, kw_only=True):
 
 
 class Surroundings(Struct, frozen=True, kw_only=True):
-    """`additions` are those since the item was filed, the oldest first."""
+    """`additions` are those since the item was filed, the oldest first.
+
+    `part_seats` are the assignees of its open parts, at any depth."""
 
     is_part: bool = False
     has_open_parts: bool = False
     waits_for: tuple[Blocker, ...] = ()
     drops: tuple[Drop, ...] = ()
     additions: tuple[Addition, ...] = ()
+    part_seats: tuple[str, ...] = ()
+
+
+_PART_SEATS: Final = """WITH RECURSIVE part(id, assignee, open) AS (
+        SELECT id, assignee, open FROM item WHERE parent = ? AND parent != ''
+        UNION SELECT item.id, item.assignee, item.open FROM part
+            JOIN item ON item.parent = part.id AND item.parent != ''
+    ) SELECT DISTINCT assignee FROM part WHERE open AND assignee != '' ORDER BY assignee"""
 
 
 def _surroundings(tables: Tables, args: OneItem) -> Surroundings:
@@ -85,6 +95,7 @@ def _surroundings(tables: Tables, args: OneItem) -> Surroundings:
         waits_for=tuple(Blocker(one.key, one.title) for one in blockers if one.open and item.open),
         drops=tuple(_drop_of(tables, one) for one in dropped),
         additions=tuple(sorted(additions, key=lambda one: one.act.position)),
+        part_seats=tuple(seat for (seat,) in tables.all(_PART_SEATS, (item.id,))),
     )
 
 
