@@ -43,3 +43,16 @@ def test_a_followers_push_leaves_work_to_merge_that_was_handed_to_a_person():
         assert "Pushed." not in str(shop.comments(key)), shop.why("dev")
         shop.say(key, "yes")
         shop.wait(lambda: shop.has("dev", "a.txt"))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("pushes", [True, False])
+@pytest.mark.certifies(2285)
+def test_without_a_check_only_a_new_push_makes_an_unasked_answer_a_result(pushes):
+    with embedded({"dev": {"sandbox": "off"}}, answers=None) as shop:
+        key = shop.file("dev", *unclaimed(A))
+        shop.after(key)
+        shop.plans[key] = [*([run("touch b"), PUSH] if pushes else []), "Seen."]
+        shop.write("work.set", key=key, title="Other work")
+        shop.after(key, 2)
+        assert any(one.endswith("Seen.") for one in shop.comments(key)) is pushes

@@ -61,6 +61,7 @@ async def reporting(
     state = state_of(turn)
     state.work = ""
     state.branch = None
+    state.has_pushed = False
     log = (await agent_session(turn, flush=False)).log
     seen = _seen(log)
     if seen.start != log.start:
@@ -93,6 +94,7 @@ async def _read(
     branch = structs.replace(branch, others=tuple(sorted({*seen.others, *branch.others})))
     state.branch = branch
     state.work = branch.line(seen.before)
+    state.has_pushed = branch.was_pushed_since(seen.before)
 
 
 async def review_unpushed(turn: Turn, log: ConversationLog) -> str:

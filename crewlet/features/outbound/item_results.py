@@ -24,14 +24,10 @@ def is_result(logged: LogState, state: AttemptState, key: str) -> bool:
     """With a check, a claim or a new commit gives the answer a verdict."""
     if logged.end is not None and logged.end.verdict:
         return True
+    if state.has_pushed or state.lacks_verdict:
+        return True
     made = (write for write in logged.writes.values() if write.status == "succeeded")
-    return _has_pushed(state) or any(_finishes(write, key) for write in made)
-
-
-def _has_pushed(state: AttemptState) -> bool:
-    """A program pushes with git, so its log has no such call. The turn's line credits the push."""
-    branch = state.branch
-    return branch is not None and state.work != branch.line(before=branch.head)
+    return any(_finishes(write, key) for write in made)
 
 
 def _finishes(write: Write, key: str) -> bool:

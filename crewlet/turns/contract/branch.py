@@ -59,6 +59,11 @@ class Branch(Struct, frozen=True, kw_only=True):
             return self.unpushed
         return f"{self.unpushed}; the push failed: {' '.join(self.refusal.split())}"
 
+    def was_pushed_since(self, before: str) -> bool:
+        """Whether the checkout has pushed work after its head was `before`."""
+        is_new = self.head not in ("", before) and not self.from_elsewhere
+        return is_new and bool(self.files or before)
+
     def line(self, before: str = "") -> str:
         """`before` is the head at the turn's start, so that no turn gets credit for older work."""
         parts = [f"not pushed: {self.unpushed_and_why}"] if self.unpushed else []
@@ -66,7 +71,7 @@ class Branch(Struct, frozen=True, kw_only=True):
             parts.append(f"pushed to {listed([shown(name) for name in self.others])}")
         files = listed(self.files) or "no difference from the base"
         pushed = f"{self.head[:7]} to {self.name}: {files}"
-        if self.head not in ("", before) and (self.files or before) and not self.from_elsewhere:
+        if self.was_pushed_since(before):
             parts.append(f"pushed {pushed}")
         elif self.files:
             parts = [*(parts or [NO_CHANGE]), f"earlier pushed {pushed}"]

@@ -109,6 +109,7 @@ class CheckedTurn:
             return await review.run(branch)
         except inputs.Stale as error:
             state.work = f"No verdict: {error}.\n{state.work}"
+            state.lacks_verdict = True
             return ""
         finally:
             context.report(CHECK, "")
