@@ -56,6 +56,18 @@ def test_work_without_an_item_can_be_merged_after_its_request_has_expired():
         shop.wait(lambda: shop.has("dev", "a"))
 
 
+def test_a_yes_to_a_request_whose_work_was_sent_back_says_that_none_waits(shop):
+    key = offered(shop)
+    (request,) = shop.waiting(key)
+    shop.call("seat.pause", handle="dev")
+    shop.text("refuse", request["id"], "Make it shorter")
+    shop.reaches(key, "doing")
+    said = shop.command("approve", request["id"])
+    assert said.returncode == 3
+    assert f"no request '{request['id']}' waits" in said.stderr.decode()
+    assert not shop.has("dev", "a.txt")
+
+
 @pytest.mark.certifies(848)
 @pytest.mark.parametrize("how", ["--no-ff --no-commit", "--squash"])
 def test_a_yes_to_work_that_was_merged_by_hand_only_closes_its_item(shop, how):
