@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from datetime import datetime
 from typing import Final
 
 import msgspec
@@ -15,6 +16,7 @@ from actors.failpoints import reached
 from actors.fleet.lease import NODE, SEAT, WORKER, Lease, LeaseConflict, LeaseListener
 from actors.ports import Unavailable
 from crewlet import topics
+from crewlet.broker.coordination.archive import KeepsReplaced
 from crewlet.broker.coordination.store import LEASES, Conflict, Entry, Store, Watch, lease_key
 from crewlet.broker.coordination.store import Heard as EntryListener
 from crewlet.errors import StoreUnavailable
@@ -108,6 +110,24 @@ class BucketLeases:
     async def _watch(self, on_entry: EntryListener) -> Watch:
         with _lease_errors():
             return await self._store.watch(LEASES, "", on_entry)
+
+
+async def last_held_at(store: KeepsReplaced, resource: str) -> datetime | None:
+    """The broker's last time at which a seat or singleton is known to have had an owner.
+
+    Raises StoreUnavailable."""
+    writes = await store.writes(LEASES, lease_key(resource))
+    if not writes or (lease := _lease(writes[-1].entry)) is None:
+        return None
+    if lease.released:
+        return writes[-1].at
+    # A peer may end a dead node's session days later, and the node's next session holds nothing.
+    renewals = [
+        write.at
+        for write in await store.writes(LEASES, lease_key(NODE + lease.node))
+        if (row := _lease(write.entry)) and row.epoch == lease.session and not row.released
+    ]
+    return max([writes[-1].at, *renewals])
 
 
 def _gone(entry: Entry) -> Lease:
