@@ -45,7 +45,7 @@ class TaskRows:
         self._store = store
 
     async def get(self, event_id: str) -> TaskRow | None:
-        return _decoded(await self._store.get(TASKS, event_id))
+        return decoded_row(await self._store.get(TASKS, event_id))
 
     async def add(self, event_id: str, row: TaskRow, delay_s: float = 0.0) -> None:
         """An existing row stays. The row's seven days begin after `delay_s`."""
@@ -96,7 +96,7 @@ class TaskRows:
         """`change` returns None to leave the row as it is."""
 
         def apply(entry: Entry | None) -> tuple[TaskRow, bool]:
-            before = _decoded(entry) or TaskRow(handle)
+            before = decoded_row(entry) or TaskRow(handle)
             after = change(before)
             return after or before, after is not None
 
@@ -104,7 +104,7 @@ class TaskRows:
         return (await update_row(self._store, TASKS, event_id, apply, tries=TRIES, what=what)).value
 
 
-def _decoded(entry: Entry | None) -> TaskRow | None:
+def decoded_row(entry: Entry | None) -> TaskRow | None:
     try:
         return None if entry is None else msgspec.json.decode(entry.value, type=TaskRow)
     except msgspec.MsgspecError:

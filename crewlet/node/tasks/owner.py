@@ -111,7 +111,7 @@ class TaskOwner:
     async def expire(self, seat: SeatCancels, task: str, id: str, at: datetime) -> bool:
         """End the task if it has not begun by `at`. False if that cannot be told yet."""
         is_open = self._host.clock.now() < at or bool(self._turns_of(seat.handle, {task}))
-        if await self._host.ledger.has(seat.handle, _begun_key(task)):
+        if await self._host.ledger.has(seat.handle, begun_key(task)):
             return True
         if is_open:
             return False
@@ -263,7 +263,7 @@ class TaskOwner:
         work.resumed_ids = await self._resumed_ids(work)
         expiring = [one.id for one in work.messages if expiry_of(event_of(one)) is not None]
         if expiring:
-            await self._record(seat, [_begun_key(task) for task in expiring])
+            await self._record(seat, [begun_key(task) for task in expiring])
         for task in expiring:
             await self._timers.delete(key_of("expiry", seat.handle, task))
 
@@ -291,7 +291,7 @@ class TaskOwner:
         at = expiry_of(event_of(message))
         if at is None or self._host.clock.now() < at:
             return False
-        return not await self._host.ledger.has(handle, _begun_key(message.id))
+        return not await self._host.ledger.has(handle, begun_key(message.id))
 
     async def _tasks_of(self, handle: str, message: ReceivedMessage) -> set[str]:
         """The tasks that the message is, or continues."""
@@ -307,7 +307,7 @@ def _serves_others(seat: SeatCancels, task: str, triggers: Iterable[str]) -> boo
     return any(id != task and id not in seat.rows for id in tasks_among(triggers))
 
 
-def _begun_key(task: str) -> str:
+def begun_key(task: str) -> str:
     return f"begun:{task}"
 
 

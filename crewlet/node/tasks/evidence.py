@@ -1,0 +1,124 @@
+"""Reads what `returned` needs to know about a timer."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from datetime import datetime
+from typing import Final
+
+import msgspec
+from msgspec import structs
+
+from crewlet import topics
+from crewlet.broker.coordination.archive import KeepsReplaced
+from crewlet.broker.coordination.store import LEDGER, TASKS, Bucket, Entry
+from crewlet.broker.peeking import PeeksFurther
+from crewlet.broker.port import CompanyBroker, Waiting
+from crewlet.errors import CorruptEvent
+from crewlet.events import decode
+from crewlet.events.bodies.tasks import expiry_of
+from crewlet.node.task_rows import TaskRow, decoded_row
+from crewlet.node.tasks.cancels import CANCELS
+from crewlet.node.tasks.owner import EXPIRED, begun_key
+from crewlet.node.tasks.returned import MARGIN, Evidence
+from crewlet.node.timer_rows import Timer
+from crewlet.turns.cancelled import CANCELLED
+from crewlet.turns.ledger import Ledger, Worked, ledger_key
+
+MOST_PEEKED: Final = 100
+
+
+class EvidenceReader:
+    """`cancels` and `cancelled` are the keys of those buckets, so that most timers cost no read.
+
+    Methods raise StoreUnavailable or Unavailable."""
+
+    def __init__(
+        self,
+        broker: CompanyBroker,
+        store: KeepsReplaced,
+        cancels: Collection[str],
+        cancelled: Collection[str],
+    ) -> None:
+        self._broker = broker
+        self._store = store
+        self._cancels = cancels
+        self._cancelled = cancelled
+        self._oldest: dict[str, tuple[Sequence[Waiting], bool]] = {}
+        self._peeking = asyncio.Lock()
+
+    async def is_cancelled(self, timer: Timer, revision: int) -> bool:
+        """Whether a cancel came after the timer. A deleted one may lie below its tombstone."""
+        rows: tuple[tuple[Bucket, str, Collection[str]], ...] = (
+            (CANCELS, f"{timer.handle}.{timer.event_id}", self._cancels),
+            (CANCELLED, ledger_key(timer.handle, timer.event_id), self._cancelled),
+        )
+        for bucket, key, keys in rows:
+            for write in await self._store.writes(bucket, key) if key in keys else ():
+                if not write.entry.gone and write.entry.revision > revision:
+                    return True
+        return False
+
+    async def completed(self, known: Evidence, timer: Timer, row: Entry | None) -> Evidence:
+        """Add what the task's row, the ledger and the inbox tell."""
+        known = structs.replace(known, row=decoded_row(row))
+        if timer.kind == "due":
+            return known
+        if not known.is_deleted and not known.is_cancelled:
+            known = structs.replace(known, is_in_inbox=await self._is_in_inbox(timer, known.row))
+            if known.is_in_inbox is not False:
+                has_begun = await Ledger(self._store).has(timer.handle, begun_key(timer.event_id))
+                return structs.replace(known, has_begun=has_begun)
+        is_lost = row is not None and await self._expired_before_sent(timer, row)
+        return structs.replace(known, expired_before_sent=is_lost)
+
+    async def _is_in_inbox(self, timer: Timer, row: TaskRow | None) -> bool | None:
+        if row is not None and row.position and isinstance(self._broker, PeeksFurther):
+            inbox = topics.inbox_of(timer.handle)
+            return _has_task(await self._broker.peek_after(inbox, row.position - 1, 1), timer)
+        # A task that has outlived its row is among the oldest.
+        oldest, is_whole = await self._oldest_of(timer.handle)
+        if _has_task(oldest, timer):
+            return True
+        return False if is_whole else None
+
+    async def _oldest_of(self, handle: str) -> tuple[Sequence[Waiting], bool]:
+        """The inbox's first messages, and whether they are all."""
+        async with self._peeking:
+            if handle not in self._oldest:
+                inbox = topics.inbox_of(handle)
+                oldest = await self._broker.peek(inbox, MOST_PEEKED)
+                is_whole = not oldest
+                if oldest and isinstance(self._broker, PeeksFurther):
+                    is_whole = not await self._broker.peek_after(inbox, oldest[-1].position, 1)
+                self._oldest[handle] = (oldest, is_whole)
+            return self._oldest[handle]
+
+    async def _expired_before_sent(self, timer: Timer, row: Entry) -> bool:
+        result = await self._store.get(LEDGER, ledger_key(timer.handle, timer.event_id))
+        if result is None or result.revision > row.revision:
+            return False
+        # A task that expires at its release gets its result a moment before its row.
+        expired_at = _expired_at(result)
+        writes = await self._store.writes(TASKS, timer.event_id) if expired_at else ()
+        return expired_at is not None and bool(writes) and expired_at + MARGIN < writes[0].at
+
+
+def _has_task(messages: Sequence[Waiting], timer: Timer) -> bool:
+    """A later task with the same id has another expiry."""
+    for message in messages:
+        with suppress(CorruptEvent):
+            task = decode(message.body)
+            if task.id == timer.event_id and expiry_of(task) == timer.at:
+                return True
+    return False
+
+
+def _expired_at(result: Entry) -> datetime | None:
+    try:
+        worked = msgspec.json.decode(result.value, type=Worked)
+    except msgspec.MsgspecError:
+        return None
+    return worked.completed_at if worked.result == EXPIRED else None

@@ -1,0 +1,71 @@
+"""Which stored timers still have a task."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from crewlet.node.task_rows import TaskRow
+from crewlet.node.tasks.returned import Evidence, Verdict, verdict_of
+
+AT = datetime(2027, 3, 1, tzinfo=UTC)
+WAITS, LATE, ENDED, LOST = Verdict.WAITS, Verdict.LATE, Verdict.ENDED, Verdict.LOST_SEND
+
+SENT = TaskRow("desk", id="a", due_at=AT)
+RENEWED = TaskRow("desk", due_at=AT)
+RELEASED = TaskRow("desk", position=7, id="a")
+
+
+def after(**length):
+    return AT + timedelta(**length)
+
+
+def ran(**length):
+    return {"scheduler_ran_until": after(**length)}
+
+
+DUE = {
+    "before its time": ({"row": SENT, "now": after(days=-1), **ran(days=-1)}, WAITS),
+    "its sender has yet to write the row": ({"now": after(seconds=-1), **ran(days=-1)}, WAITS),
+    "due, and not yet released": ({"row": SENT, "now": after(days=6), **ran(days=6)}, WAITS),
+    "below its tombstone": ({"row": SENT, "is_deleted": True}, ENDED),
+    "cancelled, and its first row is back": ({"row": SENT, "is_cancelled": True}, ENDED),
+    "cancelled, and no scheduler has run": ({"is_cancelled": True}, ENDED),
+    "released": ({"row": RELEASED}, ENDED),
+    "no row, and a scheduler ran past it": (ran(seconds=61), ENDED),
+    "no row, and a scheduler ran for its first minute": (ran(seconds=60), LATE),
+    "no row, and the scheduler stopped before": (ran(days=-1), LATE),
+    "no row, and no scheduler is known": ({}, LATE),
+    "its row will soon expire": ({"row": SENT, "now": after(days=6, seconds=1)}, LATE),
+    "a restore has given its row more time": ({"row": SENT, **ran(days=-1)}, LATE),
+    "an earlier start has renewed its row": ({"row": RENEWED, **ran(days=20)}, WAITS),
+    "a send's row a week after its time": ({"row": SENT, **ran(days=7, seconds=61)}, LOST),
+    "a send's row within that week": ({"row": SENT, **ran(days=7, seconds=60)}, LATE),
+    "cancelled, then sent again": ({"row": SENT, "is_cancelled": True, **ran(days=8)}, LOST),
+    "the row is of a newer timer": ({"row": TaskRow("desk", id="a", due_at=after(days=25))}, WAITS),
+    "sent again without a delay": ({"row": RELEASED, **ran(days=8)}, ENDED),
+}
+
+EXPIRY = {
+    "its task waits": ({"is_in_inbox": True}, WAITS),
+    "its task waits, and the seat has no node": ({"is_in_inbox": True, **ran(days=1)}, WAITS),
+    "its task has begun": ({"is_in_inbox": True, "has_begun": True}, ENDED),
+    "its task has left the inbox": ({"is_in_inbox": False, "row": RELEASED}, ENDED),
+    "its task is cancelled": ({"is_in_inbox": True, "is_cancelled": True}, ENDED),
+    "below its tombstone": ({"is_deleted": True}, ENDED),
+    "a long inbox, before its time": (ran(days=-1), WAITS),
+    "a long inbox, and a scheduler ran past it": (ran(seconds=61), ENDED),
+    "it has ended a later task": ({"is_deleted": True, "expired_before_sent": True}, LOST),
+}
+
+
+@pytest.mark.certifies(2401)
+@pytest.mark.parametrize(
+    ("kind", "facts", "verdict"),
+    [
+        pytest.param(kind, *row, id=f"{kind}: {name}")
+        for kind, table in {"due": DUE, "expiry": EXPIRY}.items()
+        for name, row in table.items()
+    ],
+)
+def test_the_verdict_on_a_timer(kind, facts, verdict):
+    assert verdict_of(Evidence(kind=kind, at=AT, **{"now": after(days=20)} | facts)) is verdict
