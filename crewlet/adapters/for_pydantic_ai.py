@@ -116,7 +116,8 @@ class _Reporter(AbstractCapability[Any]):
 async def _log_results(run: FrameworkRun, messages: Sequence[Any]) -> None:
     for part in messages[-1].parts if messages else ():
         if isinstance(part, parts.ToolReturnPart):
-            await run.returned(part.tool_call_id, part.model_response_str())
+            failed = getattr(part, "outcome", "success") != "success"  # older versions have none
+            await run.returned(part.tool_call_id, part.model_response_str(), failed=failed)
         elif isinstance(part, parts.RetryPromptPart):
             await run.returned(part.tool_call_id, part.model_response(), failed=True)
 

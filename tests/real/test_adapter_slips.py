@@ -119,3 +119,18 @@ def test_cut_prose_is_an_answer_that_the_record_names(make):
             assert str(vendor.seen[-1].messages).count("first ha") == 1
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("make", [base.with_pydantic_ai, base.with_langgraph])
+def test_a_call_of_a_tool_that_was_not_offered_is_recorded_as_failed(make):
+    async def main():
+        script = call(("telephone", {}), ("stock", {"item": "plum"})), "Done."
+        async with shop(make, *script) as (co, _):
+            await co.request("support", "go")
+            await co.idle()
+            (read,) = await co.ask("turn.transcript", id=co.turns[-1].turn_id)
+            results = (step for step in read["steps"] if step["kind"] == "result")
+            statuses = {step["tool"]: step.get("status") for step in results}
+            assert statuses == {"telephone": "failed", "stock": None}
+
+    asyncio.run(main())
