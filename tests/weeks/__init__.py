@@ -1,0 +1,1 @@
+"""Forty days of a node on a real server, in about three minutes. See tests/README.md."""

@@ -1,0 +1,47 @@
+"""`python -m tests.weeks [--seed N]`."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import tempfile
+import time
+from pathlib import Path
+
+import pytest
+
+from tests.weeks.clock import SteppedClock, speed_up
+from tests.weeks.story import DAYS, START, Story
+
+CASES = (
+    "done",
+    "done a week late",
+    "cancelled",
+    "cancelled on a paused seat",
+    "expired",
+    "expired on a paused seat",
+    "id used again",
+)
+"""A run that lacks one of these has shown too little."""
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description="Play forty days on a real server.")
+    parser.add_argument("--seed", type=int, default=1, help="chooses the tasks")
+    seed = parser.parse_args().seed
+    began = time.monotonic()
+    with tempfile.TemporaryDirectory() as data, pytest.MonkeyPatch.context() as patch:
+        clock = SteppedClock(START)
+        speed_up(patch, clock)
+        story = Story(Path(data), clock, seed)
+        asyncio.run(story.play())
+    books = story.books
+    print(f"{DAYS} days in {time.monotonic() - began:.0f} s, with the seed {seed}")
+    print(f"{len(books.tasks)} tasks, and {books.fires.total()} fires of the schedule")
+    for case in CASES:
+        print(f"{story.seen[case]:5} {case}")
+    assert all(story.seen[case] for case in CASES)
+
+
+if __name__ == "__main__":
+    main()
