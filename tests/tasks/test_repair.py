@@ -148,7 +148,7 @@ async def write_weeks(rows):
     await rows.delayed("ahead", day(3))
     await rows.delayed("unreleased", day(-2))
     await rows.timer("due", "finished", day(-9))
-    await rows.timer("due", "released", day(-2))
+    await rows.delayed("released", day(-2))
     await rows.row("released", id="released", position=1)
     await rows.delayed("lost", day(-9))
     for id in CANCELLED:
@@ -179,7 +179,7 @@ async def check_weeks(rows, waiting):
     assert await rows.live() == waiting
     for key in await rows.store.names(TIMERS, ""):
         assert {decoded(one).id for one in await rows.may_read(TIMERS, key)} <= waiting
-    for id in (*CANCELLED, "lost"):
+    for id in (*CANCELLED, "lost", "released"):
         assert not any(b"due_at" in one.value for one in await rows.may_read(TASKS, event_id(id)))
     assert (await rows.tasks.get(event_id("cancelled today"))).cancelled
     assert (await rows.tasks.get(event_id("released"))).position == 1

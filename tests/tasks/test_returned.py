@@ -38,8 +38,19 @@ DUE = {
     "its row will soon expire": ({"row": SENT, "now": after(days=6, seconds=1)}, LATE),
     "a restore has given its row more time": ({"row": SENT, **ran(days=-1)}, LATE),
     "an earlier start has renewed its row": ({"row": RENEWED, **ran(days=20)}, WAITS),
-    "a send's row a week after its time": ({"row": SENT, **ran(days=7, seconds=61)}, LOST),
-    "a send's row within that week": ({"row": SENT, **ran(days=7, seconds=60)}, LATE),
+    "sent again with a delay": ({"row": SENT, **ran(days=7, seconds=61)}, LOST),
+    "the send's row has outlasted that of the release": (
+        {"row": SENT, "now": after(days=7), **ran(days=2)},
+        ENDED,
+    ),
+    "its row has a minute left": (
+        {"row": SENT, "now": after(days=7, seconds=-60), **ran(days=2)},
+        LATE,
+    ),
+    "a send's row a week after its time, to the minute": (
+        {"row": SENT, **ran(days=7, seconds=60)},
+        ENDED,
+    ),
     "cancelled, then sent again": ({"row": SENT, "is_cancelled": True, **ran(days=8)}, LOST),
     "the row is of a newer timer": ({"row": TaskRow("desk", id="a", due_at=after(days=25))}, WAITS),
     "sent again without a delay": ({"row": RELEASED, **ran(days=8)}, ENDED),

@@ -144,15 +144,15 @@ class _Repair:
             return
         if row.due_at == timer.at:
             await delete_unchanged(self._store, TASKS, entry.key, entry.revision)
-        elif row.cancelled:
+        else:
             await self._erase(TASKS, entry.key, entry.revision - 1)
 
     async def _remove(self, entry: Entry, is_deleted: bool) -> None:
-        if is_deleted:
-            self._removed += await self._erase(TIMERS, entry.key, entry.revision)
-        else:
+        if not is_deleted:
             await TimerRows(self._store).delete_unchanged(entry)
-            self._removed += 1
+        elif not await self._erase(TIMERS, entry.key, entry.revision):
+            return
+        self._removed += 1
 
     async def _erase(self, bucket: Bucket, key: str, through: int) -> bool:
         """An operator's stream may deny purges, and that must not refuse the start."""
