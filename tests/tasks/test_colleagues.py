@@ -75,6 +75,16 @@ def test_a_cancel_counts_through_python_handlers_but_not_for_a_new_task_with_its
     play(test, ids=("n1",))
 
 
+def test_a_cancel_counts_while_the_askers_turn_still_runs():
+    async def test(fleet):
+        await send(fleet)
+        await fleet.far.cancel("dev", "a")
+        assert (await fleet.far.status("dev", "a")).state == "running"
+        assert await doubts(fleet) == {CANCELLED}
+
+    play(test, ids=("n1",))
+
+
 def test_only_a_colleagues_branch_costs_a_list_of_channels(monkeypatch):
     async def test(fleet):
         await send(fleet)

@@ -141,8 +141,9 @@ class TaskOwner:
         for work in turns:
             if not _serves_others(seat, task, _triggers(work)):
                 work.stop(StopRequest(cancel.by or HOST, cancel.result.reason), self._host.turns)
+        # A stopped turn may take long to end, and `auto` must not merge for it meanwhile.
+        await note_cancelled(self._host.store, seat.handle, messages, cancel.at)
         if not turns:
-            await note_cancelled(self._host.store, seat.handle, messages, cancel.at)
             await self._ender.record(seat.handle, task, cancel.id, cancel.result, seat.lease.fence)
             await self._ender.close(seat.handle, task, cancel.result, cancel.by or HOST)
             seat.unfinished.discard(task)
