@@ -19,10 +19,10 @@ from crewlet.sources.mentions import has_question
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.domain import Command, Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
-from crewlet.storage.statelog.operation_id import derived_op_id
+from crewlet.storage.statelog.operation_id import RENEWED_AFTER, derived_op_id, renewed
 from crewlet.storage.statelog.refusals import LogRefusal
 
-OLDEST_ID: Final = timedelta(days=28)
+OLDEST_ID: Final[timedelta] = RENEWED_AFTER
 """The tracker refuses an operation id that is a day older."""
 
 
@@ -36,8 +36,17 @@ class Board:
         return await read_item(self._host.state_logs, key, stale=stale) if key else None
 
     def op_id(self, at: datetime, *parts: str) -> str:
-        is_recent = self._host.clock.now() - at < OLDEST_ID
-        return derived_op_id(at, *parts, step="forge") if is_recent else ""
+        """An old event gets a new id every 28 days, so two readers still write it once."""
+        return derived_op_id(renewed(at, self._host.clock.now(), OLDEST_ID), *parts, step="forge")
+
+    def is_old(self, at: datetime) -> bool:
+        """Whether an event of this time may have been written under another id."""
+        return self._host.clock.now() - at >= OLDEST_ID
+
+    async def has_comment(self, item: Detail, by: Author, text: str) -> bool:
+        """Whether it is among the latest 100."""
+        shown = await self._host.state_logs.read(SHOW, Show(key=item.key), surface="seat")
+        return any((one.by, one.text) == (by.name, text) for one in shown.value.comments)
 
     async def write(self, command: Command[Any], args: Any, by: Author, op_id: str = "") -> int:
         """Return the packed position of the change, or 0 if that is not known."""

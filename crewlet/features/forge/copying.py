@@ -67,11 +67,12 @@ class Copying:
         if text or self._approves:
             await self._note(text)
 
-    async def of_writer(self, op_id: str) -> None:
+    async def of_writer(self, op_id: str, *, is_late: bool = False) -> None:
+        """A comment that `is_late` is no yes."""
         if self._approves and not self._is_edit:
             counts = not await self._people.has_only_a_role(sender_of(self._one))
             await self._note("", is_approval=counts)
-        if not (text := await self._text()):
+        if not (text := await self._text()) or await self._was_copied(text):
             return
         meaning = read_comment(text, self._names, _OWN_POSTS).meaning
         is_yes = meaning in ("yes", "go-ahead") and self._by.name in self._approvers
@@ -80,7 +81,7 @@ class Copying:
             await self._say_too_early()
             return
         # A guest's comment answers no request, also on a node of 0.5.0.
-        is_void = self._is_edit or (bool(later) and not await self._was_shown())
+        is_void = self._is_edit or is_late or (bool(later) and not await self._was_shown())
         await self._announce(is_words=meaning in ("words", "no"))
         by = replace(self._by, guest=self._by.guest or is_void)
         people = await self._answers_for(text)
@@ -95,6 +96,15 @@ class Copying:
         if self._approves and (is_bare or is_for_code):  # code cannot read it, so a person is asked
             post = {**post, "body": ""}
         return issues.words_of(post, *await self._forge.comments_in(self._copy.number, post))
+
+    async def _was_copied(self, text: str) -> bool:
+        """The operation id finds a recent copy. Several posts may have the same second."""
+        board = Board(self._host)
+        if not board.is_old(self._copy.at):
+            return False
+        copies = (await self._links.of_item(self._item.id)).copies
+        has_time = any(one.at == self._copy.at for one in copies)
+        return has_time and await board.has_comment(self._item, self._by, text)
 
     async def _note(self, text: str, *, is_approval: bool = False) -> None:
         """Keep what the thread needs to know of a post that the item does not get."""

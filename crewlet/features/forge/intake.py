@@ -5,24 +5,25 @@ Each write has an operation id from the forge's event, so a repeated event chang
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from itertools import takewhile
+from math import inf
 from typing import Any, Final
 
 import structlog
 from msgspec.structs import replace
 
-from crewlet.features.forge import edits, hand_over, issues, missing_roles
+from crewlet.features.forge import edits, hand_over, issues, item_times, missing_roles
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.client import Forge, if_allowed
 from crewlet.features.forge.copying import MAX_COUNTED, Copying, number_of, post_of, sender_of
 from crewlet.features.forge.forges import Forges, seats_by_place
-from crewlet.features.forge.links import Link, place_of
+from crewlet.features.forge.links import LINKS, Link, place_of
 from crewlet.features.forge.people import People
 from crewlet.features.polling.deliveries import AT_ONCE_S, EDITED_AT, Delivery, seconds
-from crewlet.features.polling.poller import RepositoryPoller
+from crewlet.features.polling.poller import POLLS, RepositoryPoller
 from crewlet.features.tracker.commands import (
     ADD_COMMENT,
     UPDATE,
@@ -66,14 +67,22 @@ class Intake:
             "items",
             self._take_edit,
             self._take_edited_posts,
+            backup=LINKS,
         )
+        self._late_before = -inf
 
     async def poll(self) -> None:
-        await self._poller.begin(self._host.clock.now() - FIRST_LOOK_BACK)
+        start = self._host.clock.now() - FIRST_LOOK_BACK
+        if not await self._find_cursor():
+            await self._read_whole(await self._links.keys(self._address))
+            await self._poller.begin(start)  # last, because a merge trusts the cursor
         await self._poller.poll(self._host.clock.now())
 
     async def catch_up(self, numbers: Sequence[int]) -> None:
         """Take the news of these issues now, because a merge follows."""
+        if not await self._find_cursor():
+            keys = {one: await self._links.key_of(self._address, one) for one in numbers}
+            await self._read_whole(keys)
         for number in numbers:
             if issue := await self._forge.issue(number):
                 await self._poller.peek(issue)
@@ -84,6 +93,34 @@ class Intake:
         if issue := await self._forge.issue(number):
             for one in filter(post_of, await self._poller.history(issue)):
                 await self._take(one)
+
+    async def _find_cursor(self) -> bool:
+        """Return whether there is one. After a month without a read, an old comment is no yes."""
+        until = await self._poller.read_until()
+        now = self._host.clock.now() + self._forge.api.skew
+        if until is None or now.timestamp() - until > (POLLS.age_s or inf):
+            self._late_before = (now - FIRST_LOOK_BACK).timestamp()
+        return until is not None
+
+    async def _read_whole(self, keys: Mapping[int, str]) -> None:
+        """Without a cursor, any event since the opening of an item may be unread."""
+        for number, key in sorted(keys.items()):
+            item = await self._board.item(key)
+            if item is None or item.state not in OPEN_STATES:
+                continue
+            log.warning("forge_cursor_missing", repo=self._address.name, number=number, item=key)
+            if issue := await self._forge.issue(number):
+                await self._poller.peek(issue, since=self._opened(item))
+                await self._take_edit(issue)
+
+    def _opened(self, item: Detail) -> float:
+        """Return the forge's time from which the item has been open."""
+        return (item_times.last_opened(item) + self._forge.api.skew).timestamp() - AT_ONCE_S
+
+    def _is_outdated(self, event: Delivery, *changes: datetime) -> bool:
+        """Whether an old change of the item follows it. No operation id finds such a repeat."""
+        old = filter(self._board.is_old, changes)
+        return any((at + self._forge.api.skew).timestamp() >= event.at for at in old)
 
     async def _take(self, one: Delivery) -> None:
         key = await self._links.key_of(self._address, number_of(one))
@@ -105,6 +142,8 @@ class Intake:
     # -- an issue begins and ends -------------------------------------------------------
 
     async def _begin(self, one: Delivery, item: Detail | None) -> None:
+        if item and self._is_outdated(one, *item_times.closed_or_reassigned(item)):
+            return
         is_reopening = one.payload["action"] == "reopened"
         seat = (item and item.assignee) if is_reopening else self._seat_for(one.payload)
         if not seat or seat not in await self._wanted(one):
@@ -226,9 +265,7 @@ class Intake:
     async def _missed(self, reopening: Delivery, item: Detail) -> list[Delivery]:
         """Return the posts in both threads, since the item last opened, that it does not have."""
         link = await self._links.of_item(item.id)
-        states = (one for one in reversed(item.history) if one.field == "state")
-        opened = next((one.at for one in states if one.old not in OPEN_STATES), item.opened_at)
-        since = (datetime.fromisoformat(opened) + self._forge.api.skew).timestamp() - AT_ONCE_S
+        since = self._opened(item)
         copied = {copy.at.timestamp() for copy in link.copies}
         posts = await self._posts(link.issue, reopening) + await self._posts(link.pull, reopening)
         missed = (one for one in posts if one.at >= since and one.at not in copied)
@@ -278,13 +315,16 @@ class Intake:
     async def _copy(self, one: Delivery, item: Detail) -> None:
         if item.state not in OPEN_STATES or await self._forge.is_own(post_of(one)):
             return
+        is_earlier = self._is_outdated(one, item_times.filed(item) - timedelta(seconds=AT_ONCE_S))
+        if is_earlier and number_of(one) == (await self._links.of_item(item.id)).issue:
+            return  # the item's description has it
         copying = Copying(
             self._forges, self._forge, self._people, one, item, await self._forge.me()
         )
         if await self._people.standing(sender_of(one)) == "unknown":
             await copying.of_unknown()
         if await self._is_writers(one):
-            await copying.of_writer(self._op_id(one))
+            await copying.of_writer(self._op_id(one), is_late=one.at < self._late_before)
         else:
             await self._links.change(item.id, lambda link: _counting(link, one))
 

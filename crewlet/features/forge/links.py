@@ -96,6 +96,14 @@ class Links:
         """Return the key of the item of an issue or a pull request, or ''."""
         return await self._text(f"thread.{place_of(address)}.{number}")
 
+    async def keys(self, address: Address) -> dict[int, str]:
+        """Return the key of each issue and pull request that has an item, by its number."""
+        prefix = f"thread.{place_of(address)}."
+        return {
+            int(one.key.removeprefix(prefix)): msgspec.json.decode(one.value, type=str)
+            for one in await self._store.list(LINKS, prefix)
+        }
+
     async def attach(self, address: Address, number: int, key: str) -> None:
         await self._put(f"thread.{place_of(address)}.{number}", key)
 

@@ -32,7 +32,7 @@ from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
 POLLS: Final = Bucket("polls", age_s=30 * 24 * 3600.0)
-"""A repository that was not polled for this long starts again from the present."""
+"""A reader without `backup` that has not polled for this long starts as at its first poll."""
 
 OVERLAP_S: Final = 300.0
 """Each poll looks back this far, because the vendor may list a change late."""
@@ -66,7 +66,10 @@ class RepositoryPoller:
     has no delivery, so `on_change` gets each changed issue after its deliveries.
 
     A reader with `on_thread` must miss no words, so it also gets those of other_posts.py. After the
-    new deliveries of an issue, `on_thread` gets all that it has ever had."""
+    new deliveries of an issue, `on_thread` gets all that it has ever had.
+
+    `backup` keeps a copy of the cursor for longer. Releases up to 0.9.0 read and advance only the
+    row in POLLS, so that row counts while it lasts."""
 
     def __init__(
         self,
@@ -78,6 +81,7 @@ class RepositoryPoller:
         reader: str = "",
         on_change: Callable[[Payload], Awaitable[None]] | None = None,
         on_thread: Callable[[Sequence[Delivery]], Awaitable[None]] | None = None,
+        backup: Bucket | None = None,
     ) -> None:
         self._api = api
         self._path = f"/repos/{repo}"
@@ -88,6 +92,7 @@ class RepositoryPoller:
         self._on_thread = on_thread
         name = f"{api.url} {repo.casefold()} {reader}".rstrip()
         self._key = hashlib.sha256(name.encode()).hexdigest()[:24]
+        self._rows = [(POLLS, self._key), *([(backup, f"cursor.{self._key}")] if backup else ())]
         self._is_gitea = api.url.endswith(GITEA_API)
 
     async def poll(self, start: datetime) -> None:
@@ -120,9 +125,17 @@ class RepositoryPoller:
         if await self._cursor() is None:
             await self._save(Cursor(int((start + self._api.skew).timestamp()) - 1))
 
-    async def peek(self, issue: Payload) -> None:
-        """Publish the news of one issue ahead of the next poll, which publishes them again."""
-        if (cursor := await self._cursor()) is not None:
+    async def read_until(self) -> float | None:
+        """Return the vendor's time before which all is done, or None if there is no cursor."""
+        cursor = await self._cursor()
+        return None if cursor is None else cursor.since
+
+    async def peek(self, issue: Payload, since: float | None = None) -> None:
+        """Publish the news of one issue ahead of the next poll, which publishes them again.
+
+        With `since`, all from that time on counts as news."""
+        cursor = await self._cursor() if since is None else Cursor(since)
+        if cursor is not None:
             found = await self._history(issue)
             for one in filter(cursor.lacks, found):
                 await self._publish(self._completed(one, await self._api.get(self._path)))
@@ -142,8 +155,10 @@ class RepositoryPoller:
         return Delivery(f"{self._key}-{one.id}", one.at, one.event, payload)
 
     async def _cursor(self) -> Cursor | None:
-        entry = await self._store.get(POLLS, self._key)
-        return None if entry is None else msgspec.json.decode(entry.value, type=Cursor)
+        for bucket, key in self._rows:
+            if entry := await self._store.get(bucket, key):
+                return msgspec.json.decode(entry.value, type=Cursor)
+        return None
 
     async def _advance(self, cursor: Cursor, now: float) -> None:
         since = max(cursor.since, now - OVERLAP_S)
@@ -223,7 +238,8 @@ class RepositoryPoller:
         return found
 
     async def _save(self, cursor: Cursor) -> None:
-        await self._store.put(POLLS, self._key, msgspec.json.encode(cursor))
+        for bucket, key in reversed(self._rows):  # the copy must not lag behind
+            await self._store.put(bucket, key, msgspec.json.encode(cursor))
 
 
 def _iso(at: float) -> str:

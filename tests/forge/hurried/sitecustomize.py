@@ -15,3 +15,11 @@ if "up" in sys.orig_argv:
     times.SEARCH_AFTER_S = 4
     snapshot.GREEN_FOR = timedelta(seconds=1)
     snapshot.SILENT_AFTER = timedelta(seconds=float(os.environ.get("FORGE_SILENT_S", "900")))
+
+    if month_s := float(os.environ.get("FORGE_MONTH_S", "0")):
+        poller.POLLS = poller.Bucket(poller.POLLS.name, age_s=month_s)
+        poller.OVERLAP_S = month_s / 10
+        from crewlet.features.forge import board, intake
+
+        board.OLDEST_ID = timedelta(seconds=month_s * 28 / 30)
+        intake.FIRST_LOOK_BACK = timedelta(seconds=month_s / 30)

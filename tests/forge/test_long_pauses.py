@@ -1,0 +1,141 @@
+"""What people do on the forge while no node reads it for longer than `polls` keeps a cursor."""
+
+from asyncio import gather, sleep
+
+import httpx
+import pytest
+from structlog.testing import capture_logs
+
+from crewlet.features.forge.forges import Forges
+from crewlet.features.forge.intake import Intake
+from crewlet.features.forge.links import LINKS
+from crewlet.features.polling.poller import POLLS
+from tests.forge.scene import played
+
+DAY = 86_400
+STOP = "Do not merge this. It breaks billing."
+
+
+async def copies(scene):
+    return await scene.host.store.list(LINKS, "cursor.")
+
+
+async def stop(scene, *, keep_copy=True):
+    """Without the copy, the store is as 0.9.0 leaves it."""
+    for one in () if keep_copy else await copies(scene):
+        await scene.host.store.delete(LINKS, one.key)
+    await scene.stack.aclose()
+    scene.nodes.clear()
+
+
+async def start(scene, after_days):
+    await sleep(after_days * DAY)
+    await scene.start("n1", settle=False)
+    await scene.polled()
+
+
+async def said(scene, key="ENG-1"):
+    return [text for by, text in await scene.said(key) if by == "ada"]
+
+
+async def catch_up(scene, number):
+    forges = Forges(scene.host)
+    async with forges.of("dev") as forge:
+        await Intake(forges, forge).catch_up([number])
+
+
+@pytest.mark.parametrize("keep_copy", [True, False], ids=["cursor", "no cursor"])
+def test_words_and_a_closing_arrive_once_after_100_days(keep_copy):
+    async def story(scene, forge):
+        first, second = await scene.labelled(), await scene.labelled()
+        forge.comment("ada", first, "Wait")
+        await scene.polled()
+        await sleep(400)
+        await stop(scene, keep_copy=keep_copy)
+        await sleep(2 * DAY)
+        forge.comment("ada", first, "Wait")
+        forge.comment("ada", first, STOP)
+        forge.edit_issue("ada", second, state="closed")
+        forge.label("ada", forge.open_issue("ada", "New"), "crewlet")
+        with capture_logs() as logs:
+            await start(scene, after_days=98)
+        assert await said(scene) == ["Wait", "Wait", STOP]
+        assert (await scene.item("ENG-2")).state == "dropped"
+        assert len(await scene.items()) == (3 if keep_copy else 2)
+        missing = [one["item"] for one in logs if one["event"] == "forge_cursor_missing"]
+        assert missing == ([] if keep_copy else ["ENG-1", "ENG-2"])
+
+    played(story)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("keep_copy", [True, False], ids=["cursor", "no cursor"])
+def test_the_read_before_a_merge_needs_no_poll_and_a_restart_loses_nothing(keep_copy):
+    """The node can read the first issue, and stops before it has read the second."""
+
+    async def story(scene, forge):
+        first, second = await scene.labelled(), await scene.labelled()
+        await stop(scene, keep_copy=keep_copy)
+        forge.comment("ada", first, STOP)
+        forge.comment("ada", second, STOP)
+        forge.fault = failing(f"/issues/{second}", "/issues", f"/issues/{first}")
+        await start(scene, after_days=35)
+        forge.fault = failing(f"/issues/{second}", "/issues")
+        await gather(catch_up(scene, first), catch_up(scene, first))
+        assert await said(scene) == [STOP]
+        await scene.polled()
+        await stop(scene)
+        forge.fault = None
+        await start(scene, after_days=0)
+        assert [await said(scene, key) for key in ("ENG-1", "ENG-2")] == [[STOP], [STOP]]
+
+    played(story)
+
+
+def failing(*paths):
+    def answer(request, send):
+        return httpx.Response(503) if request.url.path.endswith(paths) else send(request)
+
+    return answer
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("days", [0, 35])
+def test_a_copy_that_an_earlier_release_has_left_behind_repeats_nothing(days):
+    async def story(scene, forge):
+        [stale] = await copies(scene)
+        issue = forge.open_issue("ada", "Add it")
+        forge.comment("ada", issue, "In the description")
+        await sleep(5)
+        forge.label("ada", issue, "crewlet")
+        await scene.polled()
+        await scene.labelled()
+        forge.comment("ada", issue, "Read")
+        await scene.set("ENG-2", state="dropped")
+        await sleep(400)
+        await stop(scene)
+        other = scene.broker.client("other")
+        await other.start()
+        await other.store.put(LINKS, stale.key, stale.value)
+        forge.comment("ada", issue, STOP)
+        await start(scene, after_days=days)
+        assert await said(scene) == ["Read", STOP]
+        assert (await scene.item("ENG-2")).state == "dropped"
+        assert len(await scene.items()) == 2
+
+    played(story)
+
+
+@pytest.mark.slow
+def test_an_earlier_release_finds_the_cursor_and_a_first_start_logs_nothing():
+    async def story(scene, forge):
+        await scene.labelled()
+        [cursor] = await scene.host.store.list(POLLS)
+        assert [one.value for one in await copies(scene)] == [cursor.value]
+        await stop(scene, keep_copy=False)
+        await start(scene, after_days=2)
+        assert await copies(scene)
+
+    with capture_logs() as logs:
+        played(story)
+    assert "forge_cursor_missing" not in [one["event"] for one in logs]

@@ -1,0 +1,78 @@
+"""A node is off for over a month while people act on the real Gitea. A month lasts 20 seconds."""
+
+# ruff: noqa: F401, F811 - fixtures of other files
+import os
+import time
+
+import pytest
+
+from tests.forge.rig import HURRIED
+from tests.forge.team import working
+from tests.real.forges import gitea, gitea_server
+from tests.real.test_stopped_work import forge
+from tests.released.checkout import checkout
+from tests.stories.test_latest_word import is_asked, next_second, opened
+
+RELEASE_0_9_0 = "1e9dec5c"
+MONTH_S = 20
+STOP = "Do not merge this. It breaks billing."
+
+
+@pytest.mark.parametrize("merge", ["ask", "auto"])
+@pytest.mark.parametrize("has_cursor", [True, False], ids=["cursor", "no cursor"])
+def test_nothing_merges_against_what_people_did_meanwhile(
+    forge, tmp_path_factory, merge, has_cursor
+):
+    env = {"FORGE_MONTH_S": str(MONTH_S)}
+    if not has_cursor:
+        old = checkout(tmp_path_factory.mktemp("code"), RELEASE_0_9_0)
+        env["PYTHONPATH"] = os.pathsep.join([HURRIED.split(os.pathsep)[0], str(old)])
+    with working(forge, merge=merge, env=env) as team:
+        objected, closed, wanted = works = [opened(team) for _ in range(3)]
+        forge.comment("ada", wanted[1], "Thanks!")
+        team.wait(lambda: said(team, wanted[0], "Thanks!"))
+        team.stop()
+
+        for _, _, pull, head in works:
+            forge.status(head, "success")
+            if merge == "ask":
+                forge.approve("reviewer", pull)
+        next_second(team)
+        forge.comment("ada", objected[2], STOP)
+        forge.edit_issue("ada", closed[1], state="closed")
+        forge.label("ada", forge.open_issue("ada", "New work"), "crewlet")
+        time.sleep(MONTH_S * (100 if has_cursor else 35) / 30)
+        team.use(HURRIED)
+        team.start()
+
+        assert is_asked(team, objected[0], objected[2])
+        team.wait(lambda: forge.pull(closed[2])["state"] == "closed")
+        assert not forge.pull(closed[2])["merged"]
+        assert team.item(closed[0])["state"] == "dropped"
+        team.until_state(wanted[0], "done")
+        assert STOP in team.requests[objected[0]][-1]
+        assert (said(team, objected[0], STOP), said(team, wanted[0], "Thanks!")) == (1, 1)
+        assert len(team.filed()) == (4 if has_cursor else 3)
+        assert ("forge_cursor_missing" in team.log.read_text()) != has_cursor
+        forge.comment("ada", objected[2], "approve")
+        team.until_state(objected[0], "done")
+
+
+def test_an_approve_that_was_not_read_for_a_month_is_no_yes(forge):
+    with working(forge, merge="ask", env={"FORGE_MONTH_S": str(MONTH_S)}) as team:
+        key, _, pull, head = opened(team)
+        forge.status(head, "success")
+        assert is_asked(team, key, pull)
+        team.stop()
+        forge.comment("ada", pull, "approve")
+        time.sleep(MONTH_S * 35 / 30)
+        team.start()
+        team.wait(lambda: said(team, key, "approve"))
+        assert is_asked(team, key, pull)
+        team.wait(lambda: "omment `approve` to merge." in forge.comments(pull)[-1])
+        forge.comment("ada", pull, "approve")
+        team.until_state(key, "done")
+
+
+def said(team, key, text):
+    return [one["text"] for one in team.item(key)["comments"]].count(text)
