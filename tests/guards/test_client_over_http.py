@@ -74,3 +74,23 @@ def test_only_a_nodes_rows_confirm_a_send(node, status, body, cause):
 def test_a_send_may_be_stored_once_there_was_a_connection(node, error, cause):
     node.reply = error("broken")
     assert node.call("send", handle="dev").cause is cause
+
+
+@pytest.mark.parametrize(("status", "cause"), [(404, Cause.SILENT), (403, Cause.REFUSED)])
+def test_a_proxy_may_drop_the_route_to_a_node_that_has_answered(node, status, cause):
+    node.call("send", handle="dev")
+    node.reply = httpx.Response(status, text="<html>")
+    assert node.call("send", handle="dev").cause is cause
+
+
+@pytest.mark.parametrize(
+    ("status", "error", "cause"),
+    [
+        (404, "unknown_seat", Cause.REFUSED),
+        (404, "not_found", Cause.UNFIT),
+        (503, "unavailable", Cause.FAILING),
+    ],
+)
+def test_a_cancel_tells_a_wrong_seat_from_an_old_node_and_an_outage(node, status, error, cause):
+    node.reply = httpx.Response(status, json={"error": error, "message": "no"})
+    assert node.call("task.cancel", handle="dev", id="a").cause is cause

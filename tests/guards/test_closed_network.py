@@ -7,6 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from actors import syscalls
+from crewlet.agents.gateway import closed_sandbox
+from crewlet.agents.gateway.server import SOCKET
 from crewlet.agents.job import Job
 from crewlet.agents.turn_workspace import sandboxed
 from crewlet.company import parse_company
@@ -97,3 +99,34 @@ def test_a_limit_is_enforced_or_holds_the_seat(command, keys):
 def test_a_turn_that_began_with_an_open_network_runs_no_command_once_it_is_closed(command):
     with pytest.raises(SeatBlocked, match="closed during this turn"):
         command("network: []", proxy=None)
+
+
+@pytest.mark.parametrize(
+    ("keys", "access"), [("network: [mirrors]", "none"), ("network: []", "read")]
+)
+def test_the_gateway_alone_has_the_passwords_of_mirrors(
+    command, machine, monkeypatch, keys, access
+):
+    settings = machine.home / "notes.txt"
+    monkeypatch.setattr(closed_sandbox, "files_with_passwords", lambda: [settings])
+    assert access_by(command(keys))(settings) == access
+
+
+def test_the_relay_leads_to_the_gateway(command, tmp_path):
+    words = command("network: [example.org]")
+    relay = tmp_path.resolve() / "relay.py"
+    port, is_proxy, *_, socket = words[words.index(str(relay)) + 1].split(",")
+    assert (port, is_proxy, socket) == (str(PORT), "1", str(relay.with_name(SOCKET)))
+    assert relay.exists() and access_by(words)(relay) == "read"
+
+
+def test_a_wrapper_is_found_outside_the_checkout_or_holds_the_seat(command, machine):
+    keys, folder = (
+        "wrapper: [podman, run, '--volume={path}:{path}:{mode}', image]",
+        machine.home / "data/tree",
+    )
+    words = command(keys, folder=folder)
+    assert "/usr/bin/podman" in words and words.index("image") < words.index("make")
+    machine.lacks = {"podman"}
+    with pytest.raises(SeatBlocked, match="not on the PATH"):
+        command(keys, folder=folder)

@@ -6,7 +6,7 @@ import pytest
 
 from crewlet.agents.workspaces import neighbours
 from crewlet.agents.workspaces.wrapper import wrapped
-from crewlet.broker.settings import StreamSettings
+from crewlet.broker.settings import LeafSettings, StreamSettings
 from crewlet.errors import SeatBlocked
 from crewlet.node.private_files import private_paths, url_secrets
 
@@ -50,6 +50,8 @@ def test_the_store_the_variables_and_the_brokers_keys_are_private(tmp_path):
     }
     external = StreamSettings(type="nats", url="tls://broker", creds_file="/keys/broker.creds")
     assert Path("/keys/broker.creds") in private_paths(external, data, tmp_path)
+    leaf = StreamSettings(leaf=LeafSettings(urls=("tls://hub",), secret_file="/keys/leaf"))
+    assert Path("/keys/leaf") in private_paths(leaf, data, tmp_path)
 
 
 @pytest.mark.parametrize(
