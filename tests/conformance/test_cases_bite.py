@@ -279,7 +279,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         "a_watch_hears_what_is_there_then_what_is_written",
     ),
     "a watch omits deletions": (
-        _replace(Shelf, "remove", lambda self, key: self._entries.pop(key, None)),
+        _replace(Shelf, "remove", lambda self, key, age_s: self._entries.pop(key)),
         "a_watch_hears_what_is_there_then_what_is_written",
     ),
     "a closed watch keeps reporting": (

@@ -1,4 +1,14 @@
-"""The in-memory coordination store. Revisions count per log; ages use the loop's clock."""
+"""The in-memory coordination store. Revisions count per log; ages use the loop's clock.
+
+tests/coordination/test_same_answers.py compares its answers with a server's. These differ:
+
+- An age is exact. In a shared log, a server rounds it up to whole seconds.
+- A write may bring another age to a bucket with its own log. A server keeps the first.
+- `record` accepts a key again at once after its row has expired or was erased. A server does so two
+  minutes after the first `record`.
+- `following` finds nothing in a bucket without history. A server finds what it still keeps.
+- `list` and `keys` accept a malformed prefix.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +18,7 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import TypeAlias
 
 import structlog
 
@@ -109,44 +120,77 @@ class RevisionCounter:
         return self.last
 
 
+Kept: TypeAlias = tuple[Entry, float]
+"""A value or a tombstone, and the time at which it expires."""
+
+
 @dataclass(slots=True)
 class Shelf:
-    """The entries of one bucket, each with the time at which it expires."""
+    """The last write of each key in one bucket. `age_s` is for writes that bring no age."""
 
     age_s: float | None
     revisions: RevisionCounter = field(default_factory=RevisionCounter)
     watches: list[MemoryWatch] = field(default_factory=list)
-    _entries: dict[str, tuple[Entry, float]] = field(default_factory=dict)
-    _removed: dict[str, Entry] = field(default_factory=dict)
-    history: list[tuple[Entry, float]] | None = None
-    """All values in the order of their writes, if the bucket keeps them."""
+    _entries: dict[str, Kept] = field(default_factory=dict)
+    _covered: dict[str, list[Kept]] = field(default_factory=dict)
+    """A key's earlier writes that outlast all later ones, and so become its last again."""
+    history: list[Kept] | None = None
+    """All writes in their order, if the bucket keeps them."""
+
+    def last(self, key: str) -> Entry | None:
+        """The key's last write that has not expired, which may be a tombstone."""
+        while (found := self._entries.get(key)) is not None:
+            if _now() < found[1]:
+                return found[0]
+            if covered := self._covered.get(key):
+                self._entries[key] = covered.pop()
+            else:
+                self._forget(key)
+        return None
 
     def live(self, key: str) -> Entry | None:
-        """The entry, or None if it is missing or expired."""
-        found = self._entries.get(key)
-        if found is None:
-            return None
-        entry, until = found
-        if _now() >= until:
-            del self._entries[key]
-            return None
-        return entry
+        """The entry, or None if it is missing, deleted or expired."""
+        entry = self.last(key)
+        return None if entry is None or entry.gone else entry
+
+    def is_at(self, key: str, revision: int) -> bool:
+        """A key without a write is at the revision 0."""
+        entry = self.last(key)
+        return revision == (0 if entry is None else entry.revision)
 
     def write(self, key: str, value: bytes, age_s: float | None = None) -> int:
         entry = Entry(key, bytes(value), self.revisions.next())
-        self._entries[key] = (entry, _now() + (age_s or self.age_s or math.inf))
+        self._store(entry, age_s, replaces=self.history is None)
+        return entry.revision
+
+    def record(self, key: str, value: bytes, age_s: float | None) -> None:
+        """Like `write`, but a tombstone stays below the value."""
+        self._store(Entry(key, bytes(value), self.revisions.next()), age_s, replaces=False)
+
+    def remove(self, key: str, age_s: float | None = None) -> None:
+        """Write a tombstone, which takes a revision."""
+        tombstone = Entry(key, b"", self.revisions.next(), gone=True)
+        self._store(tombstone, age_s, replaces=self.history is None)
+
+    def _store(self, entry: Entry, age_s: float | None, *, replaces: bool) -> None:
+        key = entry.key
+        until = _now() + (age_s or self.age_s or math.inf)
+        covered = self._covered.pop(key, [])
+        if not replaces and key in self._entries:
+            earlier = (*covered, self._entries[key])
+            if outlasting := [one for one in earlier if one[1] > until]:
+                self._covered[key] = outlasting
+        self._entries[key] = entry, until
         if self.history is not None:
             self.history.append(self._entries[key])
             self._drop_expired(self.history)
-        self._removed.pop(key, None)
         self._tell(entry)
-        return entry.revision
 
-    def _drop_expired(self, history: list[tuple[Entry, float]]) -> None:
+    def _drop_expired(self, history: list[Kept]) -> None:
         """Do so whenever the length is a power of two, so that a write has a constant cost."""
         if len(history).bit_count() == 1:
             history[:] = [one for one in history if _now() < one[1]]
-            self.begins_with("")
+            self.written("")
 
     def following(self, selection: str, revision: int) -> Entry | None:
         history = self.history or []
@@ -155,34 +199,42 @@ class Shelf:
         ):
             entry, until = history[at]
             if selects(selection, entry.key) and _now() < until:
-                return entry
+                return None if entry.gone else entry
         return None
 
     def erase(self, selection: str, through: int) -> None:
-        for entry in self.begins_with(selection):
-            if selects(selection, entry.key) and entry.revision <= through:
-                del self._entries[entry.key]
+        def stays(entry: Entry) -> bool:
+            return entry.revision > through or not selects(selection, entry.key)
 
-    def remove(self, key: str) -> None:
-        """Delete an entry. Like a delete marker, this takes a revision."""
-        if self.live(key) is not None:
-            del self._entries[key]
-            self._removed[key] = Entry(key, b"", self.revisions.next(), gone=True)
-            self._tell(self._removed[key])
+        for entry in self.written(selection):
+            if not stays(entry):
+                self._forget(entry.key)
+            elif covered := self._covered.get(entry.key):
+                covered[:] = [one for one in covered if stays(one[0])]
+        if self.history is not None:
+            self.history[:] = [one for one in self.history if stays(one[0])]
+
+    def _forget(self, key: str) -> None:
+        del self._entries[key]
+        self._covered.pop(key, None)
+
+    def written(self, prefix: str) -> list[Entry]:
+        """The entries and the tombstones, by key."""
+        keys = sorted(key for key in self._entries if key.startswith(prefix))
+        return [entry for key in keys if (entry := self.last(key)) is not None]
 
     def begins_with(self, prefix: str) -> list[Entry]:
-        keys = sorted(key for key in self._entries if key.startswith(prefix))
-        return [entry for key in keys if (entry := self.live(key)) is not None]
+        return [entry for entry in self.written(prefix) if not entry.gone]
 
     def keys(self, prefix: str) -> set[str]:
         """The keys that were written, also deleted ones."""
-        return {key for key in (*self._entries, *self._removed) if key.startswith(prefix)}
+        return {entry.key for entry in self.written(prefix)}
 
     def came_up(self) -> None:
         """Repeat all entries to the watches, which may have missed some during an outage."""
         self.watches = [watch for watch in self.watches if watch.open]
         for watch in self.watches:
-            watch.again([*self.begins_with(""), *self._removed.values()])
+            watch.again(self.written(""))
 
     def _tell(self, entry: Entry) -> None:
         for watch in self.watches:
@@ -210,7 +262,8 @@ class Shelves:
     def of(self, bucket: Bucket) -> Shelf:
         if bucket.name not in self._shelves:
             revisions = self._logs.setdefault(bucket.log or bucket.name, RevisionCounter())
-            self._shelves[bucket.name] = Shelf(bucket.age_s, revisions)
+            # In a shared log each write brings its own age.
+            self._shelves[bucket.name] = Shelf(None if bucket.log else bucket.age_s, revisions)
             self._shelves[bucket.name].history = [] if bucket.history else None
         return self._shelves[bucket.name]
 
@@ -242,8 +295,8 @@ class MemoryStore:
     async def update(self, bucket: Bucket, key: str, value: bytes, revision: int) -> int:
         """Write if `revision` is still the key's last. Otherwise raise Conflict."""
         shelf = await self._shelf(bucket, key)
-        found = shelf.live(key)
-        if found is None or found.revision != revision:
+        if not shelf.is_at(key, revision):
+            found = shelf.live(key)
             last = "gone" if found is None else f"at revision {found.revision}"
             raise Conflict(f"{bucket.name}/{key} is {last}, not at revision {revision}")
         return shelf.write(key, value, bucket.age_s)
@@ -254,13 +307,15 @@ class MemoryStore:
 
     async def delete(self, bucket: Bucket, key: str) -> None:
         """Delete the key if it exists."""
-        (await self._shelf(bucket, key)).remove(key)
+        shelf = await self._shelf(bucket, key)
+        if shelf.live(key) is not None:
+            shelf.remove(key, bucket.age_s)
 
     async def delete_if(self, bucket: Bucket, key: str, revision: int) -> None:
         """Delete the key if `revision` is still its last."""
         shelf = await self._shelf(bucket, key)
-        if (found := shelf.live(key)) is not None and found.revision == revision:
-            shelf.remove(key)
+        if shelf.is_at(key, revision):
+            shelf.remove(key, bucket.age_s)
 
     async def list(self, bucket: Bucket, prefix: str = "") -> Sequence[Entry]:
         """The live entries whose key begins with `prefix`, sorted by key."""
@@ -296,15 +351,15 @@ class MemoryStore:
         if there:
             raise Conflict(f"{bucket.name}: rows are there already", there)
         for key, value in rows.items():
-            shelf.write(key, value, bucket.age_s)
+            shelf.record(key, value, bucket.age_s)
 
     def place_of(self, revision: int) -> int:
         """See `Archive`."""
         return revision
 
     async def names(self, bucket: Bucket, prefix: str) -> Sequence[str]:
-        """The keys that begin with `prefix`."""
-        return [entry.key for entry in await self.list(bucket, checked_prefix(prefix))]
+        """The keys that begin with `prefix`, also deleted ones."""
+        return [entry.key for entry in (await self._shelf(bucket)).written(checked_prefix(prefix))]
 
     async def following(self, bucket: Bucket, selection: str, place: int) -> Entry | None:
         """The selection's first live value from `place` on."""
