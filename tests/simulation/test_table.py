@@ -21,7 +21,7 @@ ROW = re.compile(r"\| ([SL]\d+) \| (.+) \| (`.+`) \|")
 RECORD = re.compile(r"\| `(\w+)` \| (.+) \|")
 NUMBER = re.compile(r"[SL]\d+")
 
-PROMISED = [*(f"S{n}" for n in (*range(1, 22), *range(25, 34))), *(f"L{n}" for n in range(1, 12))]
+PROMISED = [*(f"S{n}" for n in (*range(1, 22), *range(25, 34))), *(f"L{n}" for n in range(1, 13))]
 
 
 def told() -> dict[str, set[str]]:

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from actors.simulation.checkers import Audit
+from actors.simulation.checkers import Audit, TimedTasks
 from actors.simulation.fault_plan import plan
 from crewlet.testing.simulated.campaign import play_plan
 from tests.simulation.histories import HELD, at, judge, n1
@@ -58,6 +58,29 @@ def test_a_task_that_is_due_or_cancelled_gets_its_result():
     assert judge(SENT, audit=Audit(clock=20.0)) == []
     assert judge(SENT, audit=Audit(clock=60.0)) == ["L11"]
     assert judge([*SENT, ASKED, CONFIRMED], audit=Audit(clock=5.0)) == ["L11"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "until", "behind_s", "wanted"),
+    [
+        ([], 70, 0, []),
+        ([], 71, 0, ["L12"]),
+        ([], 80, 59, []),
+        ([], 81, 59, ["L12"]),
+        (ran(15.0), 71, 0, []),
+        ([ended(21.0, "expired")], 71, 0, []),
+        ([at(21.0, "drill", code="leader_loss")], 71, 0, []),
+    ],
+)
+def test_a_task_is_at_most_ten_seconds_late_once_the_faults_have_worn_off(
+    lines, until, behind_s, wanted
+):
+    def ticks(checkers):
+        (checker,) = [one for one in checkers if isinstance(one, TimedTasks)]
+        for now in range(until + 1):
+            checker.tick(now, clock=now - behind_s)
+
+    assert judge([*SENT, at(20.0, "calm"), *lines], then=ticks) == wanted
 
 
 @pytest.mark.certifies(2183)

@@ -1,4 +1,4 @@
-"""What becomes of a task that a caller delays, cancels or lets expire: S30 to S33 and L11.
+"""What becomes of a task that a caller delays, cancels or lets expire: S30 to S33, L11 and L12.
 
 Times in `sent` are readings of wall clocks, which differ from node to node.
 """
@@ -20,12 +20,19 @@ EXPIRED: Final = "expired"
 LATE_S: Final = 30.0
 """A task that has been due for this long at the end of the run must have its result."""
 
+WORN_OFF_S: Final = 40.0
+"""A turn that began among the faults may keep its seat busy for this long after them."""
+
+OFFER_S: Final = 10.0
+"""From then on a task that is due reaches its seat in this time. One call may time out in it."""
+
 
 class _Task(Struct):
     """A repeated send reads another node's clock, so a task has a time for each send.
 
     `offered` is when each process last got the task, and `in_time` whether one did so before its
-    expiry. `ended` is when the `result` was stored."""
+    expiry. `ended` is when the `result` was stored, and `overdue` since when it should have been
+    offered."""
 
     due: list[float] = field(default_factory=list)
     expires_s: float = INF
@@ -36,6 +43,7 @@ class _Task(Struct):
     cancelled: float = INF
     result: tuple[str, str] | None = None
     ended: float = INF
+    overdue: float = INF
 
 
 class TimedTasks(Checker):
@@ -45,6 +53,14 @@ class TimedTasks(Checker):
         super().__init__(rules, fail)
         self._tasks: dict[str, _Task] = {}
         self._fences: dict[str, int] = {}
+        self._punctual_from = INF
+
+    def on_calm(self, record: Record) -> None:
+        self._punctual_from = record.t + WORN_OFF_S
+
+    def on_drill(self, record: Record) -> None:
+        """A drill is a fault again. It may also move the scheduler, which hides a stuck one."""
+        self._punctual_from = INF
 
     def on_grant(self, record: Record) -> None:
         self._fences[record.seat] = record.fence
@@ -116,6 +132,18 @@ class TimedTasks(Checker):
             self.fail("S30", f"{record.msg} has the results {task.result} and {record.key!r}")
             return False
         return True
+
+    def tick(self, now: float, clock: float) -> None:
+        """Check L12. `clock` is the earliest time that a node's clock shows."""
+        if now < self._punctual_from:
+            return
+        for name, task in self._tasks.items():
+            if task.offered or task.result is not None or clock < max(task.due):
+                continue
+            task.overdue = min(task.overdue, now)
+            if now - task.overdue > OFFER_S:
+                self.fail("L12", f"{name} has not reached its seat {OFFER_S:g} s after its time")
+                return
 
     def end(self, audit: Audit) -> None:
         for name, task in self._tasks.items():

@@ -16,6 +16,7 @@ from msgspec import Struct
 
 from actors.ports import BrokerError
 from actors.simulation.fleet import Fleet
+from actors.simulation.host import Host
 from crewlet.errors import CrewletError
 from crewlet.events.ids import named_id
 from crewlet.task_status import TaskStatus
@@ -68,6 +69,15 @@ class Callers:
                 group.create_task(self._play(job))
                 await asyncio.sleep(self._chance.expovariate(TASKS_PER_S))
 
+    def last_job(self) -> Job:
+        """A delayed task that nothing ends before its turn."""
+        job = Job(self._seats[0], "t-last", "", delay_s=1.0, expires_s=None, cancel_in_s=None)
+        self.ids[named_id(job.seat, job.id)] = job.id
+        return job
+
+    async def send_through(self, job: Job, host: Host) -> None:
+        await self._call(lambda node: node.send(job), [host])
+
     def _draw(self) -> Job:
         """Cancels and expiries often come at the moment when the task is due."""
         chance = self._chance
@@ -102,10 +112,10 @@ class Callers:
                 key=status.answer or status.reason,
             )  # fmt: skip
 
-    async def _call(self, call: Callable[[Desks], Awaitable[T]]) -> T:
+    async def _call(self, call: Callable[[Desks], Awaitable[T]], hosts: Sequence[Host] = ()) -> T:
         fleet = self._fleet
         while True:
-            host = self._chance.choice(fleet.hosts)
+            host = self._chance.choice(hosts or fleet.hosts)
             if host.works:
                 reply: asyncio.Future[T | None] = fleet.world.create_future()
                 host.run(partial(self._serve, call, self._nodes[host.name], reply))

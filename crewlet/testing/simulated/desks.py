@@ -19,16 +19,18 @@ from actors.consumer.seat import INBOX
 from actors.fleet.spec import FleetSpec
 from actors.machines import signals
 from actors.runtime import SeatRuntime
-from actors.simulation.checkers import Audit
-from actors.simulation.checkers.tasks import DONE
+from actors.simulation.checkers import Audit, TimedTasks
+from actors.simulation.checkers.tasks import DONE, WORN_OFF_S
+from actors.simulation.drills import TICK_S
 from actors.simulation.fault_injector import OPERATOR
 from actors.simulation.fleet import Fleet
 from actors.simulation.history import Record
 from actors.simulation.host import Host
 from crewlet import topics
 from crewlet.broker.coordination.store import LEDGER, TASKS
+from crewlet.events.ids import named_id
 from crewlet.node.tasks.cancels import CANCELS
-from crewlet.node.timer_rows import TIMERS
+from crewlet.node.timer_rows import TIMERS, key_of
 from crewlet.testing.simulated.callers import Callers
 from crewlet.testing.simulated.desk_node import DESKS, DeskNode, wall_s
 from crewlet.testing.simulated.environment import MemoryEnvironment, TwinOffice
@@ -57,6 +59,7 @@ class DeskEnvironment(MemoryEnvironment):
         self._chance = Random(f"desks {fleet.plan.seed}")  # noqa: S311 - not a secret
         self._desk_temper = Temper(fleet.plan.knobs, self._chance.getrandbits(32))
         self._latest = float("-inf")
+        self._unanswered: set[str] = set()
         fleet.history.hear(self._on_fault, ("fault", "hold"))
 
     async def prepare(self) -> None:
@@ -69,6 +72,7 @@ class DeskEnvironment(MemoryEnvironment):
     def join(self, host: Host) -> TwinOffice:
         office = super().join(host)
         office.store.others = dict.fromkeys(DESKS, self._on_rows)
+        office.store.unanswered = self._unanswered
         return office
 
     async def fleet_spec(self, host: Host, store: LinkedStore) -> FleetSpec:
@@ -82,14 +86,36 @@ class DeskEnvironment(MemoryEnvironment):
     def calm(self) -> None:
         super().calm()
         self._callers.ended = self._desk_temper.calm = True
+        self.fleet.world.create_task(self._check_lateness())
+        self.fleet.world.create_task(self._send_last_task())
+
+    async def _send_last_task(self) -> None:
+        """The scheduler's first read of it times out. The end of each other fault repeats all rows
+        to the watches, which hides a scheduler that has dropped a timer.
+
+        It is sent by the earliest clock, so that it is soon due on all."""
+        await asyncio.sleep(WORN_OFF_S)
+        job = self._callers.last_job()
+        self._unanswered.add(key_of("due", job.seat, named_id(job.seat, job.id)))
+        if hosts := [host for host in self.fleet.hosts if host.works]:
+            await self._callers.send_through(job, min(hosts, key=lambda host: host.clock.now()))
+
+    async def _check_lateness(self) -> None:
+        (checker,) = (one for one in self.fleet.checkers if isinstance(one, TimedTasks))
+        while True:
+            await asyncio.sleep(TICK_S)
+            checker.tick(self.fleet.world.now, self._earliest_s())
 
     def audit(self) -> Audit:
-        return replace(super().audit(), clock=min(self._clocks_s(), default=0.0))
+        return replace(super().audit(), clock=self._earliest_s())
 
     # -- what is recorded -----------------------------------------------------------------
 
     def _clocks_s(self) -> list[float]:
         return [wall_s(host.clock.now()) for host in self.fleet.hosts if host.up]
+
+    def _earliest_s(self) -> float:
+        return min(self._clocks_s(), default=0.0)
 
     def _latest_s(self) -> float:
         self._latest = max([self._latest, *self._clocks_s()])

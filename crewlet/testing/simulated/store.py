@@ -47,7 +47,8 @@ class StoreOffice:
     watches. `peek` reads without faults. `old` returns an old leader's rows, if there is one.
 
     `others` has the seats whose completions the history leaves out. Each gets the rows that have
-    passed its fence, and whether they were written."""
+    passed its fence, and whether they were written. The next read of each key in `unanswered` times
+    out."""
 
     def __init__(
         self, host: Host, real: MemoryStore, peek: Peek, present: Present, history: History
@@ -63,6 +64,7 @@ class StoreOffice:
         self.old: Callable[[], Mapping[str, dict[str, Entry]] | None] = lambda: None
         self.watches: list[tuple[MemoryWatch, Callable[[], Sequence[Entry]]]] = []
         self.others: Mapping[str, Callable[[str, Mapping[str, bytes], bool], None]] = {}
+        self.unanswered: set[str] = set()
         self._decided: dict[int, Any] = {}
 
     async def once(self, number: int, serve: Callable[[], Awaitable[T]]) -> T:
@@ -185,6 +187,10 @@ class LinkedStore:
             old = self._old(bucket)
             return old.get(key) if old is not None else await self._office.real.get(bucket, key)
 
+        if key in self._office.unanswered:
+            self._office.unanswered.remove(key)
+            await asyncio.sleep(sum(TRIES_S))
+            raise _late()
         return await self._read(serve)
 
     async def list(self, bucket: Bucket, prefix: str = "") -> Sequence[Entry]:

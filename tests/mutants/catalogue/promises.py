@@ -17,7 +17,8 @@ from crewlet.broker.memory.server import MemoryServer
 from crewlet.events.ids import named_id
 from crewlet.node import timer_rows
 from crewlet.node.tasks import timers
-from crewlet.node.tasks.owner import TaskOwner
+from crewlet.node.tasks.ending import TaskEnder
+from crewlet.node.tasks.owner import EXPIRED, UNKNOWN, TaskOwner
 from crewlet.node.tasks.service import Tasks
 from crewlet.node.tasks.timers import Timers
 from crewlet.turns.ledger import Result
@@ -202,6 +203,20 @@ def a_timer_is_rounded_down(patch: Patches) -> None:
 
 
 @TIER.fault(default("L11"), lines=(2182,))
+def an_expired_task_gets_no_result(patch: Patches) -> None:
+    """The task is dropped, and its callers wait for good."""
+    record = TaskEnder.record
+
+    async def unless_expired(
+        self: TaskEnder, handle: str, task: str, id: str, result: Result, fence: Any
+    ) -> None:
+        if result != EXPIRED:
+            await record(self, handle, task, id, result, fence)
+
+    patch.set(TaskEnder, "record", unless_expired)
+
+
+@TIER.fault(default("L12"), lines=(2182,))
 def a_new_scheduler_deletes_the_stored_timers(patch: Patches) -> None:
     """The delayed tasks of a scheduler that has died never run."""
     watch = Timers._watch
@@ -213,6 +228,20 @@ def a_new_scheduler_deletes_the_stored_timers(patch: Patches) -> None:
         return watching
 
     patch.set(Timers, "_watch", only_new_rows)
+
+
+@TIER.fault(default("L12"), lines=(2182,))
+def a_failed_timer_is_not_tried_again(patch: Patches) -> None:
+    """After one error of the store, a task waits until the scheduler reads all timers again."""
+    act = Timers._act
+
+    async def once(self: Timers, key: str) -> bool:
+        try:
+            return await act(self, key)
+        except UNKNOWN:
+            return True
+
+    patch.set(Timers, "_act", once)
 
 
 @TIER.fault(default("S33", 2), lines=(2183,))
