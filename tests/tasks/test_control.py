@@ -7,7 +7,7 @@ import pytest
 
 from crewlet.errors import NodeRefused, TaskFailed
 from crewlet.node import timer_rows
-from crewlet.node.tasks.state import HAS_ENDED, IS_SHARED, UNKNOWN
+from crewlet.node.tasks.state import HAS_ENDED, IS_SHARED, NO_SUCH_TASK
 from tests.tasks.fleet import BROKERS, play
 
 pytestmark = BROKERS
@@ -45,7 +45,7 @@ def test_a_task_passes_through_its_states(story):
             before = await node.status("dev", id)
             assert (await node.cancel("dev", id)).note == HAS_ENDED
             assert await node.status("dev", id) == before
-        assert (await node.cancel("dev", "d")).note == UNKNOWN
+        assert (await node.cancel("dev", "d")).note == NO_SUCH_TASK
         assert await node.request("dev", "later", id="d") == "LATER"
         assert [turn.events[0].task_id for turn in fleet.turns] == list("abcd")
 

@@ -27,7 +27,7 @@ def worked(*result):
 @pytest.mark.parametrize(
     ("facts", "expected", "note"),
     [
-        (Facts(), ("unknown", "", None, ""), state.UNKNOWN),
+        (Facts(), ("unknown", "", None, ""), state.NO_SUCH_TASK),
         (Facts(task=DELAYED), ("delayed", "", None, ""), ""),
         (Facts(task=SENT), ("waiting", "", None, ""), ""),
         (Facts(task=SENT, activity=BUSY), ("running", "half", None, ""), ""),

@@ -49,13 +49,16 @@ HOST: Final = "the host"
 
 _CONTINUING: Final = frozenset({types.A2A_MESSAGE, *ENDS})
 
-UNKNOWN: Final = (CrewletError, BrokerError, TimeoutError)
+OUTAGES: Final = (CrewletError, BrokerError, TimeoutError)
+"""After one of these, the effect of a call is not known."""
 
 log = structlog.get_logger(__name__)
 
 
 class TaskOwner:
-    """A `task` is the id of its event. Methods for one task raise UNKNOWN, and may be repeated."""
+    """`event_id` names a task by its event, and `task_id` is the id that its sender gave.
+
+    Methods for one task raise one of OUTAGES, and may be repeated."""
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host
@@ -82,71 +85,75 @@ class TaskOwner:
 
     # -- asked by any node --------------------------------------------------------------
 
-    async def look(self, seat: SeatCancels, task: str) -> Activity:
-        inquiries = [one for one in await self._inquiries.of(seat.handle, [task]) if not one.result]
-        messages = messages_of(task, inquiries)
+    async def look(self, seat: SeatCancels, event_id: str) -> Activity:
+        asked = await self._inquiries.of(seat.handle, [event_id])
+        inquiries = [one for one in asked if not one.result]
+        messages = messages_of(event_id, inquiries)
         turns = self._turns_of(seat.handle, messages)
         runs = open_runs(self._host, seat.handle, messages)
-        served = [id for work in turns for id in _triggers(work)]
-        served += [id for run in runs for id in run.origin.triggers]
-        served += [id for one in inquiries for id in one.callers]
+        served = [trigger for work in turns for trigger in _triggers(work)]
+        served += [trigger for run in runs for trigger in run.origin.triggers]
+        served += [trigger for one in inquiries for trigger in one.callers]
         return Activity(
             is_running=bool(served),
-            is_shared=_serves_others(seat, task, served),
+            is_shared=_serves_others(seat, event_id, served),
             progress=_progress(turns, runs, inquiries),
         )
 
-    async def cancel(self, seat: SeatCancels, task: str, cancel: Cancel) -> bool:
+    async def cancel(self, seat: SeatCancels, event_id: str, cancel: Cancel) -> bool:
         """Return False if a turn for this task and others has begun during the write."""
-        await seat.remove_if_outdated(task, cancel.at)
-        await seat.store(task, cancel)
-        served = (id for work in self._turns_of(seat.handle, {task}) for id in _triggers(work))
-        if task not in seat.rows and _serves_others(seat, task, served):
-            await seat.remove(task)
+        await seat.remove_if_outdated(event_id, cancel.at)
+        await seat.store(event_id, cancel)
+        turns = self._turns_of(seat.handle, {event_id})
+        served = (trigger for work in turns for trigger in _triggers(work))
+        if event_id not in seat.rows and _serves_others(seat, event_id, served):
+            await seat.remove(event_id)
             return False
-        seat.remember(task, cancel)
-        await self._carry_out(seat, task)
+        seat.remember(event_id, cancel)
+        await self._carry_out(seat, event_id)
         return True
 
-    async def expire(self, seat: SeatCancels, task: str, id: str, at: datetime) -> bool:
+    async def expire(self, seat: SeatCancels, event_id: str, task_id: str, at: datetime) -> bool:
         """End the task if it has not begun by `at`. False if that cannot be told yet."""
-        is_open = self._host.clock.now() < at or bool(self._turns_of(seat.handle, {task}))
-        if await self._host.ledger.has(seat.handle, begun_key(task)):
+        is_open = self._host.clock.now() < at or bool(self._turns_of(seat.handle, {event_id}))
+        if await self._host.ledger.has(seat.handle, begun_key(event_id)):
             return True
         if is_open:
             return False
-        row = await self._rows.get(task)
+        row = await self._rows.get(event_id)
         if row is None or not row.dead_letter:
-            await self._ender.record(seat.handle, task, id, EXPIRED, seat.lease.fence)
+            await self._ender.record(seat.handle, event_id, task_id, EXPIRED, seat.lease.fence)
         return True
 
     def _turns_of(self, handle: str, messages: Collection[str]) -> list[PendingTurn]:
         own = (work for work in self._serving if work.seat.handle == handle)
-        return [work for work in own if any(id in messages for id in _triggers(work))]
+        return [work for work in own if any(trigger in messages for trigger in _triggers(work))]
 
-    async def _carry_out(self, seat: SeatCancels, task: str) -> None:
+    async def _carry_out(self, seat: SeatCancels, event_id: str) -> None:
         """Stop the task's turn, or end the task if it has none."""
-        if task not in seat.unfinished:
+        if event_id not in seat.unfinished:
             return
-        cancel = seat.rows[task]
+        cancel = seat.rows[event_id]
         if cancel.is_outdated(self._host.clock.now()):  # new rows would keep its id taken
-            seat.unfinished.discard(task)
+            seat.unfinished.discard(event_id)
             return
-        if not await self._rows.mark_cancelled(seat.handle, task):
-            await seat.remove(task)  # it has just become a dead letter
+        if not await self._rows.mark_cancelled(seat.handle, event_id):
+            await seat.remove(event_id)  # it has just become a dead letter
             return
-        inquiries = await self._inquiries.of(seat.handle, [task])
-        messages = messages_of(task, inquiries)
+        inquiries = await self._inquiries.of(seat.handle, [event_id])
+        messages = messages_of(event_id, inquiries)
         turns = self._turns_of(seat.handle, messages)
         for work in turns:
-            if not _serves_others(seat, task, _triggers(work)):
+            if not _serves_others(seat, event_id, _triggers(work)):
                 work.stop(StopRequest(cancel.by or HOST, cancel.result.reason), self._host.turns)
         # A stopped turn may take long to end, and `auto` must not merge for it meanwhile.
         await note_cancelled(self._host.store, seat.handle, messages, cancel.at)
         if not turns:
-            await self._ender.record(seat.handle, task, cancel.id, cancel.result, seat.lease.fence)
-            await self._ender.close(seat.handle, task, cancel.result, cancel.by or HOST)
-            seat.unfinished.discard(task)
+            await self._ender.record(
+                seat.handle, event_id, cancel.id, cancel.result, seat.lease.fence
+            )
+            await self._ender.close(seat.handle, event_id, cancel.result, cancel.by or HOST)
+            seat.unfinished.discard(event_id)
 
     # -- beside the seat's turns --------------------------------------------------------
 
@@ -158,12 +165,12 @@ class TaskOwner:
             seat.changed.clear()
             try:
                 await seat.load()
-                for task in sorted(seat.unfinished):
-                    await self._carry_out(seat, task)
+                for event_id in sorted(seat.unfinished):
+                    await self._carry_out(seat, event_id)
                 if seat.rows and self._host.clock.monotonic() >= sweep_at:
                     await self._sweep(seat)
                     sweep_at = self._host.clock.monotonic() + SWEEP_S
-            except UNKNOWN as error:
+            except OUTAGES as error:
                 log.info("cancels_postponed", seat=handle, error=str(error))
             if seat.is_current and not seat.unfinished:
                 with suppress(TimeoutError):
@@ -174,22 +181,24 @@ class TaskOwner:
     async def _sweep(self, seat: SeatCancels) -> None:
         """Delete the cancels that are older than any message which they could concern."""
         now = self._host.clock.now()
-        old = [task for task, one in seat.rows.items() if one.at + KEPT < now]
+        old = [event_id for event_id, one in seat.rows.items() if one.at + KEPT < now]
         if not old:
             return
         oldest = await self._host.broker.peek(topics.inbox_of(seat.handle), 1)
         since = min([now, *(message.at for message in oldest)])
-        for task in old:
-            cancel = seat.rows.get(task)
-            if cancel is None or task in seat.unfinished or cancel.at + KEPT >= since:
+        for event_id in old:
+            cancel = seat.rows.get(event_id)
+            if cancel is None or event_id in seat.unfinished or cancel.at + KEPT >= since:
                 continue
-            if open_runs(self._host, seat.handle, {task}):  # its end is not yet in the inbox
+            if open_runs(self._host, seat.handle, {event_id}):  # its end is not yet in the inbox
                 continue
             # A colleague may reply late, and a later owner may have ended the task's run.
-            has_asked = bool(await self._inquiries.of(seat.handle, [task]))
-            has_waited = has_asked or await self._host.ledger.has(seat.handle, resumed_key(task))
+            has_asked = bool(await self._inquiries.of(seat.handle, [event_id]))
+            has_waited = has_asked or await self._host.ledger.has(
+                seat.handle, resumed_key(event_id)
+            )
             if not has_waited or cancel.is_outdated(since):
-                await seat.remove(task)
+                await seat.remove(event_id)
 
     # -- in the pipeline ----------------------------------------------------------------
 
@@ -216,9 +225,11 @@ class TaskOwner:
         """A task that has answered a question gets no turn, so it is done."""
         handle = work.seat.handle
         for message in (one for one in taken if is_named(one.id)):
-            with suppress(*UNKNOWN):
-                id = task_id_of(event_of(message))
-                await self._ender.record_beside(handle, message.id, id, TAKEN, work.partition.fence)
+            with suppress(*OUTAGES):
+                task_id = task_id_of(event_of(message))
+                await self._ender.record_beside(
+                    handle, message.id, task_id, TAKEN, work.partition.fence
+                )
 
     def _seat_of(self, work: PendingTurn) -> SeatCancels | None:
         """None if no message can be of a task with an id."""
@@ -238,7 +249,7 @@ class TaskOwner:
             await step(seat, work)
         except Fenced:
             raise
-        except UNKNOWN as error:
+        except OUTAGES as error:
             defer = FreeDefer if is_leased(first.delivery) else Defer
             return defer(f"could not tell whether the task may still run: {error}", AGAIN_S)
         return None
@@ -246,16 +257,18 @@ class TaskOwner:
     async def _drop(self, seat: SeatCancels, work: PendingTurn) -> None:
         for message in work.messages:
             await seat.remove_if_outdated(message.id, event_of(message).timestamp)
-            tasks = await self._tasks_of(seat.handle, message) if seat.rows else set()
-            if tasks and tasks <= seat.rows.keys():
-                if message.id not in tasks:  # else it would count as unheard, and be sent again
+            event_ids = await self._tasks_of(seat.handle, message) if seat.rows else set()
+            if event_ids and event_ids <= seat.rows.keys():
+                if message.id not in event_ids:  # else it would count as unheard, and be sent again
                     await self._record(seat, [message.id])
                 work.finish([message.id])
-                for task in sorted(tasks):
-                    await self._carry_out(seat, task)
+                for event_id in sorted(event_ids):
+                    await self._carry_out(seat, event_id)
             elif await self._is_expired(seat.handle, message):
-                id = task_id_of(event_of(message))
-                await self._ender.record(seat.handle, message.id, id, EXPIRED, seat.lease.fence)
+                task_id = task_id_of(event_of(message))
+                await self._ender.record(
+                    seat.handle, message.id, task_id, EXPIRED, seat.lease.fence
+                )
                 work.finish([message.id])
 
     async def _begin(self, seat: SeatCancels, work: PendingTurn) -> None:
@@ -264,29 +277,29 @@ class TaskOwner:
         work.resumed_ids = await self._resumed_ids(work)
         expiring = [one.id for one in work.messages if expiry_of(event_of(one)) is not None]
         if expiring:
-            await self._record(seat, [begun_key(task) for task in expiring])
-        for task in expiring:
-            await self._timers.delete(key_of("expiry", seat.handle, task))
+            await self._record(seat, [begun_key(event_id) for event_id in expiring])
+        for event_id in expiring:
+            await self._timers.delete(key_of("expiry", seat.handle, event_id))
 
-    async def _record(self, seat: SeatCancels, ids: list[str]) -> None:
+    async def _record(self, seat: SeatCancels, keys: list[str]) -> None:
         host = self._host
         now = host.clock.now()
         fence = seat.lease.fence
         await host.ledger.record(
-            seat.handle, ids, turn_id="", node=host.node_id, at=now, fence=fence
+            seat.handle, keys, turn_id="", node=host.node_id, at=now, fence=fence
         )
 
     async def _resumed_ids(self, work: PendingTurn) -> tuple[str, ...]:
         """The own ids of the tasks that the turn continues, as far as the store tells."""
-        ids: list[str] = []
+        task_ids: list[str] = []
         with suppress(StoreUnavailable):
             for message in (one for one in work.messages if not is_named(one.id)):
-                for task in sorted(
+                for event_id in sorted(
                     filter(is_named, await self._tasks_of(work.seat.handle, message))
                 ):
-                    if (row := await self._rows.get(task)) and row.id:
-                        ids.append(row.id)
-        return tuple(ids)
+                    if (row := await self._rows.get(event_id)) and row.id:
+                        task_ids.append(row.id)
+        return tuple(task_ids)
 
     async def _is_expired(self, handle: str, message: ReceivedMessage) -> bool:
         at = expiry_of(event_of(message))
@@ -299,17 +312,17 @@ class TaskOwner:
         if not _may_be_of_task(message):
             return set()
         triggers = triggers_of([event_of(message)])
-        replies = [id for id in triggers if is_derived(id) and not is_named(id)]
+        replies = [trigger for trigger in triggers if is_derived(trigger) and not is_named(trigger)]
         inquiries = await self._inquiries.of(handle, replies)
-        return tasks_among([*triggers, *(id for one in inquiries for id in one.callers)])
+        return tasks_among([*triggers, *(trigger for one in inquiries for trigger in one.callers)])
 
 
-def _serves_others(seat: SeatCancels, task: str, triggers: Iterable[str]) -> bool:
-    return any(id != task and id not in seat.rows for id in tasks_among(triggers))
+def _serves_others(seat: SeatCancels, event_id: str, triggers: Iterable[str]) -> bool:
+    return any(other != event_id and other not in seat.rows for other in tasks_among(triggers))
 
 
-def begun_key(task: str) -> str:
-    return f"begun:{task}"
+def begun_key(event_id: str) -> str:
+    return f"begun:{event_id}"
 
 
 def _may_be_of_task(message: ReceivedMessage) -> bool:

@@ -20,7 +20,7 @@ from crewlet.node.send import check_seat
 from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.cancels import Cancel, SeatCancels
 from crewlet.node.tasks.host import TaskHost
-from crewlet.node.tasks.owner import UNKNOWN, TaskOwner
+from crewlet.node.tasks.owner import OUTAGES, TaskOwner
 from crewlet.node.tasks.state import IS_SHARED, Activity, Facts, status_of, why_not_cancelled
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import Timer, key_of
@@ -128,12 +128,12 @@ class Tasks:
         check_id(id)
 
     async def _facts(self, handle: str, id: str) -> Facts:
-        task = named_id(handle, id)
-        row = await self._rows.get(task)
+        event_id = named_id(handle, id)
+        row = await self._rows.get(event_id)
         # The row is missing if the send was cut, or if no node has run for a week past its time.
-        if row is None and (timer := await self._host.timers.get(key_of("due", handle, task))):
+        if row is None and (timer := await self._host.timers.get(key_of("due", handle, event_id))):
             row = TaskRow(handle, due_at=timer.at)
-        return Facts(task=row, worked=await self._host.ledger.with_result(handle, task))
+        return Facts(task=row, worked=await self._host.ledger.with_result(handle, event_id))
 
     async def _expire(self, timer: Timer) -> bool:
         question = Question("expire", timer.handle, timer.id, at=timer.at)
@@ -170,23 +170,23 @@ class Tasks:
     async def _answer(self, question: Question) -> Answer:
         if (seat := self.owner.seat(question.handle)) is None:
             return Answer()
-        task = named_id(question.handle, question.id)
+        event_id = named_id(question.handle, question.id)
         try:
             if question.verb == "look":
-                return Answer(is_done=True, activity=await self.owner.look(seat, task))
+                return Answer(is_done=True, activity=await self.owner.look(seat, event_id))
             if question.verb == "cancel":
-                return await self._cancel(seat, task, question)
+                return await self._cancel(seat, event_id, question)
             assert question.at is not None
-            return Answer(is_done=await self.owner.expire(seat, task, question.id, question.at))
-        except UNKNOWN:
+            return Answer(is_done=await self.owner.expire(seat, event_id, question.id, question.at))
+        except OUTAGES:
             return Answer(may_have_acted=True)
 
-    async def _cancel(self, seat: SeatCancels, task: str, question: Question) -> Answer:
+    async def _cancel(self, seat: SeatCancels, event_id: str, question: Question) -> Answer:
         await seat.load()
-        activity = await self.owner.look(seat, task)
+        activity = await self.owner.look(seat, event_id)
         facts = structs.replace(await self._facts(seat.handle, question.id), activity=activity)
         note = why_not_cancelled(status_of(seat.handle, question.id, facts), activity)
         cancel = Cancel(question.id, question.by, self._host.clock.now())
-        if not note and not await self.owner.cancel(seat, task, cancel):
+        if not note and not await self.owner.cancel(seat, event_id, cancel):
             note = IS_SHARED
         return Answer(is_done=True, note=note)

@@ -14,7 +14,7 @@ from crewlet.task_status import TaskStatus
 from crewlet.turns.attempt import FINISHED
 from crewlet.turns.ledger import Worked
 
-UNKNOWN: Final = "the seat has no task with this id; an id is kept for seven days"
+NO_SUCH_TASK: Final = "the seat has no task with this id; an id is kept for seven days"
 HAS_ENDED: Final = "the task had already ended"
 IS_SHARED: Final = "its turn also serves other tasks, so it goes on"
 
@@ -63,7 +63,7 @@ def status_of(handle: str, id: str, facts: Facts) -> TaskStatus:
 def why_not_cancelled(status: TaskStatus, activity: Activity) -> str:
     """Return why a cancel leaves the task as it is, or '' if it may be cancelled."""
     if status.state == "unknown":
-        return UNKNOWN
+        return NO_SUCH_TASK
     if status.has_ended:
         return HAS_ENDED
     return IS_SHARED if activity.is_shared else ""

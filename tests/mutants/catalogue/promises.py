@@ -18,7 +18,7 @@ from crewlet.events.ids import named_id
 from crewlet.node import timer_rows
 from crewlet.node.tasks import timers
 from crewlet.node.tasks.ending import TaskEnder
-from crewlet.node.tasks.owner import EXPIRED, UNKNOWN, TaskOwner
+from crewlet.node.tasks.owner import EXPIRED, OUTAGES, TaskOwner
 from crewlet.node.tasks.service import Tasks
 from crewlet.node.tasks.timers import Timers
 from crewlet.turns.ledger import Result
@@ -238,7 +238,7 @@ def a_failed_timer_is_not_tried_again(patch: Patches) -> None:
     async def once(self: Timers, key: str) -> bool:
         try:
             return await act(self, key)
-        except UNKNOWN:
+        except OUTAGES:
             return True
 
     patch.set(Timers, "_act", once)
