@@ -59,6 +59,7 @@ def test_a_later_turn_on_a_part_gets_what_a_person_has_added_to_its_goal(change)
         ("ask", "ops", "todo", False),
     ],
 )
+@pytest.mark.certifies(2280)
 def test_a_lead_is_told_if_a_comment_on_its_goal_stops_auto(merge, assignee, state, is_told):
     async def test(team) -> None:
         await split(team)

@@ -45,6 +45,7 @@ async def catch_up(scene, number):
 
 
 @pytest.mark.parametrize("keep_copy", [True, False], ids=["cursor", "no cursor"])
+@pytest.mark.certifies(2402)
 def test_words_and_a_closing_arrive_once_after_100_days(keep_copy):
     async def story(scene, forge):
         first, second = await scene.labelled(), await scene.labelled()
@@ -70,6 +71,7 @@ def test_words_and_a_closing_arrive_once_after_100_days(keep_copy):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("keep_copy", [True, False], ids=["cursor", "no cursor"])
+@pytest.mark.certifies(2402)
 def test_the_read_before_a_merge_needs_no_poll_and_a_restart_loses_nothing(keep_copy):
     """The node can read the first issue, and stops before it has read the second."""
 
@@ -101,6 +103,7 @@ def failing(*paths):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("days", [0, 35])
+@pytest.mark.certifies(2402)
 def test_a_copy_that_an_earlier_release_has_left_behind_repeats_nothing(days):
     async def story(scene, forge):
         [stale] = await copies(scene)
@@ -127,6 +130,7 @@ def test_a_copy_that_an_earlier_release_has_left_behind_repeats_nothing(days):
 
 
 @pytest.mark.slow
+@pytest.mark.certifies(2402)
 def test_an_earlier_release_finds_the_cursor_and_a_first_start_logs_nothing():
     async def story(scene, forge):
         await scene.labelled()

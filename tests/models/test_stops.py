@@ -85,6 +85,7 @@ async def tokens(scene):
 
 
 @pytest.mark.parametrize("stop", [cancel, turn_stop, stop_running])
+@pytest.mark.certifies(2420)
 def test_a_stop_closes_the_request_charges_its_input_and_asks_no_spare(stop):
     minute = Minute()
 
@@ -107,6 +108,7 @@ def test_a_stop_closes_the_request_charges_its_input_and_asks_no_spare(stop):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("more", ["", "auxiliary_model: small\n"], ids=["own", "auxiliary"])
+@pytest.mark.certifies(2420)
 def test_a_stop_closes_the_request_for_a_summary(more):
     minute = Minute(lambda asked: asked.system == SUMMARISE)
     company = school.COMPANY.replace("openai: main,", "openai: main, context_tokens: 16000,")
@@ -123,6 +125,7 @@ def test_a_stop_closes_the_request_for_a_summary(more):
     school.attend(test, company.replace("rounds: 8", "rounds: 40") + more, minute.install)
 
 
+@pytest.mark.certifies(2420)
 def test_a_stop_closes_the_requests_of_all_sub_agents():
     minute = Minute()
 
@@ -138,6 +141,7 @@ def test_a_stop_closes_the_requests_of_all_sub_agents():
 
 
 @pytest.mark.slow
+@pytest.mark.certifies(2420)
 def test_a_stop_ends_the_wait_for_room_in_a_budget_and_is_charged_nothing():
     minute = Minute()
 
@@ -157,6 +161,7 @@ def test_a_stop_ends_the_wait_for_room_in_a_budget_and_is_charged_nothing():
 
 
 @pytest.mark.slow
+@pytest.mark.certifies(2420)
 def test_a_stop_that_comes_with_the_reservation_sends_and_charges_nothing(monkeypatch):
     reserve = Budgets.reserve
 
@@ -175,6 +180,7 @@ def test_a_stop_that_comes_with_the_reservation_sends_and_charges_nothing(monkey
     school.attend(test, school.COMPANY + BUDGET)
 
 
+@pytest.mark.certifies(2421)
 def test_an_answer_that_arrives_with_the_stop_stands():
     async def test(scene):
         def answer(asked):
@@ -214,6 +220,7 @@ def test_a_python_handler_that_asks_a_model_keeps_its_answer():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("change", [{"state": "dropped"}, {"assignee": "ada"}])
+@pytest.mark.certifies(2420)
 def test_the_end_of_an_items_work_closes_the_request(change, monkeypatch):
     monkeypatch.setattr(board, "REQUEST_S", 60)
 
@@ -227,6 +234,7 @@ def test_the_end_of_an_items_work_closes_the_request(change, monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.certifies(2421)
 def test_an_agent_that_closes_its_own_item_still_gives_its_last_answer(monkeypatch):
     monkeypatch.setattr(board, "REQUEST_S", 60)
 
@@ -245,6 +253,7 @@ def test_an_agent_that_closes_its_own_item_still_gives_its_last_answer(monkeypat
 
 
 @pytest.mark.slow
+@pytest.mark.certifies(2421)
 def test_a_comment_leaves_the_request_alone(monkeypatch):
     monkeypatch.setattr(board, "REQUEST_S", 60)
 
@@ -263,6 +272,7 @@ def test_a_comment_leaves_the_request_alone(monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["node.drain", "seat.move", "seat.pause", "the node stops"])
+@pytest.mark.certifies(2421)
 def test_a_drain_a_move_and_a_pause_let_the_request_end(how):
     minute = Minute()
 
@@ -295,6 +305,7 @@ def test_a_drain_a_move_and_a_pause_let_the_request_end(how):
 
 
 @pytest.mark.slow
+@pytest.mark.certifies(2421)
 def test_a_cancel_of_a_task_that_shares_its_turn_lets_the_request_end():
     minute = Minute()
 

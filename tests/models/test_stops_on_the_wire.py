@@ -49,6 +49,7 @@ async def until(holds):
 
 @pytest.mark.parametrize("stream", [True, False], ids=["streamed", "whole"])
 @pytest.mark.parametrize("api", APIS)
+@pytest.mark.certifies(2420)
 def test_a_cancel_closes_the_connection_and_the_next_task_is_answered(api, stream):
     # The stop comes in the second round, so the log has reasoning, a call and its result.
     steps = ["Hello.", Answer(calls=[("look", {})]), "Once upon a time.", "Sunny."]

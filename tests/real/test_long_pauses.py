@@ -20,6 +20,7 @@ STOP = "Do not merge this. It breaks billing."
 
 @pytest.mark.parametrize("merge", ["ask", "auto"])
 @pytest.mark.parametrize("has_cursor", [True, False], ids=["cursor", "no cursor"])
+@pytest.mark.certifies(2402)
 def test_nothing_merges_against_what_people_did_meanwhile(
     forge, tmp_path_factory, merge, has_cursor
 ):
@@ -58,6 +59,7 @@ def test_nothing_merges_against_what_people_did_meanwhile(
         team.until_state(objected[0], "done")
 
 
+@pytest.mark.certifies(2402)
 def test_an_approve_that_was_not_read_for_a_month_is_no_yes(forge):
     with working(forge, merge="ask", env={"FORGE_MONTH_S": str(MONTH_S)}) as team:
         key, _, pull, head = opened(team)

@@ -72,6 +72,7 @@ def test_a_task_that_is_due_or_cancelled_gets_its_result():
         ([at(21.0, "drill", code="leader_loss")], 71, 0, []),
     ],
 )
+@pytest.mark.certifies(2182)
 def test_a_task_is_at_most_ten_seconds_late_once_the_faults_have_worn_off(
     lines, until, behind_s, wanted
 ):
