@@ -224,7 +224,13 @@ class Shelf:
         return [entry for key in keys if (entry := self.last(key)) is not None]
 
     def begins_with(self, prefix: str) -> list[Entry]:
-        return [entry for entry in self.written(prefix) if not entry.gone]
+        """The entries, by key. A tombstone that covers nothing costs no look at the clock."""
+        keys = sorted(
+            key
+            for key, (entry, _) in self._entries.items()
+            if (not entry.gone or key in self._covered) and key.startswith(prefix)
+        )
+        return [entry for key in keys if (entry := self.live(key)) is not None]
 
     def keys(self, prefix: str) -> set[str]:
         """The keys that were written, also deleted ones."""
