@@ -26,7 +26,11 @@ def ran(**length):
 DUE = {
     "before its time": ({"row": SENT, "now": after(days=-1), **ran(days=-1)}, WAITS),
     "its sender has yet to write the row": ({"now": after(seconds=-1), **ran(days=-1)}, WAITS),
-    "due, and not yet released": ({"row": SENT, "now": after(days=6), **ran(days=6)}, WAITS),
+    "due, and not yet released": ({"row": SENT, "now": after(hours=1), **ran(hours=1)}, LATE),
+    "the node's clock is weeks behind": (
+        {"row": SENT, "now": after(hours=-1), **ran(days=30)},
+        WAITS,
+    ),
     "below its tombstone": ({"row": SENT, "is_deleted": True}, ENDED),
     "cancelled, and its first row is back": ({"row": SENT, "is_cancelled": True}, ENDED),
     "cancelled, and no scheduler has run": ({"is_cancelled": True}, ENDED),
@@ -35,7 +39,6 @@ DUE = {
     "no row, and a scheduler ran for its first minute": (ran(seconds=60), LATE),
     "no row, and the scheduler stopped before": (ran(days=-1), LATE),
     "no row, and no scheduler is known": ({}, LATE),
-    "its row will soon expire": ({"row": SENT, "now": after(days=6, seconds=1)}, LATE),
     "a restore has given its row more time": ({"row": SENT, **ran(days=-1)}, LATE),
     "an earlier start has renewed its row": ({"row": RENEWED, **ran(days=20)}, WAITS),
     "sent again with a delay": ({"row": SENT, **ran(days=7, seconds=61)}, LOST),

@@ -9,12 +9,14 @@ from datetime import UTC, datetime
 import pytest
 
 from crewlet import Node
+from crewlet.broker.coordination.leases import BucketLeases
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.rewind import STREAM
 from crewlet.company import parse_company
 from crewlet.errors import StoreUnavailable
 from crewlet.node.tasks.cancels import CANCELS, forget_seat
+from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS
 from crewlet.turns.reflect_outbox import UNSENT
 from tests.broker.real import eventually
@@ -26,6 +28,7 @@ pytestmark = [pytest.mark.real, pytest.mark.timeout(300), pytest.mark.certifies(
 COMPANY = "{name: Weeks, roles: [{name: desk}]}"
 DAY_S = 86_400
 WITHIN_S = 60.0
+SCHEDULER = "worker:scheduler"
 FILLER = Bucket("filler", log=OWNERSHIP)
 
 
@@ -114,6 +117,33 @@ def test_a_task_that_was_cancelled_long_before_its_time_never_runs(tmp_path, mon
         await desk.run_all_that_is_due()
         assert desk.texts == []
         assert await desk.values(CANCELS) == 0
+
+    play(tmp_path, monkeypatch, test)
+
+
+@pytest.mark.certifies(2401)
+def test_a_late_task_outlasts_a_run_that_was_too_short_to_release_it(tmp_path, monkeypatch):
+    async def never(timers, key):
+        await asyncio.Event().wait()
+
+    async def test(desk):
+        await desk.run_all_that_is_due()
+        await desk.node.send("desk", "late", id="a", delay_s=DAY_S)
+        await desk.node.stop()
+        await desk.on_day(2)
+        with monkeypatch.context() as patch:
+            patch.setattr(Timers, "_act", never)
+            await desk.node.start()
+
+            async def has_scheduler():
+                return not (await BucketLeases(desk.node.broker.store).read(SCHEDULER)).released
+
+            await eventually(has_scheduler, WITHIN_S)
+            await desk.node.stop()
+        await desk.on_day(11)
+        await desk.node.start()
+        await desk.run_all_that_is_due()
+        assert desk.texts == ["late"]
 
     play(tmp_path, monkeypatch, test)
 

@@ -16,6 +16,7 @@ from typing import Final, TypeVar
 
 import msgspec
 import structlog
+from msgspec import structs
 
 from actors.fleet.lease import WORKER
 from actors.ports import Clock, Unavailable
@@ -38,8 +39,11 @@ AT_ONCE: Final = 64
 TRIES: Final = 3
 AGAIN_S: Final = 0.5
 
-LONG: Final = 5_000
+LONG: Final = 2_000
 """From this many timers on, the log says that the start waits for them."""
+
+_LATE_TASKS: Final = structs.replace(TASKS, age_s=365 * 86_400.0)
+"""The task's release or cancel replaces such a row."""
 
 log = structlog.get_logger(__name__)
 
@@ -134,9 +138,9 @@ class _Repair:
         value = msgspec.json.encode(TaskRow(timer.handle, due_at=timer.at))
         with suppress(Conflict):  # it was released or cancelled meanwhile
             if row is None:
-                await self._store.create(TASKS, timer.event_id, value)
+                await self._store.create(_LATE_TASKS, timer.event_id, value)
             else:
-                await self._store.update(TASKS, timer.event_id, value, row.revision)
+                await self._store.update(_LATE_TASKS, timer.event_id, value, row.revision)
 
     async def _remove_row(self, timer: Timer, entry: Entry | None) -> None:
         """A row that says `delayed`, now or later, would turn each new task with its id away."""
