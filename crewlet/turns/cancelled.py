@@ -15,7 +15,7 @@ import msgspec
 
 from crewlet.broker.coordination.store import CONVERSATIONS, OWNERSHIP, Bucket, Store
 from crewlet.events.ids import is_derived
-from crewlet.turns.ledger import ledger_key
+from crewlet.turns.ledger import key_of_digest, ledger_key
 
 CANCELLED: Final = Bucket("cancelled", age_s=CONVERSATIONS.age_s, log=OWNERSHIP)
 
@@ -45,7 +45,7 @@ async def is_cancelled_work(store: Store, handle: str, work_key: str, began: dat
     """Like `has_cancelled`, for a turn of which only the `work_key` is known.
 
     That of one message is the digest in its `ledger_key`. A shared turn is never cancelled."""
-    return bool(work_key) and await _is_noted(store, f"{handle}.{work_key}", began)
+    return bool(work_key) and await _is_noted(store, key_of_digest(handle, work_key), began)
 
 
 async def _is_noted(store: Store, key: str, began: datetime | None) -> bool:

@@ -230,4 +230,8 @@ def message_key(message: str) -> str:
 
 def ledger_key(seat: str, event_id: str) -> str:
     """The store key of a row. Event ids are arbitrary text, so they are hashed."""
-    return f"{seat}.{hashlib.sha256(event_id.encode()).hexdigest()[:32]}"
+    return key_of_digest(seat, hashlib.sha256(event_id.encode()).hexdigest()[:32])
+
+
+def key_of_digest(seat: str, digest: str) -> str:
+    return f"{seat}.{digest}"
