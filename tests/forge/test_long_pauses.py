@@ -6,11 +6,14 @@ import httpx
 import pytest
 from structlog.testing import capture_logs
 
+from crewlet.company import parse_company
+from crewlet.features.forge.board import Board
 from crewlet.features.forge.forges import Forges
 from crewlet.features.forge.intake import Intake
 from crewlet.features.forge.links import LINKS
 from crewlet.features.polling.poller import POLLS
-from tests.forge.scene import played
+from tests.forge.scene import COMPANY, TOKENS, played
+from tests.wakes.scene import ADA
 
 DAY = 86_400
 STOP = "Do not merge this. It breaks billing."
@@ -143,3 +146,151 @@ def test_an_earlier_release_finds_the_cursor_and_a_first_start_logs_nothing():
     with capture_logs() as logs:
         played(story)
     assert "forge_cursor_missing" not in [one["event"] for one in logs]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [60, 105])
+@pytest.mark.certifies(2402)
+def test_a_long_thread_gains_only_the_unread_comment(count):
+    async def story(scene, forge):
+        issue = await scene.labelled()
+        await scene.set("ENG-1", by=ADA, assignee="ada")
+        for n in range(count):
+            forge.comment("ada", issue, f"Point {n}")
+            await sleep(1)
+        await scene.polled()
+        for n in range(50):
+            await Board(scene.host).comment(await scene.item("ENG-1"), f"Answer {n}", ADA, "")
+        await sleep(400)
+        before = (await scene.item("ENG-1")).comment_count
+        await stop(scene, keep_copy=False)
+        forge.comment("ada", issue, "Point 0")
+        await start(scene, after_days=35)
+        assert (await scene.item("ENG-1")).comment_count == before + 1
+        assert (await said(scene))[-1] == "Point 0"
+
+    played(story)
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(2402)
+def test_a_writer_who_has_got_a_role_is_not_copied_again():
+    async def story(scene, forge):
+        forge.comment("reviewer", await scene.labelled(), "Use tabs")
+        await scene.polled()
+        await sleep(400)
+        await stop(scene, keep_copy=False)
+        role = "  - {name: Rita, kind: human, contact: {github_login: reviewer}}\n"
+        scene.company = parse_company(COMPANY + role, env={"T": TOKENS["fixer"]})
+        await start(scene, after_days=35)
+        assert [text for _, text in await scene.said("ENG-1")].count("Use tabs") == 1
+
+    played(story)
+
+
+def expired(request, send):
+    return httpx.Response(401, json={"message": "Bad credentials"})
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(2402)
+def test_an_old_label_does_not_undo_a_recent_reassignment():
+    async def story(scene, forge):
+        forge.label("ada", forge.open_issue("ada", "Add it"), "crewlet")
+        forges = Forges(scene.host)
+        async with forges.of("dev") as client:
+            await Intake(forges, client).poll()
+        await sleep(500)
+        await stop(scene, keep_copy=False)
+        forge.fault = expired
+        await start(scene, after_days=20)
+        await scene.set("ENG-1", by=ADA, assignee="ada")
+        await stop(scene)
+        forge.fault = None
+        await start(scene, after_days=15)
+        assert (await scene.item("ENG-1")).assignee == "ada"
+
+    played(story)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("days", [2, 35])
+@pytest.mark.certifies(2402)
+def test_posts_from_before_a_reopening_arrive_once_and_are_no_yes(days, monkeypatch):
+    async def story(scene, forge):
+        issue = await scene.labelled()
+        await scene.set("ENG-1", by=ADA, state="dropped")
+        forge.edit_issue("ada", issue, state="closed")
+        forge.comment("ada", issue, "Quoted")
+        await scene.polled()
+        forge.edit_issue("ada", issue, state="open")
+        await scene.polled()
+        await sleep(400)
+        forge.comment("ada", issue, STOP)
+        forge.comment("ada", issue, "approve")
+        forge.fault = expired
+        await sleep(60)
+        await scene.set("ENG-1", by=ADA, state="dropped")
+        await scene.set("ENG-1", by=ADA, state="todo")
+        for one in await scene.host.store.list(POLLS):
+            await scene.host.store.delete(POLLS, one.key)
+        await stop(scene, keep_copy=False)
+        forge.fault = None
+        await start(scene, after_days=days)
+        assert await said(scene) == ["ada wrote:\nQuoted", STOP, "approve"]
+        assert as_guest == {STOP: True, "approve": True}
+
+    as_guest = {}
+    comment = Board.comment
+
+    async def noted(self, item, text, by, *rest):
+        as_guest[text] = by.guest
+        return await comment(self, item, text, by, *rest)
+
+    monkeypatch.setattr(Board, "comment", noted)
+    played(story)
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(2402)
+def test_a_thread_that_cannot_be_read_holds_up_new_issues_until_its_item_is_dropped():
+    async def story(scene, forge):
+        issue = await scene.labelled()
+        await scene.set("ENG-1", by=ADA, assignee="ada")
+        await sleep(400)
+        await stop(scene, keep_copy=False)
+        forge.fault = failing(f"/issues/{issue}/timeline")
+        await start(scene, after_days=35)
+        await scene.labelled()
+        assert len(await scene.items()) == 1
+        await scene.set("ENG-1", by=ADA, state="dropped")
+        await sleep(1800)
+        assert len(await scene.items()) == 2
+
+    played(story)
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(2402)
+def test_a_review_from_before_a_reopening_gives_its_words_and_no_approval():
+    async def story(scene, forge):
+        await scene.labelled()
+        new = {"title": "Add it", "head": "work", "base": "main", "body": ""}
+        pull = forge.api("fixer", "POST", "pulls", new)["number"]
+        forges = Forges(scene.host)
+        async with forges.of("dev") as client:
+            await forges.links.attach(client.address, pull, "ENG-1")
+        await sleep(400)
+        forge.api("ada", "POST", f"pulls/{pull}/reviews", {"event": "APPROVE", "body": STOP})
+        forge.fault = expired
+        await sleep(60)
+        await scene.set("ENG-1", by=ADA, state="dropped")
+        await scene.set("ENG-1", by=ADA, state="todo")
+        await stop(scene, keep_copy=False)
+        forge.fault = None
+        await start(scene, after_days=35)
+        assert await said(scene) == [f"Approved, with these words:\n\n{STOP}"]
+        link = await Forges(scene.host).links.of_item((await scene.item("ENG-1")).id)
+        assert ([one.review for one in link.copies], link.uncopied) == ([None], ())
+
+    played(story)

@@ -9,12 +9,13 @@ from typing import Any, Final
 
 from crewlet.errors import StoreUnavailable
 from crewlet.features.feature import Host
+from crewlet.features.forge.repeats import Said
 from crewlet.features.tracker.commands import ADD_COMMENT, CREATE, AddComment, CreateItem
 from crewlet.features.tracker.fields import MAX_TITLE
 from crewlet.features.tracker.lookup import read_item
-from crewlet.features.tracker.queries import Filter, Show, start_of
-from crewlet.features.tracker.questions import LIST, SHOW
-from crewlet.features.tracker.results import Detail
+from crewlet.features.tracker.queries import Filter, ItemHistory, Show, start_of
+from crewlet.features.tracker.questions import HISTORY, LIST, SHOW
+from crewlet.features.tracker.results import Detail, Entry
 from crewlet.sources.mentions import has_question
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.domain import Command, Rejected
@@ -43,10 +44,38 @@ class Board:
         """Whether an event of this time may have been written under another id."""
         return self._host.clock.now() - at >= OLDEST_ID
 
-    async def has_comment(self, item: Detail, by: Author, text: str) -> bool:
-        """Whether it is among the latest 100."""
-        shown = await self._host.state_logs.read(SHOW, Show(key=item.key), surface="seat")
-        return any((one.by, one.text) == (by.name, text) for one in shown.value.comments)
+    async def all_said(self, item: Detail) -> list[Said]:
+        """Return every comment on the item, oldest first."""
+        entries = await self._whole_history(item)
+        texts: dict[int, str] = {}
+        while True:
+            asked = Show(key=item.key, comments_before=min(texts, default=0))
+            page = (await self._host.state_logs.read(SHOW, asked, surface="seat")).value.comments
+            texts |= {one.number: one.text for one in page}
+            if len(page) < asked.comments:
+                break
+        of_states = {one.position for one in entries if one.field == "state"}
+        return [
+            Said(
+                position=start_of(one.position),
+                at=datetime.fromisoformat(one.at),
+                text=texts.get(int(one.new or 0), ""),
+                changes_state=one.position in of_states,
+            )
+            for one in entries
+            if one.field == "comment"
+        ]
+
+    async def _whole_history(self, item: Detail) -> list[Entry]:
+        entries: list[Entry] = []
+        since = ""
+        while True:
+            asked = ItemHistory(key=item.key, since=since)
+            page = (await self._host.state_logs.read(HISTORY, asked, surface="seat")).value
+            entries += page.changes
+            if not page.more or not page.next:
+                return entries
+            since = page.next
 
     async def write(self, command: Command[Any], args: Any, by: Author, op_id: str = "") -> int:
         """Return the packed position of the change, or 0 if that is not known."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from msgspec.structs import replace
@@ -15,14 +15,14 @@ from crewlet.features.checks.machine.thread import Post, second_of, was_shown
 from crewlet.features.checks.people.requests import merge_of
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.checks.turn.claims import can_mend
-from crewlet.features.forge import issues, status_text
+from crewlet.features.forge import issues, repeats, status_text
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.client import Forge, unless_refused
 from crewlet.features.forge.forges import Forges
 from crewlet.features.forge.links import Copy, Link
 from crewlet.features.forge.ordering import most_ahead
 from crewlet.features.forge.people import People
-from crewlet.features.polling.deliveries import Delivery
+from crewlet.features.polling.deliveries import AT_ONCE_S, Delivery
 from crewlet.features.tracker.queries import start_of
 from crewlet.features.tracker.results import Detail
 from crewlet.sources import fields
@@ -67,12 +67,20 @@ class Copying:
         if text or self._approves:
             await self._note(text)
 
-    async def of_writer(self, op_id: str, *, is_late: bool = False) -> None:
-        """A comment that `is_late` is no yes."""
-        if self._approves and not self._is_edit:
+    async def of_writer(
+        self, op_id: str, *, is_late: bool = False, is_before_reopening: bool = False
+    ) -> None:
+        """A comment that `is_late` is no yes. From before a reopening, neither is a review."""
+        if self._approves and is_before_reopening:  # the copy of its words would make it count
+            self._copy = replace(self._copy, review=None)
+        elif self._approves and not self._is_edit:
             counts = not await self._people.has_only_a_role(sender_of(self._one))
             await self._note("", is_approval=counts)
-        if not (text := await self._text()) or await self._was_copied(text):
+        if not (text := await self._text()):
+            return
+        # The operation id finds a recent copy, but no quote.
+        may_repeat = is_before_reopening or Board(self._host).is_old(self._copy.at)
+        if may_repeat and await self._is_on_item(text):
             return
         meaning = read_comment(text, self._names, _OWN_POSTS).meaning
         is_yes = meaning in ("yes", "go-ahead") and self._by.name in self._approvers
@@ -81,7 +89,8 @@ class Copying:
             await self._say_too_early()
             return
         # A guest's comment answers no request, also on a node of 0.5.0.
-        is_void = self._is_edit or is_late or (bool(later) and not await self._was_shown())
+        is_stale = is_late or is_before_reopening
+        is_void = self._is_edit or is_stale or (bool(later) and not await self._was_shown())
         await self._announce(is_words=meaning in ("words", "no"))
         by = replace(self._by, guest=self._by.guest or is_void)
         people = await self._answers_for(text)
@@ -97,14 +106,17 @@ class Copying:
             post = {**post, "body": ""}
         return issues.words_of(post, *await self._forge.comments_in(self._copy.number, post))
 
-    async def _was_copied(self, text: str) -> bool:
-        """The operation id finds a recent copy. Several posts may have the same second."""
-        board = Board(self._host)
-        if not board.is_old(self._copy.at):
-            return False
+    async def _is_on_item(self, text: str) -> bool:
         copies = (await self._links.of_item(self._item.id)).copies
-        has_time = any(one.at == self._copy.at for one in copies)
-        return has_time and await board.has_comment(self._item, self._by, text)
+        said = await Board(self._host).all_said(self._item)
+        earliest = self._copy.at - self._forge.api.skew - timedelta(seconds=AT_ONCE_S)
+        later = [one for one in said if one.at >= earliest]
+        is_full = len(copies) >= MAX_COUNTED
+        return (
+            repeats.is_copied(text, self._copy.at, copies, said)
+            or (is_full and repeats.is_among_forgotten(text, copies, later))
+            or repeats.is_quoted(issues.quote_of(post_of(self._one), text), later)
+        )
 
     async def _note(self, text: str, *, is_approval: bool = False) -> None:
         """Keep what the thread needs to know of a post that the item does not get."""

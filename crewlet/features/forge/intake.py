@@ -69,18 +69,23 @@ class Intake:
             self._take_edited_posts,
             backup=LINKS,
         )
+        self._began = host.clock.now()
         self._late_before = -inf
 
     async def poll(self) -> None:
         start = self._host.clock.now() - FIRST_LOOK_BACK
-        if not await self._find_cursor():
+        until = await self._poller.read_until()
+        self._late_before = self._late_limit(until)
+        if until is None:
             await self._read_whole(await self._links.keys(self._address))
             await self._poller.begin(start)  # last, because a merge trusts the cursor
         await self._poller.poll(self._host.clock.now())
 
     async def catch_up(self, numbers: Sequence[int]) -> None:
         """Take the news of these issues now, because a merge follows."""
-        if not await self._find_cursor():
+        until = await self._poller.read_until()
+        self._late_before = self._late_limit(until)
+        if until is None:
             keys = {one: await self._links.key_of(self._address, one) for one in numbers}
             await self._read_whole(keys)
         for number in numbers:
@@ -94,35 +99,55 @@ class Intake:
             for one in filter(post_of, await self._poller.history(issue)):
                 await self._take(one)
 
-    async def _find_cursor(self) -> bool:
-        """Return whether there is one. After a month without a read, an old comment is no yes."""
-        until = await self._poller.read_until()
+    def _late_limit(self, read_until: float | None) -> float:
+        """After a month without a read, a comment from before this time is no yes."""
         now = self._host.clock.now() + self._forge.api.skew
-        if until is None or now.timestamp() - until > (POLLS.age_s or inf):
-            self._late_before = (now - FIRST_LOOK_BACK).timestamp()
-        return until is not None
+        if read_until is None or now.timestamp() - read_until > (POLLS.age_s or inf):
+            return (now - FIRST_LOOK_BACK).timestamp()
+        return -inf
 
     async def _read_whole(self, keys: Mapping[int, str]) -> None:
-        """Without a cursor, any event since the opening of an item may be unread."""
+        """Without a cursor, any post since an item's filing, and any event since it last
+        opened, may be unread."""
         for number, key in sorted(keys.items()):
             item = await self._board.item(key)
             if item is None or item.state not in OPEN_STATES:
                 continue
             log.warning("forge_cursor_missing", repo=self._address.name, number=number, item=key)
             if issue := await self._forge.issue(number):
+                await self._take_posts_before_reopening(issue, item)
                 await self._poller.peek(issue, since=self._opened(item))
                 await self._take_edit(issue)
 
+    async def _take_posts_before_reopening(self, issue: Payload, item: Detail) -> None:
+        filed, opened = self._on_forge(item_times.filed(item)) - AT_ONCE_S, self._opened(item)
+        if filed == opened:
+            return
+        for one in filter(post_of, await self._poller.history(issue)):
+            if filed <= one.at < opened:
+                await self._take(one, is_before_reopening=True)
+
     def _opened(self, item: Detail) -> float:
         """Return the forge's time from which the item has been open."""
-        return (item_times.last_opened(item) + self._forge.api.skew).timestamp() - AT_ONCE_S
+        return self._on_forge(item_times.last_opened(item)) - AT_ONCE_S
 
-    def _is_outdated(self, event: Delivery, *changes: datetime) -> bool:
-        """Whether an old change of the item follows it. No operation id finds such a repeat."""
-        old = filter(self._board.is_old, changes)
-        return any((at + self._forge.api.skew).timestamp() >= event.at for at in old)
+    def _on_forge(self, at: datetime) -> float:
+        return (at + self._forge.api.skew).timestamp()
 
-    async def _take(self, one: Delivery) -> None:
+    def _is_overruled(self, event: Delivery, item: Detail) -> bool:
+        """Whether a close or reassignment follows an old event, whose repeat no operation id finds.
+
+        What this read has changed itself stands for earlier events."""
+        if not self._board.is_old(datetime.fromtimestamp(event.at, UTC)):
+            return False
+        changes = (at for at in item_times.closed_or_reassigned(item) if at < self._began)
+        return any(self._on_forge(at) >= event.at for at in changes)
+
+    def _precedes_old_filing(self, post: Delivery, item: Detail) -> bool:
+        before = item_times.filed(item) - timedelta(seconds=AT_ONCE_S)
+        return self._board.is_old(before) and post.at <= self._on_forge(before)
+
+    async def _take(self, one: Delivery, *, is_before_reopening: bool = False) -> None:
         key = await self._links.key_of(self._address, number_of(one))
         item = await self._board.item(key)
         await self._host.disabled.confirm()
@@ -135,14 +160,14 @@ class Intake:
                 case "pull_request", "reopened" if item:
                     await self._resume(one, item)
                 case _, "created" | "edited" | "submitted" if item:
-                    await self._copy(one, item)
+                    await self._copy(one, item, is_before_reopening=is_before_reopening)
         except (Rejected, ValueError) as error:  # it would hold up all later events
             log.error("forge_event_refused", number=number_of(one), error=str(error))
 
     # -- an issue begins and ends -------------------------------------------------------
 
     async def _begin(self, one: Delivery, item: Detail | None) -> None:
-        if item and self._is_outdated(one, *item_times.closed_or_reassigned(item)):
+        if item and self._is_overruled(one, item):
             return
         is_reopening = one.payload["action"] == "reopened"
         seat = (item and item.assignee) if is_reopening else self._seat_for(one.payload)
@@ -312,10 +337,10 @@ class Intake:
 
     # -- comments and reviews -----------------------------------------------------------
 
-    async def _copy(self, one: Delivery, item: Detail) -> None:
+    async def _copy(self, one: Delivery, item: Detail, *, is_before_reopening: bool) -> None:
         if item.state not in OPEN_STATES or await self._forge.is_own(post_of(one)):
             return
-        is_earlier = self._is_outdated(one, item_times.filed(item) - timedelta(seconds=AT_ONCE_S))
+        is_earlier = self._precedes_old_filing(one, item)
         if is_earlier and number_of(one) == (await self._links.of_item(item.id)).issue:
             return  # the item's description has it
         copying = Copying(
@@ -324,7 +349,11 @@ class Intake:
         if await self._people.standing(sender_of(one)) == "unknown":
             await copying.of_unknown()
         if await self._is_writers(one):
-            await copying.of_writer(self._op_id(one), is_late=one.at < self._late_before)
+            await copying.of_writer(
+                self._op_id(one),
+                is_late=one.at < self._late_before,
+                is_before_reopening=is_before_reopening,
+            )
         else:
             await self._links.change(item.id, lambda link: _counting(link, one))
 

@@ -87,13 +87,17 @@ def edit_of(issue: Payload) -> str:
 
 def discussion(comments: Sequence[Payload], omitted: int) -> str:
     """`comments` are those of writers. If they do not all fit, the latest are kept."""
-    said = [f"{fields.name(one, 'user', 'login')} wrote:\n{words_of(one)}" for one in comments]
+    said = [quote_of(one, words_of(one)) for one in comments]
     size = sum(len(one.encode()) + 2 for one in said)
     while size > COMMENTS_BYTES:
         size -= len(said.pop(0).encode()) + 2
         omitted += 1
     note = f"Comments left out, of people outside the team or for length: {omitted}."
     return "\n\n".join([*said, note] if omitted else said)
+
+
+def quote_of(post: Payload, words: str) -> str:
+    return f"{fields.name(post, 'user', 'login')} wrote:\n{words}"
 
 
 def words_of(*posts: Payload) -> str:

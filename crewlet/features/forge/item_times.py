@@ -1,4 +1,7 @@
-"""Finds the times in an item's history with which a forge's events are compared. No I/O."""
+"""Finds the times in an item's history with which a forge's events are compared. No I/O.
+
+A `Detail` has only the latest 20 changes, so an earlier reopening, close or reassignment is missed.
+"""
 
 from __future__ import annotations
 
