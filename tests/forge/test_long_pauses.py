@@ -253,6 +253,31 @@ def test_posts_from_before_a_reopening_arrive_once_and_are_no_yes(days, monkeypa
 
 @pytest.mark.slow
 @pytest.mark.certifies(2402)
+def test_the_later_of_two_old_labels_chooses_the_assignee():
+    rule = "{event: github/issues.labeled, to: %s, where: {label: %s}}"
+    rules = ", ".join(rule % (seat, seat) for seat in ("ops", "qa"))
+    role = COMPANY[COMPANY.index("  - name: Dev") :]
+    role = role.replace("    contact: {github_login: fixer}\n", "")
+    text = COMPANY.replace("crewlet}}]", f"crewlet}}}}, {rules}]")
+    text += role.replace("Dev", "Ops") + role.replace("Dev", "Qa")
+
+    async def story(scene, forge):
+        issue = await scene.labelled()
+        await sleep(400)
+        await stop(scene)
+        await sleep(60)
+        forge.label("ada", issue, "ops")
+        await sleep(3600)
+        forge.label("ada", issue, "ops", "qa")
+        scene.company = parse_company(text, env={"T": TOKENS["fixer"]})
+        await start(scene, after_days=35 + 0.3 / DAY)
+        assert (await scene.item("ENG-1")).assignee == "qa"
+
+    played(story)
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(2402)
 def test_a_thread_that_cannot_be_read_holds_up_new_issues_until_its_item_is_dropped():
     async def story(scene, forge):
         issue = await scene.labelled()

@@ -69,7 +69,7 @@ class Intake:
             self._take_edited_posts,
             backup=LINKS,
         )
-        self._began = host.clock.now()
+        self._began = host.clock.now().replace(microsecond=0)  # as the times of a history
         self._late_before = -inf
 
     async def poll(self) -> None:
