@@ -11,7 +11,6 @@ AT = datetime(2027, 3, 1, tzinfo=UTC)
 WAITS, LATE, ENDED, LOST = Verdict.WAITS, Verdict.LATE, Verdict.ENDED, Verdict.LOST_SEND
 
 SENT = TaskRow("desk", id="a", due_at=AT)
-RENEWED = TaskRow("desk", due_at=AT)
 RELEASED = TaskRow("desk", position=7, id="a")
 
 
@@ -21,6 +20,10 @@ def after(**length):
 
 def ran(**length):
     return {"scheduler_ran_until": after(**length)}
+
+
+def renewed(**length):
+    return {"row": TaskRow("desk", due_at=AT), "renewed_at": after(**length)}
 
 
 DUE = {
@@ -40,7 +43,9 @@ DUE = {
     "no row, and the scheduler stopped before": (ran(days=-1), LATE),
     "no row, and no scheduler is known": ({}, LATE),
     "a restore has given its row more time": ({"row": SENT, **ran(days=-1)}, LATE),
-    "an earlier start has renewed its row": ({"row": RENEWED, **ran(days=20)}, WAITS),
+    "renewed, and a scheduler works off its backlog": (renewed(days=19) | ran(days=20), LATE),
+    "renewed, and a short run followed": (renewed(days=9) | ran(days=9, hours=1), LATE),
+    "renewed, released, and that row is back": (renewed(days=9) | ran(days=9, hours=2), ENDED),
     "sent again with a delay": ({"row": SENT, **ran(days=7, seconds=61)}, LOST),
     "the send's row has outlasted that of the release": (
         {"row": SENT, "now": after(days=7), **ran(days=2)},

@@ -12,6 +12,7 @@ from crewlet import Node
 from crewlet.broker.coordination.leases import BucketLeases
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket
 from crewlet.broker.jetstream import names
+from crewlet.broker.jetstream import store as jetstream_store
 from crewlet.broker.jetstream.rewind import STREAM
 from crewlet.company import parse_company
 from crewlet.errors import StoreUnavailable
@@ -143,6 +144,24 @@ def test_a_late_task_outlasts_a_run_that_was_too_short_to_release_it(tmp_path, m
         await desk.on_day(11)
         await desk.node.start()
         await desk.run_all_that_is_due()
+        assert desk.texts == ["late"]
+
+    play(tmp_path, monkeypatch, test)
+
+
+@pytest.mark.certifies(2401)
+def test_a_late_task_that_was_released_without_a_rollup_runs_once(tmp_path, monkeypatch):
+    monkeypatch.setattr(jetstream_store, "ROLLUP", "Ignored")
+
+    async def test(desk):
+        await desk.node.send("desk", "late", id="a", delay_s=DAY_S)
+        await desk.node.stop()
+        await desk.on_day(2)
+        await desk.node.start()
+        await desk.reaches("a", "done")
+        await desk.on_day(2.5)
+        await desk.on_day(11)
+        await desk.restart()
         assert desk.texts == ["late"]
 
     play(tmp_path, monkeypatch, test)

@@ -30,6 +30,11 @@ from crewlet.turns.ledger import Ledger, Worked, ledger_key
 MOST_PEEKED: Final = 100
 
 
+def late_row(timer: Timer) -> TaskRow:
+    """What a start writes for a late task. Unlike a send's row, it has no id."""
+    return TaskRow(timer.handle, due_at=timer.at)
+
+
 class EvidenceReader:
     """`cancels` and `cancelled` are the keys of those buckets, so that most timers cost no read.
 
@@ -65,7 +70,10 @@ class EvidenceReader:
         """Add what the task's row, the ledger and the inbox tell."""
         known = structs.replace(known, row=decoded_row(row))
         if timer.kind == "due":
-            return known
+            if known.row != late_row(timer):
+                return known
+            writes = await self._store.writes(TASKS, timer.event_id)
+            return structs.replace(known, renewed_at=writes[-1].at if writes else None)
         if not known.is_deleted and not known.is_cancelled:
             known = structs.replace(known, is_in_inbox=await self._is_in_inbox(timer, known.row))
             if known.is_in_inbox is not False:

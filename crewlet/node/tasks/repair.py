@@ -26,9 +26,9 @@ from crewlet.broker.coordination.leases import last_held_at
 from crewlet.broker.coordination.store import TASKS, Bucket, Conflict, Entry, delete_unchanged
 from crewlet.broker.port import CompanyBroker
 from crewlet.errors import StoreUnavailable
-from crewlet.node.task_rows import TaskRow, decoded_row
+from crewlet.node.task_rows import decoded_row
 from crewlet.node.tasks.cancels import CANCELS
-from crewlet.node.tasks.evidence import EvidenceReader
+from crewlet.node.tasks.evidence import EvidenceReader, late_row
 from crewlet.node.tasks.returned import Evidence, Verdict, verdict_of
 from crewlet.node.timer_rows import TIMERS, Timer, TimerRows, decoded
 from crewlet.turns.cancelled import CANCELLED
@@ -135,7 +135,7 @@ class _Repair:
         return (values[-1], entries[-1].gone) if values else (None, False)
 
     async def _renew_row(self, timer: Timer, row: Entry | None) -> None:
-        value = msgspec.json.encode(TaskRow(timer.handle, due_at=timer.at))
+        value = msgspec.json.encode(late_row(timer))
         with suppress(Conflict):  # it was released or cancelled meanwhile
             if row is None:
                 await self._store.create(_LATE_TASKS, timer.event_id, value)
