@@ -79,9 +79,9 @@ class SeatCancels:
                     self.remember(entry.key.removeprefix(prefix), cancel)
             self.is_current = True
 
-    async def store(self, event_id: str, cancel: Cancel) -> None:
+    async def store(self, task: str, cancel: Cancel) -> None:
         """Write the row, which counts here from `remember` on. Raises Fenced too."""
-        row = {f"{self.handle}.{event_id}": msgspec.json.encode(cancel)}
+        row = {f"{self.handle}.{task}": msgspec.json.encode(cancel)}
         try:
             with suppress(Conflict):
                 await self._store.record(CANCELS, row, self.lease.fence)
@@ -90,18 +90,18 @@ class SeatCancels:
             self.changed.set()
             raise
 
-    async def remove(self, event_id: str) -> None:
-        await self._store.delete(_TOMBSTONES, f"{self.handle}.{event_id}")
-        self.rows.pop(event_id, None)
-        self.unfinished.discard(event_id)
+    async def remove(self, task: str) -> None:
+        await self._store.delete(_TOMBSTONES, f"{self.handle}.{task}")
+        self.rows.pop(task, None)
+        self.unfinished.discard(task)
 
-    async def remove_if_outdated(self, event_id: str, at: datetime) -> None:
-        if (cancel := self.rows.get(event_id)) is not None and cancel.is_outdated(at):
-            await self.remove(event_id)
+    async def remove_if_outdated(self, task: str, at: datetime) -> None:
+        if (cancel := self.rows.get(task)) is not None and cancel.is_outdated(at):
+            await self.remove(task)
 
-    def remember(self, event_id: str, cancel: Cancel) -> None:
-        self.rows.setdefault(event_id, cancel)
-        self.unfinished.add(event_id)
+    def remember(self, task: str, cancel: Cancel) -> None:
+        self.rows.setdefault(task, cancel)
+        self.unfinished.add(task)
         self.changed.set()
 
 

@@ -27,9 +27,9 @@ from crewlet.turns.runs.state_machine import IllegalInput, Run, Used
 WITHDRAWN: Final = "withdrawn"
 
 
-def messages_of(event_id: str, inquiries: Sequence[Inquiry]) -> set[str]:
+def messages_of(task: str, inquiries: Sequence[Inquiry]) -> set[str]:
     """The task, and the colleagues' replies that continue it."""
-    return {event_id}.union(*(one.replies for one in inquiries))
+    return {task}.union(*(one.replies for one in inquiries))
 
 
 def open_runs(host: TaskHost, handle: str, messages: Collection[str]) -> list[Run]:
@@ -38,7 +38,7 @@ def open_runs(host: TaskHost, handle: str, messages: Collection[str]) -> list[Ru
         run
         for run in host.runs.of(handle)
         if not run.over
-        and any(trigger in messages for trigger in run.origin.triggers)
+        and any(id in messages for id in run.origin.triggers)
         and (run.request is None or (run.request.tool != MERGE and run.request.kind != "loop"))
     ]
 
@@ -52,22 +52,22 @@ class TaskEnder:
         self._inquiries = InquiryStore(host.store)
 
     async def record(
-        self, handle: str, event_id: str, task_id: str, result: Result, fence: Fence | None
+        self, handle: str, task: str, id: str, result: Result, fence: Fence | None
     ) -> None:
-        """Give the task this result, unless it has one."""
-        worked = await self._host.ledger.with_result(handle, event_id)
+        """Give the task this result, unless it has one. `task` is its event's id."""
+        worked = await self._host.ledger.with_result(handle, task)
         if worked is None:
-            await self._write(handle, event_id, result, fence)
-            await self._announce(handle, event_id, task_id, result)
+            await self._write(handle, task, result, fence)
+            await self._announce(handle, task, id, result)
         elif worked.result is None:
-            await self.record_beside(handle, event_id, task_id, result, fence)
+            await self.record_beside(handle, task, id, result, fence)
 
     async def record_beside(
-        self, handle: str, event_id: str, task_id: str, result: Result, fence: Fence | None
+        self, handle: str, task: str, id: str, result: Result, fence: Fence | None
     ) -> None:
         """Like `record`, for a task whose own row belongs to its suspended turn, or to a run."""
-        await self._write(handle, resumed_key(event_id), result, fence)
-        await self._announce(handle, event_id, task_id, result)
+        await self._write(handle, resumed_key(task), result, fence)
+        await self._announce(handle, task, id, result)
 
     async def _write(self, handle: str, key: str, result: Result, fence: Fence | None) -> None:
         host = self._host
@@ -76,30 +76,30 @@ class TaskEnder:
             handle, [key], turn_id="", node=host.node_id, at=now, fence=fence, result=result
         )
 
-    async def _announce(self, handle: str, event_id: str, task_id: str, result: Result) -> None:
+    async def _announce(self, handle: str, task: str, id: str, result: Result) -> None:
         body = TaskEnded(
             agent_role=handle,
-            task_id=task_id,
-            triggers=(event_id,),
+            task_id=id,
+            triggers=(task,),
             outcome=result.outcome,
             reason=result.reason,
         )
         at = self._host.clock.now()
-        ended_id = derived_id(event_id, body.TYPE)
+        event_id = derived_id(task, body.TYPE)
         await self._host.queue.record(
-            Event.new(body.TYPE, id=ended_id, at=at, trace=Trace.root(), body=body)
+            Event.new(body.TYPE, id=event_id, at=at, trace=Trace.root(), body=body)
         )
 
-    async def close(self, handle: str, event_id: str, result: Result, by: str) -> None:
+    async def close(self, handle: str, task: str, result: Result, by: str) -> None:
         """End the task's questions, requests, runs and timers."""
-        inquiries = await self._inquiries.of(handle, [event_id])
-        for run in open_runs(self._host, handle, messages_of(event_id, inquiries)):
+        inquiries = await self._inquiries.of(handle, [task])
+        for run in open_runs(self._host, handle, messages_of(task, inquiries)):
             await self._end_run(run, result.reason, by)
         for one in inquiries:
             end = TurnEnd(turn_id="", messages=tuple(one.messages), result=result)
             await self._inquiries.change(one, partial(after_turn, end=end))
-        await self._timers.delete(key_of("due", handle, event_id))
-        await self._timers.delete(key_of("expiry", handle, event_id))
+        await self._timers.delete(key_of("due", handle, task))
+        await self._timers.delete(key_of("expiry", handle, task))
 
     async def _end_run(self, run: Run, reason: str, by: str) -> None:
         runs = self._host.runs

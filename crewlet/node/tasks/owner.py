@@ -58,7 +58,8 @@ log = structlog.get_logger(__name__)
 class TaskOwner:
     """`event_id` names a task by its event, and `task_id` is the id that its sender gave.
 
-    Methods for one task raise one of OUTAGES, and may be repeated."""
+    The released methods call these `task` and `id`. Methods for one task raise one of OUTAGES, and
+    may be repeated."""
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host
@@ -85,10 +86,10 @@ class TaskOwner:
 
     # -- asked by any node --------------------------------------------------------------
 
-    async def look(self, seat: SeatCancels, event_id: str) -> Activity:
-        asked = await self._inquiries.of(seat.handle, [event_id])
+    async def look(self, seat: SeatCancels, task: str) -> Activity:
+        asked = await self._inquiries.of(seat.handle, [task])
         inquiries = [one for one in asked if not one.result]
-        messages = messages_of(event_id, inquiries)
+        messages = messages_of(task, inquiries)
         turns = self._turns_of(seat.handle, messages)
         runs = open_runs(self._host, seat.handle, messages)
         served = [trigger for work in turns for trigger in _triggers(work)]
@@ -96,33 +97,33 @@ class TaskOwner:
         served += [trigger for one in inquiries for trigger in one.callers]
         return Activity(
             is_running=bool(served),
-            is_shared=_serves_others(seat, event_id, served),
+            is_shared=_serves_others(seat, task, served),
             progress=_progress(turns, runs, inquiries),
         )
 
-    async def cancel(self, seat: SeatCancels, event_id: str, cancel: Cancel) -> bool:
+    async def cancel(self, seat: SeatCancels, task: str, cancel: Cancel) -> bool:
         """Return False if a turn for this task and others has begun during the write."""
-        await seat.remove_if_outdated(event_id, cancel.at)
-        await seat.store(event_id, cancel)
-        turns = self._turns_of(seat.handle, {event_id})
+        await seat.remove_if_outdated(task, cancel.at)
+        await seat.store(task, cancel)
+        turns = self._turns_of(seat.handle, {task})
         served = (trigger for work in turns for trigger in _triggers(work))
-        if event_id not in seat.rows and _serves_others(seat, event_id, served):
-            await seat.remove(event_id)
+        if task not in seat.rows and _serves_others(seat, task, served):
+            await seat.remove(task)
             return False
-        seat.remember(event_id, cancel)
-        await self._carry_out(seat, event_id)
+        seat.remember(task, cancel)
+        await self._carry_out(seat, task)
         return True
 
-    async def expire(self, seat: SeatCancels, event_id: str, task_id: str, at: datetime) -> bool:
+    async def expire(self, seat: SeatCancels, task: str, id: str, at: datetime) -> bool:
         """End the task if it has not begun by `at`. False if that cannot be told yet."""
-        is_open = self._host.clock.now() < at or bool(self._turns_of(seat.handle, {event_id}))
-        if await self._host.ledger.has(seat.handle, begun_key(event_id)):
+        is_open = self._host.clock.now() < at or bool(self._turns_of(seat.handle, {task}))
+        if await self._host.ledger.has(seat.handle, begun_key(task)):
             return True
         if is_open:
             return False
-        row = await self._rows.get(event_id)
+        row = await self._rows.get(task)
         if row is None or not row.dead_letter:
-            await self._ender.record(seat.handle, event_id, task_id, EXPIRED, seat.lease.fence)
+            await self._ender.record(seat.handle, task, id, EXPIRED, seat.lease.fence)
         return True
 
     def _turns_of(self, handle: str, messages: Collection[str]) -> list[PendingTurn]:
