@@ -41,8 +41,9 @@ def raw(node: Served, sent: bytes) -> list[dict[str, object]]:
         with contextlib.suppress(BrokenPipeError):
             connection.sendall(sent)
         answer = b""
-        while data := connection.recv(65536):
-            answer += data
+        with contextlib.suppress(ConnectionResetError):  # the node has left bytes unread
+            while data := connection.recv(65536):
+                answer += data
     return [json.loads(line) for line in answer.splitlines()]
 
 
@@ -144,7 +145,7 @@ def test_a_request_over_the_bound_is_refused_by_both_sides(node: Served, client:
     with pytest.raises(ValueError, match="a node takes"):
         list(client.call("count", {"to": 1, "text": "x" * MAX_REQUEST_BYTES}))
     answer = raw(node, b'{"verb":"' + b"x" * (MAX_REQUEST_BYTES + 100_000))
-    assert all("error" in line for line in answer)
+    assert [line["error"]["code"] for line in answer] == ["bad_request"]
     assert list(client.call("count", {"to": 1}))
 
 
