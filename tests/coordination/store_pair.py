@@ -122,6 +122,8 @@ class StorePair:
 
     async def call(self, method: str, *arguments: Any) -> Any:
         """Return the answer of both. Raises AssertionError if they differ."""
+        if method != "pass_time" and time.monotonic() > self._safe_until - BRIEF_S / 2:
+            await self.call("pass_time")  # else a slow machine collects more than it can replay
         self._played.append((method, arguments))
         todo = self._played[-1:]
         for _ in range(REPLAYS):
