@@ -251,27 +251,79 @@ def test_posts_from_before_a_reopening_arrive_once_and_are_no_yes(days, monkeypa
     played(story)
 
 
-@pytest.mark.slow
-@pytest.mark.certifies(2402)
-def test_the_later_of_two_old_labels_chooses_the_assignee():
+def with_labels_for(*seats):
     rule = "{event: github/issues.labeled, to: %s, where: {label: %s}}"
-    rules = ", ".join(rule % (seat, seat) for seat in ("ops", "qa"))
+    rules = ", ".join(rule % (seat, seat) for seat in seats)
     role = COMPANY[COMPANY.index("  - name: Dev") :]
     role = role.replace("    contact: {github_login: fixer}\n", "")
     text = COMPANY.replace("crewlet}}]", f"crewlet}}}}, {rules}]")
-    text += role.replace("Dev", "Ops") + role.replace("Dev", "Qa")
+    text += "".join(role.replace("Dev", seat.title()) for seat in seats)
+    return parse_company(text, env={"T": TOKENS["fixer"]})
 
+
+def cut_after_the_next_write(monkeypatch, forge):
+    """The forge fails one request, so that another read takes the later events."""
+
+    def fail_once(request, send):
+        forge.fault = None
+        return httpx.Response(503)
+
+    def cutting(write):
+        async def call(*arguments):
+            result = await write(*arguments)
+            monkeypatch.undo()
+            forge.fault = fail_once
+            return result
+
+        return call
+
+    monkeypatch.setattr(Board, "write", cutting(Board.write))
+    monkeypatch.setattr(Board, "file", cutting(Board.file))
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(2402)
+@pytest.mark.parametrize("is_cut", [False, True], ids=["one read", "two reads"])
+@pytest.mark.parametrize("item", ["open", "dropped", "missing"])
+def test_the_latest_old_label_that_stands_chooses_the_assignee(item, is_cut, monkeypatch):
+    async def story(scene, forge):
+        issue = forge.open_issue("ada", "Add it") if item == "missing" else await scene.labelled()
+        if item == "dropped":
+            await scene.set("ENG-1", by=ADA, state="dropped")
+        await sleep(400)
+        await stop(scene)
+        for labels in (["ops"], ["ops", "qa"], ["ops", "qa", "docs"], ["ops", "qa"]):
+            await sleep(3600)
+            forge.label("ada", issue, *labels)
+        scene.company = with_labels_for("ops", "qa", "docs")
+        if is_cut:
+            cut_after_the_next_write(monkeypatch, forge)
+        await start(scene, after_days=29 + 0.3 / DAY)
+        await sleep(400)
+        assert (await scene.item("ENG-1")).assignee == "qa"
+
+    played(story)
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(2402)
+def test_an_old_label_does_not_undo_a_reassignment_during_its_read():
     async def story(scene, forge):
         issue = await scene.labelled()
         await sleep(400)
         await stop(scene)
-        await sleep(60)
         forge.label("ada", issue, "ops")
-        await sleep(3600)
-        forge.label("ada", issue, "ops", "qa")
-        scene.company = parse_company(text, env={"T": TOKENS["fixer"]})
-        await start(scene, after_days=35 + 0.3 / DAY)
-        assert (await scene.item("ENG-1")).assignee == "qa"
+        scene.company = with_labels_for("ops")
+        forge.fault = expired
+        await start(scene, after_days=35)
+        forges = Forges(scene.host)
+        async with forges.of("dev") as client:
+            intake = Intake(forges, client)
+            await sleep(2)
+            await scene.set("ENG-1", by=ADA, assignee="ada")
+            forge.fault = None
+            await intake.poll()
+        assert (await scene.item("ENG-1")).assignee == "ada"
 
     played(story)
 

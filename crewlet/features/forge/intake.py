@@ -5,7 +5,7 @@ Each write has an operation id from the forge's event, so a repeated event chang
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from itertools import takewhile
@@ -69,7 +69,6 @@ class Intake:
             self._take_edited_posts,
             backup=LINKS,
         )
-        self._began = host.clock.now().replace(microsecond=0)  # as the times of a history
         self._late_before = -inf
 
     async def poll(self) -> None:
@@ -135,13 +134,18 @@ class Intake:
         return (at + self._forge.api.skew).timestamp()
 
     def _is_overruled(self, event: Delivery, item: Detail) -> bool:
-        """Whether a close or reassignment follows an old event, whose repeat no operation id finds.
+        """Whether a close or reassignment follows an old event."""
+        changes = item_times.closed_or_reassigned(item)
+        return self._is_old(event) and any(self._on_forge(at) >= event.at for at in changes)
 
-        What this read has changed itself stands for earlier events."""
-        if not self._board.is_old(datetime.fromtimestamp(event.at, UTC)):
-            return False
-        changes = (at for at in item_times.closed_or_reassigned(item) if at < self._began)
-        return any(self._on_forge(at) >= event.at for at in changes)
+    async def _is_superseded(self, event: Delivery, wanted: Collection[str]) -> bool:
+        """Whether another hand-over follows an old one, whose change would overrule it."""
+        issue = await self._forge.issue(number_of(event)) if self._is_old(event) else {}
+        return bool(issue) and (await self._latest_hand_over(event, issue, wanted)).id != event.id
+
+    def _is_old(self, event: Delivery) -> bool:
+        """No operation id finds the repeat of such an event."""
+        return self._board.is_old(datetime.fromtimestamp(event.at, UTC))
 
     def _precedes_old_filing(self, post: Delivery, item: Detail) -> bool:
         before = item_times.filed(item) - timedelta(seconds=AT_ONCE_S)
@@ -171,12 +175,14 @@ class Intake:
             return
         is_reopening = one.payload["action"] == "reopened"
         seat = (item and item.assignee) if is_reopening else self._seat_for(one.payload)
-        if not seat or seat not in await self._wanted(one):
+        if not seat or seat not in (wanted := await self._wanted(one)):
             return
         if not await self._is_writers(one):
             is_taken = item is not None and item.state in OPEN_STATES
             if not is_taken and await self._needs_role(sender_of(one)):
                 await missing_roles.say_not_taken(self._forge, one)
+            return
+        if not is_reopening and await self._is_superseded(one, wanted):
             return
         if item is None:
             await self._file(one, seat)
@@ -226,11 +232,14 @@ class Intake:
             await hand_over.ask_again(self._forge, self._board, seat, latest)
         return {}
 
-    async def _latest_hand_over(self, first: Delivery, issue: Payload) -> Delivery:
+    async def _latest_hand_over(
+        self, first: Delivery, issue: Payload, among: Collection[str] | None = None
+    ) -> Delivery:
         for one in reversed(await self._poller.history(issue)):
             if one.at < first.at or one.payload["action"] not in ("labeled", "assigned"):
                 continue
-            is_for_seat = self._seat_for({**one.payload, "repository": first.payload["repository"]})
+            seat = self._seat_for({**one.payload, "repository": first.payload["repository"]})
+            is_for_seat = seat and (among is None or seat in among)
             if is_for_seat and await self._people.standing(sender_of(one)) == "writer":
                 return one
         return first
