@@ -14,7 +14,9 @@ from typing import Final
 import msgspec
 from msgspec import Struct, structs
 
+from crewlet.broker.coordination.archive import KeepsReplaced
 from crewlet.broker.coordination.store import TASKS, Conflict, Entry, Store, update_row
+from crewlet.errors import StoreUnavailable
 from crewlet.events import Event
 from crewlet.events.ids import is_named
 from crewlet.turns.inquiry_store import InquiryStore
@@ -94,14 +96,30 @@ class TaskRows:
         self, handle: str, event_id: str, change: Callable[[TaskRow], TaskRow | None]
     ) -> TaskRow:
         """`change` returns None to leave the row as it is."""
+        replaced: Entry | None = None
 
         def apply(entry: Entry | None) -> tuple[TaskRow, bool]:
+            nonlocal replaced
+            replaced = entry
             before = decoded_row(entry) or TaskRow(handle)
             after = change(before)
             return after or before, after is not None
 
         what = f"the task {event_id}"
-        return (await update_row(self._store, TASKS, event_id, apply, tries=TRIES, what=what)).value
+        updated = await update_row(self._store, TASKS, event_id, apply, tries=TRIES, what=what)
+        if updated.written and replaced is not None:
+            await self._erase_late_row(replaced)
+        return updated.value
+
+    async def _erase_late_row(self, replaced: Entry) -> None:
+        """A start gives a late task a row without an id, for a year. On a stream without rollups
+        it would return after a week, and turn away each new task with that id."""
+        store, row = self._store, decoded_row(replaced)
+        if row is None or row.due_at is None or row.id or not isinstance(store, KeepsReplaced):
+            return
+        with suppress(StoreUnavailable):  # the next start erases it
+            if len(await store.writes(TASKS, replaced.key)) > 1:
+                await store.erase(TASKS, replaced.key, replaced.revision)
 
 
 def decoded_row(entry: Entry | None) -> TaskRow | None:

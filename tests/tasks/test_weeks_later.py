@@ -5,17 +5,20 @@ import contextlib
 import os
 import signal
 from datetime import UTC, datetime
+from unittest.mock import AsyncMock
 
 import pytest
 
 from crewlet import Node
 from crewlet.broker.coordination.leases import BucketLeases
-from crewlet.broker.coordination.store import OWNERSHIP, Bucket
+from crewlet.broker.coordination.store import OWNERSHIP, TASKS, Bucket
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream import store as jetstream_store
 from crewlet.broker.jetstream.rewind import STREAM
 from crewlet.company import parse_company
 from crewlet.errors import StoreUnavailable
+from crewlet.events.ids import named_id
+from crewlet.node.task_rows import TaskRows
 from crewlet.node.tasks.cancels import CANCELS, forget_seat
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS
@@ -149,20 +152,44 @@ def test_a_late_task_outlasts_a_run_that_was_too_short_to_release_it(tmp_path, m
     play(tmp_path, monkeypatch, test)
 
 
+async def run_a_late_task_and_wait_nine_days(desk):
+    await desk.node.send("desk", "late", id="a", delay_s=DAY_S)
+    await desk.node.stop()
+    await desk.on_day(2)
+    await desk.node.start()
+    await desk.reaches("a", "done")
+    await desk.on_day(2.5)
+    await desk.on_day(11)
+
+
 @pytest.mark.certifies(2401)
-def test_a_late_task_that_was_released_without_a_rollup_runs_once(tmp_path, monkeypatch):
+def test_a_late_task_that_an_earlier_release_has_run_stays_ended(tmp_path, monkeypatch):
+    monkeypatch.setattr(jetstream_store, "ROLLUP", "Ignored")
+    monkeypatch.setattr(TaskRows, "_erase_late_row", AsyncMock())
+
+    async def test(desk):
+        await run_a_late_task_and_wait_nine_days(desk)
+        await desk.restart()
+        assert desk.texts == ["late"]
+        writes = await desk.node.broker.store.writes(TASKS, named_id("desk", "a"))
+        assert all(write.entry.gone for write in writes)
+
+    play(tmp_path, monkeypatch, test)
+
+
+@pytest.mark.certifies(2401)
+def test_the_id_of_a_late_task_is_free_after_a_week_without_rollups_too(tmp_path, monkeypatch):
     monkeypatch.setattr(jetstream_store, "ROLLUP", "Ignored")
 
     async def test(desk):
-        await desk.node.send("desk", "late", id="a", delay_s=DAY_S)
-        await desk.node.stop()
-        await desk.on_day(2)
-        await desk.node.start()
-        await desk.reaches("a", "done")
-        await desk.on_day(2.5)
-        await desk.on_day(11)
-        await desk.restart()
-        assert desk.texts == ["late"]
+        await run_a_late_task_and_wait_nine_days(desk)
+
+        async def has_no_row():
+            return await desk.node.broker.store.get(TASKS, named_id("desk", "a")) is None
+
+        await eventually(has_no_row, WITHIN_S)
+        await desk.node.request("desk", "new", id="a", timeout_s=WITHIN_S)
+        assert desk.texts == ["late", "new"]
 
     play(tmp_path, monkeypatch, test)
 

@@ -148,6 +148,7 @@ class _Repair:
             return
         if row.due_at == timer.at:
             await delete_unchanged(self._store, TASKS, entry.key, entry.revision)
+            await self._erase(TASKS, entry.key, entry.revision)  # it can outlast its tombstone
         else:
             await self._erase(TASKS, entry.key, entry.revision - 1)
 
