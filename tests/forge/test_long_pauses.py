@@ -1,6 +1,7 @@
 """What people do on the forge while no node reads it for longer than `polls` keeps a cursor."""
 
 from asyncio import gather, sleep
+from unittest.mock import AsyncMock
 
 import httpx
 import pytest
@@ -13,6 +14,7 @@ from crewlet.features.forge.intake import Intake
 from crewlet.features.forge.links import LINKS
 from crewlet.features.polling.poller import POLLS
 from tests.forge.scene import COMPANY, TOKENS, played
+from tests.forge.test_following import submit
 from tests.wakes.scene import ADA
 
 DAY = 86_400
@@ -324,6 +326,36 @@ def test_an_old_label_does_not_undo_a_reassignment_during_its_read():
             forge.fault = None
             await intake.poll()
         assert (await scene.item("ENG-1")).assignee == "ada"
+
+    played(story)
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(2402)
+@pytest.mark.parametrize(("is_labelled_again", "state"), [(True, "todo"), (False, "dropped")])
+def test_an_old_label_reopens_an_item_whose_closed_pull_request_was_read_first(
+    is_labelled_again, state
+):
+    async def story(scene, forge):
+        issue = await scene.labelled()
+        scene.new = AsyncMock()  # the issue has filed the item
+        await submit(scene)
+        await sleep(600)
+        await stop(scene)
+        await sleep(3600)
+        forge.edit_issue("ada", forge.pulls()[0]["number"], state="closed")
+        await sleep(3600)
+        forge.comment("ada", issue, "Not like this.")
+        if is_labelled_again:
+            forge.label("ada", issue)
+            forge.label("ada", issue, "crewlet")
+        forge.fault = failing("/issues")
+        await start(scene, after_days=29)
+        await sleep(400)
+        assert (await scene.item("ENG-1")).state == "dropped"
+        forge.fault = None
+        await sleep(1000)
+        assert (await scene.item("ENG-1")).state == state
 
     played(story)
 

@@ -70,10 +70,11 @@ class Intake:
             backup=LINKS,
         )
         self._late_before = -inf
+        self._read_until: float | None = None
 
     async def poll(self) -> None:
         start = self._host.clock.now() - FIRST_LOOK_BACK
-        until = await self._poller.read_until()
+        until = self._read_until = await self._poller.read_until()
         self._late_before = self._late_limit(until)
         if until is None:
             await self._read_whole(await self._links.keys(self._address))
@@ -82,7 +83,7 @@ class Intake:
 
     async def catch_up(self, numbers: Sequence[int]) -> None:
         """Take the news of these issues now, because a merge follows."""
-        until = await self._poller.read_until()
+        until = self._read_until = await self._poller.read_until()
         self._late_before = self._late_limit(until)
         if until is None:
             keys = {one: await self._links.key_of(self._address, one) for one in numbers}
@@ -134,8 +135,13 @@ class Intake:
         return (at + self._forge.api.skew).timestamp()
 
     def _is_overruled(self, event: Delivery, item: Detail) -> bool:
-        """Whether a close or reassignment follows an old event."""
-        changes = item_times.closed_or_reassigned(item)
+        """Whether a close or reassignment follows an old event.
+
+        A close in the forge's name is for a pull request, which may have ended before an unread
+        event."""
+        is_unread = self._read_until is not None and event.at > self._read_until
+        ignored = self._address.vendor if is_unread else None
+        changes = item_times.closed_or_reassigned(item, unless_by=ignored)
         return self._is_old(event) and any(self._on_forge(at) >= event.at for at in changes)
 
     async def _is_superseded(self, event: Delivery, wanted: Collection[str]) -> bool:
