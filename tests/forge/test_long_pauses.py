@@ -332,24 +332,25 @@ def test_an_old_label_does_not_undo_a_reassignment_during_its_read():
 
 @pytest.mark.slow
 @pytest.mark.certifies(2402)
-@pytest.mark.parametrize(("is_labelled_again", "state"), [(True, "todo"), (False, "dropped")])
-def test_an_old_label_reopens_an_item_whose_closed_pull_request_was_read_first(
-    is_labelled_again, state
-):
+@pytest.mark.parametrize(
+    ("steps", "state"), [("close label", "todo"), ("label close", "dropped"), ("close", "dropped")]
+)
+def test_an_old_label_reopens_an_item_only_after_the_end_of_its_pull_request(steps, state):
     async def story(scene, forge):
         issue = await scene.labelled()
         scene.new = AsyncMock()  # the issue has filed the item
         await submit(scene)
         await sleep(600)
         await stop(scene)
-        await sleep(3600)
-        forge.edit_issue("ada", forge.pulls()[0]["number"], state="closed")
-        await sleep(3600)
+        for step in steps.split():
+            await sleep(3600)
+            if step == "close":
+                forge.edit_issue("ada", forge.pulls()[0]["number"], state="closed")
+            else:
+                forge.label("ada", issue)
+                forge.label("ada", issue, "crewlet")
         forge.comment("ada", issue, "Not like this.")
-        if is_labelled_again:
-            forge.label("ada", issue)
-            forge.label("ada", issue, "crewlet")
-        forge.fault = failing("/issues")
+        forge.fault = failing("/issues")  # so the node reads the pull request first
         await start(scene, after_days=29)
         await sleep(400)
         assert (await scene.item("ENG-1")).state == "dropped"

@@ -70,11 +70,10 @@ class Intake:
             backup=LINKS,
         )
         self._late_before = -inf
-        self._read_until: float | None = None
 
     async def poll(self) -> None:
         start = self._host.clock.now() - FIRST_LOOK_BACK
-        until = self._read_until = await self._poller.read_until()
+        until = await self._poller.read_until()
         self._late_before = self._late_limit(until)
         if until is None:
             await self._read_whole(await self._links.keys(self._address))
@@ -83,7 +82,7 @@ class Intake:
 
     async def catch_up(self, numbers: Sequence[int]) -> None:
         """Take the news of these issues now, because a merge follows."""
-        until = self._read_until = await self._poller.read_until()
+        until = await self._poller.read_until()
         self._late_before = self._late_limit(until)
         if until is None:
             keys = {one: await self._links.key_of(self._address, one) for one in numbers}
@@ -134,15 +133,23 @@ class Intake:
     def _on_forge(self, at: datetime) -> float:
         return (at + self._forge.api.skew).timestamp()
 
-    def _is_overruled(self, event: Delivery, item: Detail) -> bool:
+    async def _is_overruled(self, event: Delivery, item: Detail) -> bool:
         """Whether a close or reassignment follows an old event.
 
-        A close in the forge's name is for a pull request, which may have ended before an unread
-        event."""
-        is_unread = self._read_until is not None and event.at > self._read_until
-        ignored = self._address.vendor if is_unread else None
+        A close in the forge's name counts from the end of the pull request, if that is known."""
+        if not self._is_old(event):
+            return False
+        is_after_pull = await self._pull_ended_before(event, item)
+        ignored = self._address.vendor if is_after_pull else None
         changes = item_times.closed_or_reassigned(item, unless_by=ignored)
-        return self._is_old(event) and any(self._on_forge(at) >= event.at for at in changes)
+        return any(self._on_forge(at) >= event.at for at in changes)
+
+    async def _pull_ended_before(self, event: Delivery, item: Detail) -> bool:
+        number = (await self._links.of_item(item.id)).pull
+        pull = await self._forge.issue(number) if number else {}
+        history = await self._poller.history(pull) if pull else []
+        ends = [one.at for one in history if one.payload["action"] == "closed"]
+        return bool(ends) and max(ends) < event.at
 
     async def _is_superseded(self, event: Delivery, wanted: Collection[str]) -> bool:
         """Whether another hand-over follows an old one, whose change would overrule it."""
@@ -177,7 +184,7 @@ class Intake:
     # -- an issue begins and ends -------------------------------------------------------
 
     async def _begin(self, one: Delivery, item: Detail | None) -> None:
-        if item and self._is_overruled(one, item):
+        if item and await self._is_overruled(one, item):
             return
         is_reopening = one.payload["action"] == "reopened"
         seat = (item and item.assignee) if is_reopening else self._seat_for(one.payload)
