@@ -363,6 +363,26 @@ def test_an_old_label_reopens_an_item_only_after_the_end_of_its_pull_request(ste
 
 @pytest.mark.slow
 @pytest.mark.certifies(2402)
+def test_an_old_label_on_an_open_item_needs_no_read_of_its_pull_request():
+    async def story(scene, forge):
+        issue = await scene.labelled()
+        scene.new = AsyncMock()  # the issue has filed the item
+        await submit(scene)
+        await sleep(600)
+        await stop(scene)
+        forge.label("ada", issue, "bug")
+        forge.label("ada", issue, "bug", "crewlet")
+        await sleep(3600)
+        forge.label("ada", forge.open_issue("ada", "New work"), "crewlet")
+        forge.fault = failing(f"/pulls/{forge.pulls()[0]['number']}")
+        await start(scene, after_days=29)
+        assert (await scene.item("ENG-2")).title == "New work"
+
+    played(story)
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(2402)
 def test_a_thread_that_cannot_be_read_holds_up_new_issues_until_its_item_is_dropped():
     async def story(scene, forge):
         issue = await scene.labelled()

@@ -139,9 +139,13 @@ class Intake:
         A close in the forge's name counts from the end of the pull request, if that is known."""
         if not self._is_old(event):
             return False
-        is_after_pull = await self._pull_ended_before(event, item)
-        ignored = self._address.vendor if is_after_pull else None
-        changes = item_times.closed_or_reassigned(item, unless_by=ignored)
+        if not self._is_changed_since(event, item, unless_by=None):
+            return False
+        by_others = self._is_changed_since(event, item, unless_by=self._address.vendor)
+        return by_others or not await self._pull_ended_before(event, item)
+
+    def _is_changed_since(self, event: Delivery, item: Detail, *, unless_by: str | None) -> bool:
+        changes = item_times.closed_or_reassigned(item, unless_by=unless_by)
         return any(self._on_forge(at) >= event.at for at in changes)
 
     async def _pull_ended_before(self, event: Delivery, item: Detail) -> bool:
@@ -184,11 +188,11 @@ class Intake:
     # -- an issue begins and ends -------------------------------------------------------
 
     async def _begin(self, one: Delivery, item: Detail | None) -> None:
-        if item and await self._is_overruled(one, item):
-            return
         is_reopening = one.payload["action"] == "reopened"
         seat = (item and item.assignee) if is_reopening else self._seat_for(one.payload)
         if not seat or seat not in (wanted := await self._wanted(one)):
+            return
+        if item and await self._is_overruled(one, item):
             return
         if not await self._is_writers(one):
             is_taken = item is not None and item.state in OPEN_STATES
