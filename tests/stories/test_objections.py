@@ -5,6 +5,8 @@ import threading
 
 import pytest
 
+from crewlet.agents.log_store import digest_of
+from crewlet.features.forge.links import LINKS
 from crewlet.features.polling import poller
 from tests.checks.shop import claim, work
 from tests.forge.team import working
@@ -28,6 +30,12 @@ def is_stopped(team, key, pull, head):
     team.forge.status(head, "success")
     team.wait(lambda: team.waiting(key) or team.forge.pull(pull)["merged"])
     return not team.forge.pull(pull)["merged"]
+
+
+def knows_wording(team, text):
+    """GitHub gives a review no time of an edit, so only its earlier wording shows one."""
+    rows = team.on_node(team.host.store.list(LINKS, "wordings."))
+    return any(digest_of(text.encode())[:16].encode() in row.value for row in rows)
 
 
 def review_a_line(forge, pull):
@@ -54,7 +62,7 @@ def test_words_in_each_place_end_an_approval_and_the_next_merges(forge, way):
         team.after(key, 2)
         next_second(team)
         forge.approve("reviewer", pull, "LGTM")
-        team.after_reads(pull, 1)
+        team.wait(lambda: knows_wording(team, "LGTM"))
         object_by(way, forge, pull, head)
         assert is_stopped(team, key, pull, head)
         team.wait(lambda: STOP in team.requests[key][-1])
