@@ -176,8 +176,6 @@ def test_an_issue_becomes_a_reviewed_and_merged_pull_request(fixer, kills, gitea
 
     with ExitStack() as stack:
         models, may_answer = stack.enter_context(Models(fixer).serving()), threading.Event()
-        if kills and fixer == "claude":  # if a kill meets its start, it asks with other tools
-            models.expected = "bound to a different conversation"
         acme = Acme(tmp_path, gitea, models)
         stack.callback(acme.end)
         stack.callback(may_answer.set)
