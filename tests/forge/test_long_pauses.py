@@ -253,6 +253,57 @@ def test_posts_from_before_a_reopening_arrive_once_and_are_no_yes(days, monkeypa
     played(story)
 
 
+async def dropped(scene, forge):
+    issue = await scene.labelled()
+    forge.edit_issue("ada", issue, state="closed")
+    await scene.polled()
+    await sleep(400)
+    return issue
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_cut", [False, True], ids=["one read", "two reads"])
+@pytest.mark.parametrize("days", [2, 29, 35])
+@pytest.mark.certifies(2402)
+def test_words_that_are_repeated_after_a_reopening_arrive_again(days, is_cut, monkeypatch):
+    async def story(scene, forge):
+        issue = await dropped(scene, forge)
+        await stop(scene)
+        forge.comment("ada", issue, STOP)
+        await sleep(3600)
+        forge.edit_issue("ada", issue, state="open")
+        await sleep(3600)
+        forge.comment("ada", issue, STOP)
+        if is_cut:
+            cut_after_the_next_write(monkeypatch, forge)
+        await start(scene, after_days=days)
+        await sleep(400)
+        assert await said(scene) == [f"ada wrote:\n{STOP}", STOP]
+
+    played(story)
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(2402)
+def test_a_copy_that_an_earlier_release_has_left_behind_repeats_no_quoted_words():
+    async def story(scene, forge):
+        issue = await dropped(scene, forge)
+        [stale] = await copies(scene)
+        forge.comment("ada", issue, STOP)
+        await sleep(3600)
+        forge.edit_issue("ada", issue, state="open")
+        await scene.polled()
+        await sleep(400)
+        await stop(scene)
+        other = scene.broker.client("other")
+        await other.start()
+        await other.store.put(LINKS, stale.key, stale.value)
+        await start(scene, after_days=35)
+        assert await said(scene) == [f"ada wrote:\n{STOP}"]
+
+    played(story)
+
+
 def with_labels_for(*seats):
     rule = "{event: github/issues.labeled, to: %s, where: {label: %s}}"
     rules = ", ".join(rule % (seat, seat) for seat in seats)
@@ -300,7 +351,7 @@ def test_the_latest_old_label_that_stands_chooses_the_assignee(item, is_cut, mon
         scene.company = with_labels_for("ops", "qa", "docs")
         if is_cut:
             cut_after_the_next_write(monkeypatch, forge)
-        await start(scene, after_days=29 + 0.3 / DAY)
+        await start(scene, after_days=29)
         await sleep(400)
         assert (await scene.item("ENG-1")).assignee == "qa"
 

@@ -80,7 +80,7 @@ class Copying:
             return
         # The operation id finds a recent copy, but no quote.
         may_repeat = is_before_reopening or Board(self._host).is_old(self._copy.at)
-        if may_repeat and await self._is_on_item(text):
+        if may_repeat and await self._is_on_item(text, is_late, is_before_reopening):
             return
         meaning = read_comment(text, self._names, _OWN_POSTS).meaning
         is_yes = meaning in ("yes", "go-ahead") and self._by.name in self._approvers
@@ -106,16 +106,23 @@ class Copying:
             post = {**post, "body": ""}
         return issues.words_of(post, *await self._forge.comments_in(self._copy.number, post))
 
-    async def _is_on_item(self, text: str) -> bool:
+    async def _is_on_item(self, text: str, is_late: bool, is_before_reopening: bool) -> bool:
+        """A cursor has passed the posts that a reopening quotes, so the same words are a new post.
+
+        Only the cursor of a late read can lag behind a reopening, and that is an old one."""
+        board = Board(self._host)
         copies = (await self._links.of_item(self._item.id)).copies
-        said = await Board(self._host).all_said(self._item)
+        said = await board.all_said(self._item)
         earliest = self._copy.at - self._forge.api.skew - timedelta(seconds=AT_ONCE_S)
         later = [one for one in said if one.at >= earliest]
+        quoting = [
+            one for one in later if is_before_reopening or (is_late and board.is_old(one.at))
+        ]
         is_full = len(copies) >= MAX_COUNTED
         return (
             repeats.is_copied(text, self._copy.at, copies, said)
             or (is_full and repeats.is_among_forgotten(text, copies, later))
-            or repeats.is_quoted(issues.quote_of(post_of(self._one), text), later)
+            or repeats.is_quoted(issues.quote_of(post_of(self._one), text), quoting)
         )
 
     async def _note(self, text: str, *, is_approval: bool = False) -> None:
