@@ -139,14 +139,11 @@ class Intake:
         A close in the forge's name counts from the end of the pull request, if that is known."""
         if not self._is_old(event):
             return False
-        if not self._is_changed_since(event, item, unless_by=None):
-            return False
-        by_others = self._is_changed_since(event, item, unless_by=self._address.vendor)
-        return by_others or not await self._pull_ended_before(event, item)
-
-    def _is_changed_since(self, event: Delivery, item: Detail, *, unless_by: str | None) -> bool:
-        changes = item_times.closed_or_reassigned(item, unless_by=unless_by)
-        return any(self._on_forge(at) >= event.at for at in changes)
+        since = datetime.fromtimestamp(event.at, UTC) - self._forge.api.skew
+        authors = item_times.who_closed_or_reassigned(item, since)
+        if authors == {self._address.vendor}:
+            return not await self._pull_ended_before(event, item)
+        return bool(authors)
 
     async def _pull_ended_before(self, event: Delivery, item: Detail) -> bool:
         number = (await self._links.of_item(item.id)).pull

@@ -21,10 +21,10 @@ def last_opened(item: Detail) -> datetime:
     return datetime.fromisoformat(at)
 
 
-def closed_or_reassigned(item: Detail, *, unless_by: str | None) -> list[datetime]:
-    return [
-        datetime.fromisoformat(one.at)
+def who_closed_or_reassigned(item: Detail, since: datetime) -> set[str]:
+    return {
+        one.by
         for one in item.history
         if one.field == "assignee" or (one.field == "state" and one.new not in OPEN_STATES)
-        if one.by != unless_by
-    ]
+        if datetime.fromisoformat(one.at) >= since
+    }
