@@ -206,6 +206,10 @@ def test_an_issue_becomes_a_reviewed_and_merged_pull_request(fixer, kills, gitea
         assert not gitea.api("ada", "GET", f"pulls/{PULL}")["merged"]
         if kills:
             acme.rests("reviewer")
+            # The yes wakes the fixer too. A kill must not meet the start of its program, because
+            # Claude Code then begins without the node's tools (a known defect).
+            acme.rests("fixer")
+            acme.node.call("seat.pause", handle="fixer")
             acme.node.kill()  # 3: the approval waits
             acme.start(dies_after_a_write=True)
         # Gitea refuses a merge while it still checks the last push for conflicts.
@@ -215,6 +219,8 @@ def test_an_issue_becomes_a_reviewed_and_merged_pull_request(fixer, kills, gitea
             acme.dies()  # 4: the pull request is merged, and the node does not know that
             acme.start()
         said(PULL, "reviewer", ANSWERS["merged"])
+        if kills:
+            acme.node.call("seat.resume", handle="fixer")
         for handle in ("reviewer", "triage", "fixer"):
             acme.rests(handle)
         assert acme.node.call("dlq.list") == []
