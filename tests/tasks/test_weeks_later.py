@@ -125,11 +125,41 @@ def test_a_task_that_was_cancelled_long_before_its_time_never_runs(tmp_path, mon
     play(tmp_path, monkeypatch, test)
 
 
+async def never(timers, key):
+    await asyncio.Event().wait()
+
+
+@pytest.mark.certifies(2401)
+@pytest.mark.parametrize("has_rollups", [True, False], ids=["rollups", "no rollups"])
+def test_a_late_task_that_is_cancelled_never_runs_and_frees_its_id(
+    tmp_path, monkeypatch, has_rollups
+):
+    if not has_rollups:
+        monkeypatch.setattr(jetstream_store, "ROLLUP", "Ignored")
+
+    async def test(desk):
+        await desk.node.send("desk", "late", id="a", delay_s=DAY_S)
+        await desk.node.stop()
+        await desk.on_day(2)
+        with monkeypatch.context() as patch:
+            patch.setattr(Timers, "_act", never)
+            await desk.node.start()
+            await desk.node.cancel("desk", "a")
+            await desk.node.stop()
+        await desk.node.start()
+        await desk.run_all_that_is_due()
+        await desk.on_day(2.5)
+        await desk.on_day(11)
+        await desk.restart()
+        await desk.reaches("a", "unknown")
+        await desk.node.request("desk", "new", id="a", timeout_s=WITHIN_S)
+        assert desk.texts == ["new"]
+
+    play(tmp_path, monkeypatch, test)
+
+
 @pytest.mark.certifies(2401)
 def test_a_late_task_outlasts_a_run_that_was_too_short_to_release_it(tmp_path, monkeypatch):
-    async def never(timers, key):
-        await asyncio.Event().wait()
-
     async def test(desk):
         await desk.run_all_that_is_due()
         await desk.node.send("desk", "late", id="a", delay_s=DAY_S)
