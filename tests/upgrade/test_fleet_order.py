@@ -28,8 +28,6 @@ pytestmark = [
 ]
 
 WITH_RETURNING_TIMERS = "1e9dec5c"
-NODES = ("a", "b", "c")
-SEATS = ("s1", "s2", "s3")
 DAY_S = 86_400
 WITHIN_S = 120
 
@@ -44,13 +42,15 @@ def hurried_checkout(folder):
 class Fleet:
     """A task's text is its id. `wanted` are those that must run, and `ahead` those that wait on."""
 
-    def __init__(self, folder, old_code, cleanup):
+    def __init__(self, folder, old_code, cleanup, size):
+        self.names = list("abcdef"[:size])
+        self.seats = [f"s{number + 1}" for number in range(size)]
         url = cleanup.enter_context(nats_server(folder / "server"))
         self._stream = f"stream: {{type: nats, url: '{url}'}}\n"
         self._switch = folder / "hurry"
         self._switch.touch()
-        roles = "".join(map(role, SEATS))
-        self.hosts = {name: Deployment(folder / name, roles, old_code, cleanup) for name in NODES}
+        roles = "".join(map(role, self.seats))
+        self.hosts = {one: Deployment(folder / one, roles, old_code, cleanup) for one in self.names}
         self.hosts["extra"] = Deployment(folder / "extra", roles, CURRENT, cleanup)
         self.nodes = {}
         self.wanted = []
@@ -106,20 +106,20 @@ class Fleet:
 
     def age(self):
         """Run 0.9.0 until timers have returned and their tasks are forgotten."""
-        for name in NODES:
+        for name in self.names:
             self.start(name)
         until(self._is_even, WITHIN_S, why="each node has a seat")
-        for seat in SEATS:
+        for seat in self.seats:
             self.send(seat, f"{seat}-delayed", delay_s=1)
             self.send(seat, f"{seat}-expiring", expires_s=DAY_S)
             self.send(seat, f"{seat}-both", delay_s=1, expires_s=DAY_S)
         self.wait_for_wanted()
         decidable_at = time.monotonic() + MARGIN.total_seconds() + 1
-        for seat in SEATS:
+        for seat in self.seats:
             self.send_and_cancel(seat, f"{seat}-cancelled", 60)
             self.send_and_cancel(seat, f"{seat}-cancelled-early", DAY_S)
         kinds = ("delayed", "both", "cancelled", "cancelled-early")
-        returned = [(seat, f"{seat}-{kind}") for seat in SEATS for kind in kinds]
+        returned = [(seat, f"{seat}-{kind}") for seat in self.seats for kind in kinds]
 
         def are_forgotten():
             time.sleep(1)
@@ -133,7 +133,7 @@ class Fleet:
         self._switch.unlink()  # an upgrade does not take a week
 
     def _is_even(self):
-        return sorted(row["owner"] or "" for row in self.nodes["a"].call("seats")) == list(NODES)
+        return sorted(row["owner"] or "" for row in self.nodes["a"].call("seats")) == self.names
 
     def _wait_for_renewal(self):
         """The last renewal of its node tells the repair how long the scheduler has run."""
@@ -150,7 +150,7 @@ class Fleet:
 
     def use(self, step):
         """Send and cancel tasks, of which some fall due during the next steps."""
-        for seat in SEATS:
+        for seat in self.seats:
             self.send(seat, f"{seat}-{step}-soon", delay_s=2)
             self.send(seat, f"{seat}-{step}-later", delay_s=12, expires_s=DAY_S)
             self.send_and_cancel(seat, f"{seat}-{step}-cancelled", DAY_S)
@@ -159,7 +159,7 @@ class Fleet:
 
     def run_all_that_is_due(self, step):
         """A seat's timers act in the order of their times."""
-        for seat in SEATS:
+        for seat in self.seats:
             self.send(seat, f"{seat}-{step}-last", delay_s=0.001)
         self.wait_for_wanted()
 
@@ -167,7 +167,7 @@ class Fleet:
         self.run_all_that_is_due("upgraded")
         assert self.ran() == sorted(self.wanted)
         until(lambda: self.listed() == sorted(self.ahead), why="only waiting tasks are listed")
-        for seat in SEATS:
+        for seat in self.seats:
             assert self.client.status(seat, f"{seat}-expiring").state == "unknown"
 
 
@@ -176,14 +176,14 @@ def fleets(tmp_path_factory):
     """One for each test. They age at the same time, because that is mostly waiting."""
     code = hurried_checkout(tmp_path_factory.mktemp("code"))
     with ExitStack() as cleanup:
-        aged = [Fleet(tmp_path_factory.mktemp("fleet"), code, cleanup) for _ in range(3)]
+        aged = [Fleet(tmp_path_factory.mktemp("fleet"), code, cleanup, size) for size in (3, 3, 6)]
         with ThreadPoolExecutor() as pool:
             list(pool.map(Fleet.age, aged))
-        yield aged
+        yield dict(zip(("rolling", "stop of all", "extra node"), aged, strict=True))
 
 
 def test_a_rolling_upgrade_that_ends_with_the_schedulers_node(fleets):
-    fleet = fleets.pop()
+    fleet = fleets["rolling"]
     fleet.use("before")
 
     for name in fleet.with_scheduler_last():
@@ -195,7 +195,7 @@ def test_a_rolling_upgrade_that_ends_with_the_schedulers_node(fleets):
 
 
 def test_a_stop_of_all_nodes_that_ends_with_the_schedulers_node(fleets):
-    fleet = fleets.pop()
+    fleet = fleets["stop of all"]
     order = fleet.with_scheduler_last()
 
     for name in order:
@@ -203,14 +203,14 @@ def test_a_stop_of_all_nodes_that_ends_with_the_schedulers_node(fleets):
         assert fleet.scheduler() == order[-1]
         fleet.use(f"with-{name}")
         fleet.stop(name)
-    for name in NODES:
+    for name in fleet.names:
         fleet.start_upgraded(name)
 
     fleet.check()
 
 
 def test_after_the_start_of_an_extra_node_the_scheduler_may_move_to_any_node(fleets):
-    fleet = fleets.pop()
+    fleet = fleets["extra node"]
     fleet.use("before")
     fleet.start("extra")
     fleet.stop("extra")
@@ -218,7 +218,7 @@ def test_after_the_start_of_an_extra_node_the_scheduler_may_move_to_any_node(fle
     while fleet.nodes:  # the worst order: each node of 0.9.0 gets the scheduler
         fleet.run_all_that_is_due(f"with-{len(fleet.nodes)}")
         fleet.stop(fleet.scheduler())
-    for name in NODES:
+    for name in fleet.names:
         fleet.start_upgraded(name)
 
     fleet.check()
