@@ -262,10 +262,10 @@ async def dropped(scene, forge):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_cut", [False, True], ids=["one read", "two reads"])
+@pytest.mark.parametrize("days_after_cut", [None, 2, 29])
 @pytest.mark.parametrize("days", [2, 29, 35])
 @pytest.mark.certifies(2402)
-def test_words_that_are_repeated_after_a_reopening_arrive_again(days, is_cut, monkeypatch):
+def test_words_that_are_repeated_after_a_reopening_arrive_again(days, days_after_cut, monkeypatch):
     async def story(scene, forge):
         issue = await dropped(scene, forge)
         await stop(scene)
@@ -273,11 +273,16 @@ def test_words_that_are_repeated_after_a_reopening_arrive_again(days, is_cut, mo
         await sleep(3600)
         forge.edit_issue("ada", issue, state="open")
         await sleep(3600)
+        forge.comment("reviewer", issue, "Why?")  # the node must ask the forge for their rights
         forge.comment("ada", issue, STOP)
-        if is_cut:
-            cut_after_the_next_write(monkeypatch, forge)
+        if days_after_cut:
+            cut_after_the_next_write(monkeypatch, forge, fault=expired)
         await start(scene, after_days=days)
-        await sleep(400)
+        if days_after_cut:
+            assert await said(scene) == [f"ada wrote:\n{STOP}"]
+            await stop(scene)
+            forge.fault = None
+            await start(scene, after_days=days_after_cut)
         assert await said(scene) == [f"ada wrote:\n{STOP}", STOP]
 
     played(story)
@@ -314,8 +319,8 @@ def with_labels_for(*seats):
     return parse_company(text, env={"T": TOKENS["fixer"]})
 
 
-def cut_after_the_next_write(monkeypatch, forge):
-    """The forge fails one request, so that another read takes the later events."""
+def cut_after_the_next_write(monkeypatch, forge, fault=None):
+    """By default the forge fails one request, so that another read takes the later events."""
 
     def fail_once(request, send):
         forge.fault = None
@@ -325,7 +330,7 @@ def cut_after_the_next_write(monkeypatch, forge):
         async def call(*arguments):
             result = await write(*arguments)
             monkeypatch.undo()
-            forge.fault = fail_once
+            forge.fault = fault or fail_once
             return result
 
         return call

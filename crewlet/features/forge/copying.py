@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
+from math import inf
 from typing import Final
 
 from msgspec.structs import replace
@@ -23,6 +24,7 @@ from crewlet.features.forge.links import Copy, Link
 from crewlet.features.forge.ordering import most_ahead
 from crewlet.features.forge.people import People
 from crewlet.features.polling.deliveries import AT_ONCE_S, Delivery
+from crewlet.features.polling.poller import POLLS
 from crewlet.features.tracker.queries import start_of
 from crewlet.features.tracker.results import Detail
 from crewlet.sources import fields
@@ -80,7 +82,7 @@ class Copying:
             return
         # The operation id finds a recent copy, but no quote.
         may_repeat = is_before_reopening or Board(self._host).is_old(self._copy.at)
-        if may_repeat and await self._is_on_item(text, is_late, is_before_reopening):
+        if may_repeat and await self._is_on_item(text, is_before_reopening):
             return
         meaning = read_comment(text, self._names, _OWN_POSTS).meaning
         is_yes = meaning in ("yes", "go-ahead") and self._by.name in self._approvers
@@ -106,17 +108,17 @@ class Copying:
             post = {**post, "body": ""}
         return issues.words_of(post, *await self._forge.comments_in(self._copy.number, post))
 
-    async def _is_on_item(self, text: str, is_late: bool, is_before_reopening: bool) -> bool:
-        """A cursor has passed the posts that a reopening quotes, so the same words are a new post.
+    async def _is_on_item(self, text: str, is_before_reopening: bool) -> bool:
+        """People repeat their words, so a quote counts only if its post may be read once more.
 
-        Only the cursor of a late read can lag behind a reopening, and that is an old one."""
-        board = Board(self._host)
+        That takes a cursor that is missing, or whose row in POLLS may have expired since."""
         copies = (await self._links.of_item(self._item.id)).copies
-        said = await board.all_said(self._item)
+        said = await Board(self._host).all_said(self._item)
         earliest = self._copy.at - self._forge.api.skew - timedelta(seconds=AT_ONCE_S)
         later = [one for one in said if one.at >= earliest]
+        expired_before = self._host.clock.now().timestamp() - (POLLS.age_s or inf)
         quoting = [
-            one for one in later if is_before_reopening or (is_late and board.is_old(one.at))
+            one for one in later if is_before_reopening or one.at.timestamp() <= expired_before
         ]
         is_full = len(copies) >= MAX_COUNTED
         return (
