@@ -290,6 +290,30 @@ def test_words_that_are_repeated_after_a_reopening_arrive_again(days, days_after
 
 @pytest.mark.slow
 @pytest.mark.certifies(2402)
+def test_repeated_words_outlast_a_month_of_cut_reads(monkeypatch):
+    async def story(scene, forge):
+        issue = await dropped(scene, forge)
+        await stop(scene)
+        forge.comment("ada", issue, STOP)
+        await sleep(3600)
+        forge.edit_issue("ada", issue, state="open")
+        await sleep(3600)
+        forge.comment("reviewer", issue, "Why?")
+        forge.comment("triage", issue, "And when?")
+        forge.comment("ada", issue, STOP)
+        for days in (2, 20):
+            cut_after_the_next_write(monkeypatch, forge, fault=expired)
+            await start(scene, after_days=days)
+            await stop(scene)
+            forge.fault = None
+        await start(scene, after_days=15)
+        assert await said(scene) == [f"ada wrote:\n{STOP}", STOP]
+
+    played(story)
+
+
+@pytest.mark.slow
+@pytest.mark.certifies(2402)
 def test_a_copy_that_an_earlier_release_has_left_behind_repeats_no_quoted_words():
     async def story(scene, forge):
         issue = await dropped(scene, forge)

@@ -24,7 +24,6 @@ from crewlet.features.forge.links import Copy, Link
 from crewlet.features.forge.ordering import most_ahead
 from crewlet.features.forge.people import People
 from crewlet.features.polling.deliveries import AT_ONCE_S, Delivery
-from crewlet.features.polling.poller import POLLS
 from crewlet.features.tracker.queries import start_of
 from crewlet.features.tracker.results import Detail
 from crewlet.sources import fields
@@ -70,9 +69,16 @@ class Copying:
             await self._note(text)
 
     async def of_writer(
-        self, op_id: str, *, is_late: bool = False, is_before_reopening: bool = False
+        self,
+        op_id: str,
+        *,
+        is_late: bool = False,
+        is_before_reopening: bool = False,
+        quoted_until: float = -inf,
     ) -> None:
-        """A comment that `is_late` is no yes. From before a reopening, neither is a review."""
+        """A comment that `is_late` is no yes. From before a reopening, neither is a review.
+
+        People repeat their words, so only a reopening up to `quoted_until` has this very post."""
         if self._approves and is_before_reopening:  # the copy of its words would make it count
             self._copy = replace(self._copy, review=None)
         elif self._approves and not self._is_edit:
@@ -82,7 +88,8 @@ class Copying:
             return
         # The operation id finds a recent copy, but no quote.
         may_repeat = is_before_reopening or Board(self._host).is_old(self._copy.at)
-        if may_repeat and await self._is_on_item(text, is_before_reopening):
+        quoted_until = inf if is_before_reopening else quoted_until
+        if may_repeat and await self._is_on_item(text, quoted_until):
             return
         meaning = read_comment(text, self._names, _OWN_POSTS).meaning
         is_yes = meaning in ("yes", "go-ahead") and self._by.name in self._approvers
@@ -108,18 +115,12 @@ class Copying:
             post = {**post, "body": ""}
         return issues.words_of(post, *await self._forge.comments_in(self._copy.number, post))
 
-    async def _is_on_item(self, text: str, is_before_reopening: bool) -> bool:
-        """People repeat their words, so a quote counts only if its post may be read once more.
-
-        That takes a cursor that is missing, or whose row in POLLS may have expired since."""
+    async def _is_on_item(self, text: str, quoted_until: float) -> bool:
         copies = (await self._links.of_item(self._item.id)).copies
         said = await Board(self._host).all_said(self._item)
         earliest = self._copy.at - self._forge.api.skew - timedelta(seconds=AT_ONCE_S)
         later = [one for one in said if one.at >= earliest]
-        expired_before = self._host.clock.now().timestamp() - (POLLS.age_s or inf)
-        quoting = [
-            one for one in later if is_before_reopening or one.at.timestamp() <= expired_before
-        ]
+        quoting = [one for one in later if one.at.timestamp() <= quoted_until]
         is_full = len(copies) >= MAX_COUNTED
         return (
             repeats.is_copied(text, self._copy.at, copies, said)

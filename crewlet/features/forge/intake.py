@@ -70,21 +70,18 @@ class Intake:
             backup=LINKS,
         )
         self._late_before = -inf
+        self._quoted_until = -inf
 
     async def poll(self) -> None:
         start = self._host.clock.now() - FIRST_LOOK_BACK
-        until = await self._poller.read_until()
-        self._late_before = self._late_limit(until)
-        if until is None:
+        if await self._begin_read() is None:
             await self._read_whole(await self._links.keys(self._address))
             await self._poller.begin(start)  # last, because a merge trusts the cursor
         await self._poller.poll(self._host.clock.now())
 
     async def catch_up(self, numbers: Sequence[int]) -> None:
         """Take the news of these issues now, because a merge follows."""
-        until = await self._poller.read_until()
-        self._late_before = self._late_limit(until)
-        if until is None:
+        if await self._begin_read() is None:
             keys = {one: await self._links.key_of(self._address, one) for one in numbers}
             await self._read_whole(keys)
         for number in numbers:
@@ -97,6 +94,15 @@ class Intake:
         if issue := await self._forge.issue(number):
             for one in filter(post_of, await self._poller.history(issue)):
                 await self._take(one)
+
+    async def _begin_read(self) -> float | None:
+        """Return how far the forge is read. Without the cursor's own row, posts that an earlier
+        read has quoted can come again, and that read is older than the row's lifetime."""
+        until = await self._poller.read_until()
+        self._late_before = self._late_limit(until)
+        expired_at = self._host.clock.now().timestamp() - (POLLS.age_s or inf)
+        self._quoted_until = -inf if await self._poller.has_row() else expired_at
+        return until
 
     def _late_limit(self, read_until: float | None) -> float:
         """After a month without a read, a comment from before this time is no yes."""
@@ -376,6 +382,7 @@ class Intake:
                 self._op_id(one),
                 is_late=one.at < self._late_before,
                 is_before_reopening=is_before_reopening,
+                quoted_until=self._quoted_until,
             )
         else:
             await self._links.change(item.id, lambda link: _counting(link, one))

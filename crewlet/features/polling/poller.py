@@ -130,6 +130,10 @@ class RepositoryPoller:
         cursor = await self._cursor()
         return None if cursor is None else cursor.since
 
+    async def has_row(self) -> bool:
+        """Whether the cursor is in POLLS. Its copy may lag behind a read of an earlier release."""
+        return await self._store.get(POLLS, self._key) is not None
+
     async def peek(self, issue: Payload, since: float | None = None) -> None:
         """Publish the news of one issue ahead of the next poll, which publishes them again.
 
