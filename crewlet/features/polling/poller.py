@@ -131,7 +131,8 @@ class RepositoryPoller:
         return None if cursor is None else cursor.since
 
     async def has_row(self) -> bool:
-        """Whether the cursor is in POLLS. Its copy may lag behind a read of an earlier release."""
+        """Whether the cursor is in POLLS. Its copy may lag behind a read of an earlier release,
+        and so may the row that a cut read has made from that copy."""
         return await self._store.get(POLLS, self._key) is not None
 
     async def peek(self, issue: Payload, since: float | None = None) -> None:
