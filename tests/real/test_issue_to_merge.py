@@ -58,6 +58,7 @@ class Models(Vendor):
         self.fixer = fixer
         self.before_fixed = lambda: None
         self.answered = {}
+        self.push_was_announced = threading.Event()
         self._fixer_began = threading.Event()
 
     def next_step(self, asked):
@@ -100,6 +101,8 @@ class Models(Vendor):
             return [call("merge_pr", **APP, pull_number=PULL), read, "merged"]
         if "pull_request.opened" in mail:
             return [read, "read"]
+        if "pull_request.synchronize" in mail:
+            self.push_was_announced.set()
         return []
 
     def _fixer(self, mail, whole):
@@ -200,6 +203,8 @@ def test_an_issue_becomes_a_reviewed_and_merged_pull_request(fixer, kills, gitea
 
         gitea.review("ada", PULL, "REQUEST_CHANGES", REVIEW, [("calc.py", 2, LINE_COMMENT)])
         said(PULL, "fixer", ANSWERS["tested"])
+        # Until Gitea has worked on the push, `mergeable` is still that of the commit before.
+        until(models.push_was_announced.is_set, "Gitea announces the push")
         gitea.review("ada", PULL, "APPROVED", "Good now.")
         gitea.comment("ada", PULL, MERGE)
         said(PULL, "reviewer", "merge_pr")
