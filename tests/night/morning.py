@@ -1,6 +1,5 @@
 """What must hold in the morning. Each check yields its figures, each with whether it is right."""
 
-import re
 import subprocess
 from collections import Counter
 
@@ -79,16 +78,8 @@ def notices(company, endpoint, report):
     ]
     yield len(held) == 1, f"the expired key: {len(held)} sent"
     reports = [one["text"] for one in endpoint.notices if one["kind"] == "report"]
-    named = [sum(f"{r['title']}: merged" in one for one in reports) for r in report["done"]]
-    cut = sum(map(cut_from_done, reports))
-    once = max(named) == 1 and named.count(0) == cut
-    yield once, f"each merge is in one of the {len(reports)} reports that were sent, {cut} by count"
-
-
-def cut_from_done(notice):
-    """A fast machine merges more in a minute than fits into a notice, which counts the rest."""
-    done = notice.partition("\nDone\n")[2].partition("\n\n")[0]
-    return sum(map(int, re.findall(r"^- and (\d+) more ", done, re.MULTILINE)))
+    once = all(sum(f"{r['title']}: merged" in one for one in reports) == 1 for r in report["done"])
+    yield once, f"each merge is in one of the {len(reports)} reports that were sent"
 
 
 def output(company, endpoint, report):
