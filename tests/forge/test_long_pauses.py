@@ -261,18 +261,23 @@ async def dropped(scene, forge):
     return issue
 
 
+async def reopened_while_stopped(scene, forge):
+    issue = await dropped(scene, forge)
+    await stop(scene)
+    forge.comment("ada", issue, STOP)
+    await sleep(3600)
+    forge.edit_issue("ada", issue, state="open")
+    await sleep(3600)
+    return issue
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("days_after_cut", [None, 2, 29])
 @pytest.mark.parametrize("days", [2, 29, 35])
 @pytest.mark.certifies(2402)
 def test_words_that_are_repeated_after_a_reopening_arrive_again(days, days_after_cut, monkeypatch):
     async def story(scene, forge):
-        issue = await dropped(scene, forge)
-        await stop(scene)
-        forge.comment("ada", issue, STOP)
-        await sleep(3600)
-        forge.edit_issue("ada", issue, state="open")
-        await sleep(3600)
+        issue = await reopened_while_stopped(scene, forge)
         forge.comment("reviewer", issue, "Why?")  # the node must ask the forge for their rights
         forge.comment("ada", issue, STOP)
         if days_after_cut:
@@ -292,12 +297,7 @@ def test_words_that_are_repeated_after_a_reopening_arrive_again(days, days_after
 @pytest.mark.certifies(2402)
 def test_repeated_words_outlast_a_month_of_cut_reads(monkeypatch):
     async def story(scene, forge):
-        issue = await dropped(scene, forge)
-        await stop(scene)
-        forge.comment("ada", issue, STOP)
-        await sleep(3600)
-        forge.edit_issue("ada", issue, state="open")
-        await sleep(3600)
+        issue = await reopened_while_stopped(scene, forge)
         forge.comment("reviewer", issue, "Why?")
         forge.comment("triage", issue, "And when?")
         forge.comment("ada", issue, STOP)

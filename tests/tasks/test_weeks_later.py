@@ -125,6 +125,12 @@ def test_a_task_that_was_cancelled_long_before_its_time_never_runs(tmp_path, mon
     play(tmp_path, monkeypatch, test)
 
 
+async def stop_until_a_task_is_late(desk):
+    await desk.node.send("desk", "late", id="a", delay_s=DAY_S)
+    await desk.node.stop()
+    await desk.on_day(2)
+
+
 async def never(timers, key):
     await asyncio.Event().wait()
 
@@ -138,9 +144,7 @@ def test_a_late_task_that_is_cancelled_never_runs_and_frees_its_id(
         monkeypatch.setattr(jetstream_store, "ROLLUP", "Ignored")
 
     async def test(desk):
-        await desk.node.send("desk", "late", id="a", delay_s=DAY_S)
-        await desk.node.stop()
-        await desk.on_day(2)
+        await stop_until_a_task_is_late(desk)
         with monkeypatch.context() as patch:
             patch.setattr(Timers, "_act", never)
             await desk.node.start()
@@ -162,9 +166,7 @@ def test_a_late_task_that_is_cancelled_never_runs_and_frees_its_id(
 def test_a_late_task_outlasts_a_run_that_was_too_short_to_release_it(tmp_path, monkeypatch):
     async def test(desk):
         await desk.run_all_that_is_due()
-        await desk.node.send("desk", "late", id="a", delay_s=DAY_S)
-        await desk.node.stop()
-        await desk.on_day(2)
+        await stop_until_a_task_is_late(desk)
         with monkeypatch.context() as patch:
             patch.setattr(Timers, "_act", never)
             await desk.node.start()
@@ -183,9 +185,7 @@ def test_a_late_task_outlasts_a_run_that_was_too_short_to_release_it(tmp_path, m
 
 
 async def run_a_late_task_and_wait_nine_days(desk):
-    await desk.node.send("desk", "late", id="a", delay_s=DAY_S)
-    await desk.node.stop()
-    await desk.on_day(2)
+    await stop_until_a_task_is_late(desk)
     await desk.node.start()
     await desk.reaches("a", "done")
     await desk.on_day(2.5)
