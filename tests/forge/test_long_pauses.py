@@ -293,7 +293,6 @@ def test_words_that_are_repeated_after_a_reopening_arrive_again(days, days_after
     played(story)
 
 
-@pytest.mark.slow
 @pytest.mark.certifies(2402)
 def test_repeated_words_outlast_a_month_of_cut_reads(monkeypatch):
     async def story(scene, forge):
