@@ -233,7 +233,7 @@ def test_no_process_base_of_thespian_and_no_sourced_loading():
 def test_topics_are_built_in_one_file():
     found = []
     for path in SOURCES:
-        if name_of(path) in ("crewlet/topics.py", "crewlet/compat.py"):  # compat.py: module paths
+        if name_of(path) == "crewlet/topics.py":
             continue
         in_docstrings = docstrings(path)
         found += [

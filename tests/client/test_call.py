@@ -21,7 +21,7 @@ SILENT = Miss(Cause.SILENT, "silent")
 BUSY = miss_of("busy", "busy", temporary=True)
 STOPPING = miss_of("stopping", "stopping", temporary=False)
 LIMITED = miss_of("too_many", "too many", temporary=True, retry_after_s=1)
-OLD = miss_of("bad_args", "Object contains unknown field `id`", temporary=False)
+UNFIT = Miss(Cause.UNFIT, "another protocol")
 REVOKED = miss_of("unauthorized", "no valid login", temporary=False)
 
 
@@ -69,7 +69,7 @@ TROUBLES = st.lists(st.sampled_from([None, [], DOWN, SILENT, BUSY, STOPPING, LIM
 
 
 @pytest.mark.certifies(1630)
-@given(TROUBLES, TROUBLES, st.sampled_from([DOWN, SILENT, OLD, BUSY]))
+@given(TROUBLES, TROUBLES, st.sampled_from([DOWN, SILENT, UNFIT, BUSY]))
 def test_a_call_sends_one_id_and_gets_its_answer_if_one_node_recovers(first, second, lasting):
     nodes = Nodes(a=[BUSY, *first, lasting], b=[*second, None])
     assert nodes.call() == "done"

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from crewlet.company.proposals import MAX_COMMANDS, propose, propose_setup
+from crewlet.company.proposals import MAX_COMMANDS, propose
 from crewlet.company.sections.workspace import is_test
 
 PIP = "python3 -m venv .venv && .venv/bin/pip install -q"
@@ -25,7 +25,7 @@ EXTRAS = "[project.optional-dependencies]\ndocs = []\ntest = []"
     ],
 )
 def test_setup_follows_the_files(names, pyproject, setup):
-    assert propose_setup(dict.fromkeys(names.split(), "") | {"pyproject.toml": pyproject}) == setup
+    assert propose(dict.fromkeys(names.split(), "") | {"pyproject.toml": pyproject}).setup == setup
 
 
 def files(names, texts=()):

@@ -1,6 +1,5 @@
 """Generates the reference of commands, routes and Python names: `make reference`."""
 
-import ast
 import inspect
 import textwrap
 from importlib import import_module
@@ -14,7 +13,7 @@ from crewlet.turns.contract.artifact_client import ArtifactClient, DataClient
 from crewlet.turns.contract.page_client import PageClient
 from crewlet.turns.contract.work_client import WorkClient
 from tests.cli.test_guide import commands
-from tests.released.test_imports import PUBLIC, TABLES, table_of
+from tests.docs.public import PUBLIC, public_names
 from tests.statelog.served import USING, on_fleet
 
 FOLDER = Path(__file__).parents[2] / "docs" / "reference"
@@ -144,32 +143,18 @@ def members(name, kind):
             yield f"`{waits}{name}.{member}{call(thing)}`", summary(thing)
 
 
-def foreign_names(module):
-    """Yield what a module imports from other packages. An alias has that of its successor."""
-    successor = table_of(module).modules.get(module, module)
-    for node in ast.walk(ast.parse(inspect.getsource(import_module(successor)))):
-        for one in node.names if isinstance(node, ast.Import | ast.ImportFrom) else ():
-            if getattr(node, "module", one.name).partition(".")[0] not in TABLES:
-                yield one.asname or one.name.partition(".")[0]
-
-
 def python_page():
     lines = [
         "# Python reference\n",
         f"{GENERATED} [The turn](turn.md) has the",
-        "fields of a turn, and [Python names](names.md) the aliases. Await each call of",
+        "fields of a turn, and [Python names](names.md) what stays stable. Await each call of",
         "`turn.work` and `turn.pages`; in a thread, use their `_blocking` forms.\n",
     ]
     for name, kind in METHODS.items():
         lines += [f"## {name}\n", *table(("Member", "Description"), members(name, kind))]
-    for name in sorted(
-        {*PUBLIC, "crewlet.adapters"}, key=lambda one: (one.startswith("actors"), one)
-    ):
+    for name in sorted(PUBLIC, key=lambda one: (one.startswith("actors"), one)):
         module = import_module(name)
-        names = getattr(module, "__all__", None) or [
-            one for one in PUBLIC[name] if not one.startswith("_") and one in vars(module)
-        ]
-        names = set(names) - set(foreign_names(name))
+        names = public_names(name)
         about = {f"`{one}`": summary(getattr(module, one)) for one in sorted(names)}
         rows = [row for row in about.items() if row[1]]
         others = ", ".join(one for one in about if not about[one])

@@ -18,7 +18,7 @@ from crewlet.company import HandlerSpec
 from crewlet.errors import ConfigError, StorageFull, StoreUnavailable
 from crewlet.handlers import build_handler, wrap
 from crewlet.turn import Abandon, Ack, Answered, Defer, Nak, Suspend, Turn
-from crewlet.turns.contract.outcomes import NO_RUN_ID, TimedOut
+from crewlet.turns.contract.outcomes import NO_RUN_ID, TimedOut, Unusable
 
 pytestmark = pytest.mark.real
 
@@ -45,8 +45,8 @@ class TestOutcomes:
             (Answered("yes", "m1"), Answered("yes", ("m1",))),  # type: ignore[arg-type]
             (Answered("yes", (7,)), Answered("yes")),  # type: ignore[arg-type]
             (Suspend("r1"), Suspend("r1")),
-            (Suspend("x" * 201), Abandon(NO_RUN_ID)),
-            (Suspend("two\nlines"), Abandon(NO_RUN_ID)),
+            (Suspend("x" * 201), Unusable(NO_RUN_ID)),
+            (Suspend("two\nlines"), Unusable(NO_RUN_ID)),
             (Suspend(17), Suspend("17")),  # type: ignore[arg-type]
             (Ack(answer=7), Ack("7")),  # type: ignore[arg-type]
         ],
@@ -309,7 +309,7 @@ asyncio.run(main())
     def test_the_process_exits_while_a_coroutine_still_runs(self) -> None:
         script = """
 import asyncio
-from crewlet.handlers import Strays, wrap
+from crewlet.handlers import OverdueCalls, wrap
 from handler_turns import a_turn, until
 async def stubborn(turn):
     while True:
@@ -324,7 +324,7 @@ async def tidy(turn):
         await asyncio.sleep(0)
         print("tidied up")
 async def main():
-    strays = Strays()
+    strays = OverdueCalls()
     calls = [
         asyncio.create_task(wrap(work, 0, strays=strays)(a_turn(seat)))
         for seat, work in (("t-1", stubborn), ("t-2", tidy))

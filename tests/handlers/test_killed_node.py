@@ -15,7 +15,9 @@ pytestmark = pytest.mark.long
 NODE = """
 import asyncio, os, signal
 from crewlet.company import HandlerSpec
-from crewlet.company.tools import ServerAddress
+from pathlib import Path
+from crewlet.agents.tools.folders import Place
+from crewlet.company.sections.tools import ServerAddress
 from crewlet.handlers import build_handler
 from crewlet.agents.processes.process_group import GroupGuard
 from crewlet.agents.tools.stdio import StdioTransport
@@ -32,7 +34,8 @@ COMMAND = "asyncio.run(build_handler(HandlerSpec(command=COMMAND))(a_turn()))"
 STARTS = {
     "command": COMMAND,
     "command with an unusual variable": f"os.environ['a.b'] = 'c'; {COMMAND}",
-    "tool server": "server = StdioTransport('x', ServerAddress(command=COMMAND), None).open()\n"
+    "tool server": "place = Place(Path.cwd(), COMMAND)\n"
+    "server = StdioTransport('x', ServerAddress(command=COMMAND), place).open()\n"
     "asyncio.run(server.__aenter__())",
 }
 

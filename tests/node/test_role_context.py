@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from crewlet import Node, Turn
-from crewlet.agents.handlers.openai.prompt import opening
+from crewlet.agents.prompt import HOW, system_text
 from tests.node.test_wrong_setup import on_a_node
 
 COMPANY = """
@@ -56,6 +56,6 @@ def test_the_turn_its_json_and_the_prompt_hold_the_role() -> None:
     (turn,) = turns
     assert [unit.name for unit in turn.units] == ["Outer", "Inner"]
     assert (turn.seat.reports_to, turn.seat.manages) == (("chief",), ("junior",))
-    for text in (msgspec.json.encode(turn).decode(), opening(turn, "")[0]["content"]):
+    for text in (msgspec.json.encode(turn).decode(), system_text(turn, "", (), HOW)):
         assert [word for word in TOLD.split() if word not in text] == []
         assert "not-mine" not in text
