@@ -58,7 +58,10 @@ NAMES: Final = (
     "migration_after_attempts",
     "migration_after_durable",
     "migration_before_format",
-    "memory_after_copy",
+    "upgrade_before_format",
+    "upgrade_after_format",
+    "upgrade_after_step",
+    "upgrade_after_step_stored",
     "memory_after_episode",
     "memory_after_request",
 )

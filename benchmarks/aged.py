@@ -109,7 +109,7 @@ async def _measure(
         report.add(subject, "start", "s", time.monotonic() - began)
         await add_memory("after a start", server)
         began = time.monotonic()
-        rows, _ = await logs_page(Transcripts(broker.store, SystemClock(), _yes), "seat-0", 50)
+        rows, _ = await logs_page(Transcripts(broker.store, SystemClock()), "seat-0", 50)
         assert len(rows) == 50
         report.add(subject, "a page of 50 logs", "s", time.monotonic() - began)
         # After these writes, the saved index of every stream is outdated.
@@ -130,10 +130,6 @@ async def _measure(
 
 def _bytes_in(folder: Path) -> int:
     return sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
-
-
-async def _yes() -> bool:
-    return True
 
 
 def _process(server: EmbeddedServer) -> psutil.Process:
@@ -173,7 +169,7 @@ async def _segment(chance: random.Random) -> bytes:
     rows += [Said(message={"role": "assistant", "content": (answer := text())}), End(answer=answer)]
     store = MemoryStore(Shelves(), lambda: True)
     keeping = Keeping(store, SystemClock(), timedelta(days=30))
-    log = Transcript(keeping, "dev", "github:acme/app#1", migrating=False)
+    log = Transcript(keeping, "dev", "github:acme/app#1")
     await log.append(*rows)
     await log.fold()
     (entry,) = await store.list(TRANSCRIPTS)

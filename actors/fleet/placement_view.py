@@ -13,7 +13,7 @@ from actors.fleet.messages import Moved, MoveSeat
 from actors.fleet.spec import FleetSpec, Placeable, member_of
 from actors.machines.lease_cache import LeaseCache, LeaseStatus
 from actors.machines.placement import Board, Member, Moves, Place, decide, why_not
-from actors.machines.protocol import describe_conflict, least_peer
+from actors.machines.protocol import describe_conflict
 
 STAND_BACK_S_A_SEAT: Final = 0.02
 """Extra wait for each free seat: nodes need time to acquire their share of a thousand seats."""
@@ -44,8 +44,7 @@ class PlacementView:
         """Why this node may claim nothing; empty if it may. Logs each change of the answer."""
         node = self._spec.node
         protocol = self._spec.protocol
-        least = least_peer(protocol, upgraded=self._spec.upgraded())
-        older = self._view.older_peers(node, least, now)
+        older = self._view.older_peers(node, protocol, now)
         conflict = describe_conflict(older, protocol) if older else ""
         if conflict != self._conflict:
             self._conflict = conflict

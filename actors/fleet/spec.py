@@ -47,8 +47,7 @@ class FleetSpec(Struct, frozen=True, kw_only=True):
     `owner` is this process's incarnation. `seats` returns the company's current seats, or None if
     they are unknown; nothing is moved then. `facts` are published in the node's row. `settle_s` is
     how long a joining node waits before it acquires free seats. `seal`: see `SessionMachine`.
-    `protocol`: the node acquires nothing while a node below its `least_peer` is alive. `upgraded`
-    says whether the fleet has switched to that protocol.
+    `protocol`: the node acquires nothing while a node of a lower one is alive.
 
     `cache` is an empty lease cache for the rebalancer to fill, if the caller wants to read the
     rows. Only the rebalancer may write to it, because it reacts only to rows that are new to the
@@ -73,7 +72,6 @@ class FleetSpec(Struct, frozen=True, kw_only=True):
     shed_limit: int = 2
     tell: FleetListener = _silent
     protocol: int = PROTOCOL
-    upgraded: Callable[[], bool] = bool
     cache: LeaseCache | None = None
     companions: Callable[[str], Sequence[SingletonSpec]] = lambda handle: ()
 

@@ -1,8 +1,7 @@
 """The protocol that a node speaks, and what a node does about peers that speak a lower one.
 
 Nodes of different protocols cannot share a fleet. The newer node yields, because only its code
-knows the difference: it refuses to start, or claims nothing if it is already running. A protocol in
-SHARES_WITH is the exception: its nodes keep to the older one until the whole fleet is upgraded.
+knows the difference: it refuses to start, or claims nothing if it is already running.
 """
 
 from __future__ import annotations
@@ -16,10 +15,8 @@ from actors.fleet.lease import NODE, Lease
 from actors.machines.placement import Moves
 from actors.machines.timing import patience_s
 
-PROTOCOL: Final = 3
+PROTOCOL: Final = 4
 """Raise this when this version stores or sends what nodes of the previous one cannot read."""
-
-SHARES_WITH: Final = {3: 2}
 
 FIRST_PROTOCOL: Final = 1
 
@@ -35,11 +32,6 @@ def protocol_of(row: Lease) -> int:
         return max(FIRST_PROTOCOL, int(row.about.get(PROTOCOL_KEY, "")))
     except ValueError:
         return FIRST_PROTOCOL
-
-
-def least_peer(protocol: int, *, upgraded: bool = False) -> int:
-    """The lowest protocol of a node beside which a node of `protocol` works."""
-    return protocol if upgraded else SHARES_WITH.get(protocol, protocol)
 
 
 def older_nodes(rows: Iterable[Lease], protocol: int) -> list[Lease]:
@@ -63,7 +55,8 @@ def describe_conflict(older: Sequence[Lease], protocol: int) -> str:
     nodes = "node" if len(older) == 1 else "nodes"
     return (
         f"protocol {protocol} cannot share a fleet with the running {nodes} {', '.join(named)}; "
-        f"stop the older {nodes} with `crewlet drain`"
+        f"stop the older {nodes}: on its host, send SIGTERM to the process whose id is in "
+        "`node.lock` of its data folder"
     )
 
 

@@ -247,10 +247,6 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
             one.restricts(getattr(self, name)) for name, one in FIELDS.items() if one.restricts
         )
 
-    def keys_after_upgrade(self) -> list[str]:
-        """The keys in use that a fleet may have only once all its nodes run this version."""
-        return [name for name, one in FIELDS.items() if one.after_upgrade and getattr(self, name)]
-
     def all_units(self) -> Iterator[Unit]:
         """Yield every unit, parents before their nested units."""
         for unit in self.units:

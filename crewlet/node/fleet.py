@@ -16,7 +16,7 @@ from actors.fleet.lease import NODE, SEAT, Lease
 from actors.fleet.spec import LEAVING, ROLES, facts_of, labels_of, member_of
 from actors.machines.lease_cache import LeaseCache, LeaseStatus
 from actors.machines.placement import Demand, why_not
-from actors.machines.protocol import FIRST_PROTOCOL, describe_conflict, least_peer, protocol_of
+from actors.machines.protocol import FIRST_PROTOCOL, describe_conflict, protocol_of
 from actors.runtime import SeatRuntime
 from crewlet.broker.server.space import disk_usage
 from crewlet.company.reader import is_filter
@@ -182,8 +182,7 @@ class FleetService:
         return self._conflict_of(self._core.node_id, self._core.protocol)
 
     def _conflict_of(self, node: str, protocol: int) -> str:
-        least = least_peer(protocol, upgraded=self._core.upgrade.complete)
-        older = self._cache.older_peers(node, least, self._now())
+        older = self._cache.older_peers(node, protocol, self._now())
         return f"{node} claims nothing: its {describe_conflict(older, protocol)}" if older else ""
 
     def _state(self, lease: Lease, seats: int) -> str:

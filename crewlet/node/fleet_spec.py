@@ -126,7 +126,6 @@ class FleetSpecBuilder:
             settle_s=0.0 if self._core.alone else SETTLE_S,
             tell=listener.on_event,
             protocol=self._core.protocol,
-            upgraded=lambda: self._core.upgrade.complete,
         )
 
     def _placeables(self) -> list[Placeable]:

@@ -76,8 +76,6 @@ class StateLogRunner:
         self.domains = Domains((), self.service, core.current.get)
         self._holders: HolderLink | None = None
         self._declaring: asyncio.Task[None] | None = None
-        self._upgrade = core.upgrade
-        self._migrating: asyncio.Task[None] | None = None
 
     def serve(self, logs: Sequence[StateLog], provided: Sequence[object] = ()) -> Parts:
         """Take the logs of the features, and return the verbs and tools that reach them.
@@ -95,21 +93,12 @@ class StateLogRunner:
             from crewlet.node.holders import HolderLink
 
             self._holders = HolderLink(self.service, self._broker, self._node_id, self._mode)
-        if self._migrating is None and not self._upgrade.complete:
-            self._migrating = asyncio.create_task(self._allow_migrations(), name="migrations")
         await self.service.run([one.domain for one in used])
         await cancel_and_wait(self._declaring)
         if any(one.declare for one in used):
             self._declaring = asyncio.create_task(self._declare(company, used), name="declare")
 
-    async def _allow_migrations(self) -> None:
-        await self._upgrade.wait()
-        for domain in self.service.domains():
-            if (replica := self.service.replica(domain.name)) is not None:
-                replica.allow_migration()
-
     async def stop(self) -> None:
-        await cancel_and_wait(self._migrating)
         await cancel_and_wait(self._declaring)
         if self._holders is not None:
             await self._holders.stop()
@@ -126,12 +115,9 @@ class StateLogRunner:
         if folder is not None:
             folder.mkdir(mode=0o700, exist_ok=True)
             path = folder / f"{domain.name}.db"
-        replica = Replica(
+        return Replica(
             domain, self._broker.logs, node_id=self._node_id, clock=self.service.clock, path=path
         )
-        if self._upgrade.complete:
-            replica.allow_migration()
-        return replica
 
     async def _declare(self, company: Company, used: Sequence[DomainParts]) -> None:
         by = Author(name=self._node_id, role=SYSTEM)

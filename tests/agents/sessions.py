@@ -22,6 +22,7 @@ from crewlet.turn import Conversation, SeatView, Turn, TurnEvent
 from crewlet.turns.context import NodeTurnContext, asker_of
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.running import TurnRegistry
+from tests.upgrade.format_2_logs import Format2Logs
 
 COMPANY = """
 name: Company T
@@ -101,13 +102,13 @@ def calling(*calls):
 class Seat:
     """The seat `dev`. Each `open` is a new attempt that shares only the store with the others."""
 
-    def __init__(self, store=None, *, upgraded=True):
+    def __init__(self, store=None, *, format_2=False):
         self.shelves = Shelves()
         self.store = store or MemoryStore(self.shelves, lambda: True)
         self.board = Board()
         self.fence = None
         self._numbers = itertools.count(1)
-        self.upgraded = upgraded
+        self.format_2 = format_2
         self._logs = None
 
     @property
@@ -116,14 +117,10 @@ class Seat:
 
     def restart(self, retention=timedelta(days=30)):
         """Forget the folds and erasures that wait."""
-
-        async def upgraded():
-            return self.upgraded
-
         if self._logs is not None:
             self._logs._tasks.cancel()
         clock = LoopClock(asyncio.get_running_loop())
-        self._logs = Transcripts(self.store, clock, upgraded, retention)
+        self._logs = (Format2Logs if self.format_2 else Transcripts)(self.store, clock, retention)
         return self._logs
 
     async def take_over(self):

@@ -149,24 +149,6 @@ async def test_a_node_that_lost_its_seat_begins_no_call_and_changes_no_row(seat)
 
 
 @on_seat
-async def test_a_crash_before_the_head_has_moved_loses_nothing(seat):
-    seat.upgraded = False
-    await (await seat.open("a")).log.end("first")
-    update = seat.store.update
-
-    async def down(*args):
-        raise StoreUnavailable("down")
-
-    seat.store.update = down
-    with pytest.raises(StoreUnavailable):
-        await seat.open("b")
-    seat.store.update = update
-    assert shown(await seat.open("b")).count("Your answer: first") == 1
-    (head,) = await log_store.heads_of(seat.store, "dev")
-    assert head.start == 4
-
-
-@on_seat
 async def test_a_row_whose_write_was_not_confirmed_is_stored_once(seat):
     session, record = await seat.open("a"), seat.store.record
 

@@ -11,11 +11,11 @@ from datetime import timedelta
 import pytest
 
 from actors.system import run_virtual
-from crewlet.agents.log_store import LogStore
 from crewlet.agents.memory.log_lines import lines_of
 from crewlet.agents.transcripts.listing import conversations_by_digest, logs_page, turns_page
 from crewlet.agents.transcripts.sweeper import Sweeper
 from crewlet.agents.transcripts.transcript import key_of
+from crewlet.agents.transcripts.upgrade import MOVE_LOGS
 from crewlet.broker.coordination.archive import OPEN_TURNS, TRANSCRIPTS
 from crewlet.broker.coordination.store import CONVERSATIONS
 from crewlet.broker.jetstream.client import JetStreamBroker
@@ -24,6 +24,7 @@ from crewlet.errors import StoreUnavailable
 from tests.agents.sessions import Seat, call, on_seat
 from tests.agents.test_log import said, shown
 from tests.end_to_end.commands import nats_server
+from tests.upgrade.steps import run_step
 
 pytestmark = [pytest.mark.slow, pytest.mark.certifies(400)]
 
@@ -47,10 +48,16 @@ async def lines(seat, conversation="c1", limit=1000):
 
 async def swept(seat):
     """Sweep as a node that has just started, and wait for the erasures."""
-    sweeper = Sweeper(seat.logs, "n1", lambda: ["dev"], lambda handle: "n1")
+    sweeper = Sweeper(seat.logs, "n1", lambda handle: "n1")
     for _ in range(3):
-        await sweeper.sweep(await seat.logs.keeping())
+        await sweeper.sweep()
         await asyncio.sleep(70)
+
+
+async def migrated(seat):
+    seat.format_2 = False
+    seat.restart()
+    await run_step(MOVE_LOGS, seat.store)
 
 
 async def keys(seat):
@@ -124,27 +131,29 @@ async def test_a_slow_attempt_does_not_overwrite_the_row_of_a_later_one(seat):
     assert {type(rows) for rows in written} == {dict}
 
 
-@pytest.mark.parametrize("upgraded", [True, False], ids=["fold", "migration"])
-def test_a_crash_at_any_request_loses_and_repeats_nothing(upgraded):
+@pytest.mark.parametrize("format_2", [False, True], ids=["fold", "migration"])
+def test_a_crash_at_any_request_loses_and_repeats_nothing(format_2):
     large = random.Random(1).randbytes(300_000).hex()
 
-    async def crash_at(step):
-        seat = Seat(upgraded=upgraded)
+    async def fill(seat, step):
         await turn(seat, "a")
         await (await seat.open("b")).log.append(said(large if step % 8 == 0 else "b"))
         await turn(seat, "b")
         await seat.die_in(await seat.open("c"), call("comment", text="c"))
-        before = await lines(seat)
-        seat.upgraded = True
+        return seat
+
+    async def crash_at(step):
+        before = await lines(await fill(Seat(), step))
+        seat = await fill(Seat(format_2=format_2), step)
         seat.restart()
         revive = die_at(seat.store, step)
         for _ in range(2):
             try:
-                await swept(seat)
+                await (migrated(seat) if format_2 else swept(seat))
             except StoreUnavailable:
                 await asyncio.sleep(70)
         died = revive()
-        seat.restart()
+        await migrated(seat)
         assert await lines(seat) == before
         await swept(seat)
         assert await lines(seat) == before
@@ -156,7 +165,7 @@ def test_a_crash_at_any_request_loses_and_repeats_nothing(upgraded):
 
     step = 1
     while run_virtual(functools.partial(crash_at, step)):
-        step += 1 if upgraded else 3  # most requests of a migration only read
+        step += 3 if format_2 else 1  # most requests of a migration only read
     assert step > 20
 
 
@@ -202,40 +211,32 @@ async def test_a_reader_with_an_outdated_last_segment_still_finds_the_rows(seat)
 
 @pytest.mark.certifies(401)
 @on_seat
-async def test_a_turn_that_began_before_the_upgrade_is_migrated_only_after_it(seat):
-    seat.upgraded = False
+async def test_a_turn_that_was_unfinished_at_the_migration_goes_on(seat):
+    seat.format_2 = True
     await turn(seat, "a")
-    running = await seat.open("b")
-    seat.upgraded = True
-    await swept(seat)
-    await running.call(call("comment", text="late"))
-    assert await seat.store.names(TRANSCRIPTS, "") == []
-    seat.context.over = True
+    await (await seat.open("b")).call(call("comment", text="late"))
+    await migrated(seat)
     await turn(seat, "b", rounds=1)  # its rerun, in the new format
     before = await lines(seat)
     assert [line.position for line in before] == list(range(1, 15))
     await swept(seat)
     assert await lines(seat) == before and await keys(seat) == [key_of("dev", "c1")]
-    assert seat.logs.migrated == {"dev"}
 
 
 @pytest.mark.certifies(401)
 @on_seat
 async def test_a_migration_keeps_unknown_rows_and_the_age_of_each_turn(seat):
-    seat.upgraded = False
+    seat.format_2 = True
     await turn(seat, "expired")
     await asyncio.sleep(20 * DAY_S)
     session = await turn(seat, "kept")
     later = b'{"row":"of_a_later_version","n":1}'
     await seat.store.create(CONVERSATIONS, f"dev.rows.{session.log.id}.15", later)
     await asyncio.sleep(15 * DAY_S)
-    seat.upgraded = True
-    await swept(seat)
+    await migrated(seat)
     assert [line.position for line in await lines(seat)] == list(range(8, 15))
     (span,) = [one async for one in (await seat.logs.reader("dev", "c1")).turns()]
-    assert (
-        bytes(span.rows[-1]) == later and await LogStore(seat.store, "dev", "c1", None).read() == []
-    )
+    assert bytes(span.rows[-1]) == later and await seat.store.names(CONVERSATIONS, "") == []
     await asyncio.sleep(15 * DAY_S)
     assert await keys(seat) == []
 
@@ -266,14 +267,15 @@ async def all_pages(seat, limit):
 
 
 @pytest.mark.certifies(403)
-@pytest.mark.parametrize("upgraded", [True, False])
-def test_pages_have_each_log_and_each_turn_once(upgraded):
+@pytest.mark.parametrize("format_2", [False, True])
+def test_pages_have_each_log_and_each_turn_once(format_2):
     async def main():
-        seat, names = Seat(upgraded=upgraded), [f"c{n}" for n in range(12)]
+        seat, names = Seat(format_2=format_2), [f"c{n}" for n in range(12)]
         for number, name in enumerate([*names, *["c3"] * 50]):
             await turn(seat, f"e{number}", 0, name)
             await asyncio.sleep(10)
         await asyncio.sleep(70)
+        await migrated(seat)
         await seat.open("running", conversation="c5")
         expected = ["c5", "c3", *(one for one in reversed(names) if one not in ("c3", "c5"))]
         for limit in (1, 2, 5, 100):
@@ -313,19 +315,17 @@ def test_a_real_server_keeps_one_subject_for_a_conversation(tmp_path, monkeypatc
         broker = JetStreamBroker(Address((url,), name="n1"))
         await broker.start()
         try:
-            seat = Seat(broker.store, upgraded=False)
+            seat = Seat(broker.store, format_2=True)
             await turn(seat, "old")
-            seat.upgraded = True
+            await migrated(seat)
             await (await seat.open("new")).log.append(large)
             await turn(seat, "new")
             await turn(seat, "other", conversation="c2")
             await seat.logs.idle()  # without its delay, an erasure could overtake the read
             before = await lines(seat)
-            sweeper = Sweeper(seat.logs, "n1", lambda: ["dev"], lambda handle: "n1")
-            while seat.logs.backlog or "dev" not in seat.logs.migrated:
-                await sweeper.sweep(await seat.logs.keeping())
+            sweeper = Sweeper(seat.logs, "n1", lambda handle: "n1")
             while len(found := await keys(seat)) > 3:
-                await sweeper.sweep(await seat.logs.keeping())
+                await sweeper.sweep()
             assert set(found) == {key_of("dev", "c1"), key_of("dev", "c2"), "dev.parts"}
             assert await lines(seat) == before and len(before) == 15
             assert sorted(await all_pages(seat, 1)) == ["c1", "c2"]

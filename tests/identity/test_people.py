@@ -10,7 +10,6 @@ import pytest
 from msgspec import Raw
 
 from actors.admin import Caller, Refused
-from crewlet.broker.coordination.upgrade import FleetUpgrade
 from crewlet.company import parse_company
 from crewlet.errors import ConfigError
 from crewlet.features.identity import domain, rules
@@ -372,10 +371,6 @@ def test_tokens_keep_their_seat_when_identity_is_turned_on(monkeypatch):
         seats = ["ada", "no_seat", "no_seat", "bob"]
         assert [await seat_of(http) for http in clients] == seats
         assert code(await clients[0].get("/iam/tokens")) == (404, "domain_off")
-        with monkeypatch.context() as patch:
-            patch.setattr(FleetUpgrade, "is_complete", lambda _: asyncio.sleep(0, False))
-            with pytest.raises(Exception, match="`iam` needs every node at this version"):
-                await one.one("apply", text=COMPANY)
         await two.one("apply", text=COMPANY)
         assert [await seat_of(http) for http in clients] == seats
         await asyncio.sleep(5)

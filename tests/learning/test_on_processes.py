@@ -77,12 +77,12 @@ def test_the_notes_of_a_released_data_folder_become_lessons_despite_a_kill(tmp_p
             before = node.call("seat.memory", handle="dev")
             assert {row["key"]: row["text"] for row in before} == notes
             node.stop()
-            node = company.start(*settings, env=dying_at("memory_after_copy:1"))
-            node.send("dev", "hello")
+            node = company.start(*settings, env=dying_at("upgrade_after_step:1"), wait=False)
             assert node.process.wait(60) == -9
         finally:
             node.end()
         with company.running(*settings) as node:
+            node.send("dev", "hello")
             until(lambda: "Be brief. (an old note)" in text_of(vendor.seen[-1]), 90)
             assert crewlet(company, "seat", "memory", "dev") == before
             rows = crewlet(company, "lesson", "ls")

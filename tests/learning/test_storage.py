@@ -12,16 +12,16 @@ import pytest
 from actors.admin import Refused
 from actors.system import LoopClock
 from crewlet.broker.coordination.store import MEMORY
-from crewlet.broker.coordination.upgrade import FleetUpgrade
 from crewlet.company import parse_company
 from crewlet.features.learning import lesson as lesson_module
 from crewlet.features.learning import lessons as lessons_module
-from crewlet.features.learning.lesson import MAX_LESSONS, Lesson, Version, one_line
-from crewlet.features.learning.lessons import Lessons
-from crewlet.features.learning.notes import MemoryNote, digest, erase_memory
+from crewlet.features.learning.lesson import MAX_LESSONS, Lesson, Version, digest, one_line
+from crewlet.features.learning.lessons import Lessons, erase_memory
+from crewlet.features.learning.upgrade import CONVERT_NOTES, Note
 from tests.broker.real import connected
+from tests.upgrade.steps import mark_as_old, run_step
 
-from .school import COMPANY, attend, remember
+from .school import COMPANY, attend
 
 pytestmark = pytest.mark.certifies(374)
 
@@ -33,7 +33,7 @@ def version(text, at=NOW, **more):
 
 
 async def put_note(store, key, text):
-    note = MemoryNote(key=key, text=text, at=NOW, turn_id="turn-old")
+    note = Note(key=key, text=text, at=NOW, turn_id="turn-old")
     await store.put(MEMORY, f"dev.notes.{digest(key)}", msgspec.json.encode(note))
 
 
@@ -45,7 +45,6 @@ def host_on(store):
     return SimpleNamespace(
         store=store,
         clock=LoopClock(asyncio.get_running_loop()),
-        upgrade=SimpleNamespace(is_complete=lambda: asyncio.sleep(0, True)),
         queue=SimpleNamespace(record_soon=lambda event: None),
     )
 
@@ -92,7 +91,7 @@ def test_notes_become_lessons_also_if_the_node_dies_between_two_writes(monkeypat
     class Died(Exception):
         pass
 
-    def die(name):
+    async def die(bucket, key):
         raise Died
 
     async def test(school):
@@ -100,9 +99,10 @@ def test_notes_become_lessons_also_if_the_node_dies_between_two_writes(monkeypat
         await put_note(store, "day", "Monday")
         await put_note(store, "a/b c", "Green")
         with monkeypatch.context() as patch, pytest.raises(Died):
-            patch.setattr(lessons_module, "reached", die)
-            await school.node.parts.features.get(Lessons).of_seat("dev")
+            patch.setattr(store, "delete", die)
+            await run_step(CONVERT_NOTES, store)
         assert await keys(store) == ["lessons", "notes", "notes"]
+        await mark_as_old(store)
         await school.move("n2")
         assert "- day: Monday (an old note)" in await school.prompt()
         assert await keys(school.node.parts.broker.store) == ["lessons", "lessons"]
@@ -119,32 +119,12 @@ def test_notes_become_lessons_also_if_the_node_dies_between_two_writes(monkeypat
     attend(test, COMPANY)
 
 
-def test_while_older_nodes_run_only_notes_are_stored(monkeypatch):
-    async def not_yet(self):
-        return False
-
+def test_a_note_loses_what_a_person_cannot_see_and_can_be_removed():
     async def test(school):
-        store = school.node.parts.broker.store
-        with monkeypatch.context() as patch:
-            patch.setattr(FleetUpgrade, "is_complete", not_yet)
-            await put_note(store, "day", "Monday")
-            await school.send("remember: Green", remember("day", "Tuesday"))
-            await school.say("@octo-dev hi", remember("day", "never"), by="stranger")
-            assert "once every node runs this version" in school.result
-            assert "Tuesday" in await school.prompt() and await keys(store) == ["notes", "notes"]
-        assert {text for _, text in await school.lessons()} == {"Green", "Tuesday"}
-        assert await keys(store) == ["lessons", "lessons"]
-
-    attend(test, COMPANY)
-
-
-@pytest.mark.parametrize("upgraded", [False, True])
-def test_a_note_loses_what_a_person_cannot_see_and_can_be_removed(monkeypatch, upgraded):
-    async def test(school):
-        monkeypatch.setattr(FleetUpgrade, "is_complete", lambda _: asyncio.sleep(0, upgraded))
         store = school.node.parts.broker.store
         await put_note(store, "day", "Mon\U000e0041day\u202e")
         await put_note(store, "day\u200b", "Tuesday")
+        await run_step(CONVERT_NOTES, store)
         plain, other = await school.ask("seat.memory", handle="dev")
         assert (plain["text"], other["text"]) == ("Monday", "Tuesday") and other["key"].isascii()
         await school.ask("seat.forget", handle="dev", key=other["key"])

@@ -12,16 +12,18 @@ import pytest
 from msgspec import structs
 
 from crewlet.agents import prompt
-from crewlet.agents.log_store import LogStore
 from crewlet.agents.memory.log_state import WHOLE_TURNS
 from crewlet.agents.memory.situation import BEFORE_CALLS, news
 from crewlet.agents.rows import Row
+from crewlet.agents.transcripts.upgrade import MOVE_LOGS
 from crewlet.events import types
 from crewlet.turn import Ack
 from tests.agents.sessions import call, calling, event, on_seat
 from tests.doubles import Answer, Failure, Vendor
 from tests.handlers.handler_turns import a_turn
 from tests.loop.rig import TOOLS, Rig, answer
+from tests.upgrade.format_2_logs import Format2Log
+from tests.upgrade.steps import run_step
 
 pytestmark = [pytest.mark.slow, pytest.mark.certifies(334)]
 
@@ -185,9 +187,8 @@ def test_a_turn_of_the_last_release_goes_on_from_any_row(monkeypatch, rows: int)
     rig.conversation, (rig.event_id,) = "c", RELEASED[5].ids
 
     async def then(node) -> None:
-        store = LogStore(node.node.broker.store, "dev", "c", None)
-        for row in stored:
-            await store.append(row)
+        await Format2Log(node.node.broker.store, "dev", "c").append(*stored)
+        await run_step(MOVE_LOGS, node.node.broker)
 
     assert rig.run(before=then, wait_s=10) == Ack("done")
     logged = str(stored[5:])

@@ -69,7 +69,8 @@ def test_a_start_beside_a_live_older_node_is_refused_and_stores_nothing():
             assert old.company.seat("qa") is None
         assert str(refused.value) == (
             "this node's protocol 2 cannot share a fleet with the running node old (protocol 1); "
-            "stop the older node with `crewlet drain`, then start this node again"
+            "stop the older node: on its host, send SIGTERM to the process whose id is in "
+            "`node.lock` of its data folder, then start this node again"
         )
 
     run_virtual(main)

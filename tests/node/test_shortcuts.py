@@ -16,7 +16,6 @@ from actors.node import INBOUND, ROUTER
 from actors.system import LoopClock, run_virtual
 from crewlet import Node, topics
 from crewlet.broker.coordination.store import CLAIMS
-from crewlet.broker.coordination.upgrade import FleetUpgrade
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import NodeIdentity, NodeSettings, parse_company
 from crewlet.events import Trace, decode, types
@@ -200,16 +199,6 @@ def test_a_repeat_that_races_with_its_queued_twin_is_skipped_once(steps):
         await asyncio.sleep(5)
         reasons = [one.value("reason", str, "") for one in scene.events(types.NOTIFICATION_SKIPPED)]
         assert reasons.count(ALREADY_ACCEPTED) == 1
-
-    play(test)
-
-
-def test_webhooks_are_queued_until_every_node_is_upgraded(monkeypatch):
-    monkeypatch.setattr(FleetUpgrade, "complete", False)
-
-    async def test(scene):
-        await post(await scene.node(), "a")
-        assert topics.INBOUND in scene.stored
 
     play(test)
 

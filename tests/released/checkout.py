@@ -18,7 +18,8 @@ WITH_CLIENTS = "dc2a5e92"
 WITH_HOSTS = "5837f805"
 WITH_INQUIRIES = "5bd94408"
 WITH_REFLECTIONS = "f567085d"
-LAST_RELEASE = "1e9dec5c"
+WITH_TASKS = "1e9dec5c"
+LAST_RELEASE = "6e93fe80"
 ROOT = Path(__file__).parents[2]
 
 # The finder of an editable install supplies the subpackages that the checkout lacks, which

@@ -7,7 +7,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from crewlet.features.pages.hooks import PageHooks
 from crewlet.features.pages.results import PageHit, PageHits
 from crewlet.features.prefetch.search import Search, _all_words, _subject
 from tests.learning.school import COMPANY, REVIEWED, attend, calls, text_of
@@ -110,9 +109,6 @@ def test_a_page_that_a_seat_changed_is_left_out_until_a_person_reviews_it(monkey
         assert (await school.bodies("prefetch_summary"))[-1]["unreviewed"] == [page["id"]]
         assert len((await read(school, "page.ls", unreviewed=True))["pages"]) == 1
         review = {"verb": "page.set", "args": {"page": page["id"], "reviewed": True}}
-        with monkeypatch.context() as patch:
-            patch.setattr(PageHooks, "is_upgraded", lambda _: asyncio.sleep(0, False))
-            assert (await Operated(school.node).refused("state.write", **review)).code == "not_now"
         turns = len(school.main.seen)
         assert (await Operated(school.node).ask("state.write", **review))[0]["outcome"] == "applied"
         assert (await Operated(school.node).ask("state.write", **review))[0][

@@ -140,7 +140,6 @@ def test_the_space_of_skills_is_its_own_and_no_default():
         parse_company(COMPANY + "skill_space: docs\n")
     company = parse_company(COMPANY.replace("space: docs", "skill_space: Skills"))
     assert (list(company.spaces), company.space_of("dev")) == (["skills"], "")
-    assert "skill_space" in company.keys_after_upgrade()
 
 
 def test_without_the_key_there_is_no_tool_and_the_verbs_name_the_remedy():

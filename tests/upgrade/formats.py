@@ -4,7 +4,6 @@ from typing import NamedTuple
 
 import pytest
 
-from actors.machines.protocol import PROTOCOL
 from tests.released.checkout import (
     LAST_RELEASE,
     RELEASE,
@@ -16,6 +15,7 @@ from tests.released.checkout import (
     WITH_LANDINGS,
     WITH_MERGES,
     WITH_REFLECTIONS,
+    WITH_TASKS,
 )
 
 
@@ -39,11 +39,14 @@ FORMATS = [
     StorageFormat(number=3, commit=WITH_HOSTS, protocol=3),
     StorageFormat(number=3, commit=WITH_INQUIRIES, protocol=3),
     StorageFormat(number=3, commit=WITH_REFLECTIONS, protocol=3),
+    StorageFormat(number=3, commit=WITH_TASKS, protocol=3),
     StorageFormat(number=3, commit=LAST_RELEASE, protocol=3),
 ]
 
 
 def cases(formats):
-    """The current format is tested only in the gate's long tests: all other tests use it too."""
-    marks = {PROTOCOL: pytest.mark.long}
-    return [pytest.param(one, id=str(one), marks=marks.get(one.protocol, ())) for one in formats]
+    """The gate's long tests have the releases of format 3 before the last one."""
+    long = [one for one in formats if one.number == 3 and one.commit != LAST_RELEASE]
+    return [
+        pytest.param(one, id=str(one), marks=[pytest.mark.long] * (one in long)) for one in formats
+    ]

@@ -9,13 +9,12 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.agents.log_store import LogStore, Numbered, heads_of
-from crewlet.agents.transcripts import format_2
+from crewlet.agents.log_store import Numbered
 from crewlet.agents.transcripts.segments import PARTS, segment_of
 from crewlet.agents.transcripts.service import Transcripts
-from crewlet.agents.transcripts.span import Span, turns_of
+from crewlet.agents.transcripts.span import Span
 from crewlet.agents.transcripts.sweeper import open_logs, open_span
-from crewlet.agents.transcripts.transcript import SHORT, Keeping, Transcript, key_of
+from crewlet.agents.transcripts.transcript import SHORT
 from crewlet.broker.coordination.archive import TRANSCRIPTS, newest_first
 
 SEARCHED: Final = 20
@@ -34,13 +33,12 @@ async def logs_page(
     transcripts: Transcripts, handle: str, limit: int, cursor: str = ""
 ) -> tuple[list[LogRow], str]:
     """A seat's logs, the latest first, and the cursor of the next page or ''."""
-    keeping = await transcripts.keeping()
-    recent = await _unfolded(transcripts, keeping, handle)
+    recent = await _unfolded(transcripts, handle)
     skipped = int(cursor[1:]) if cursor.startswith(RECENT) else len(recent) if cursor else 0
     rows = sorted(recent.values(), key=_by_time, reverse=True)[skipped : skipped + limit]
-    if skipped + limit < len(recent) or keeping is None:
-        return rows, f"{RECENT}{skipped + limit}" if skipped + limit < len(recent) else ""
-    store = keeping.store
+    if skipped + limit < len(recent):
+        return rows, f"{RECENT}{skipped + limit}"
+    store = transcripts.keeping.store
     seen = {*recent, f"{handle}.{PARTS}"}
     searched = 0
     before = int(cursor) if cursor.isdecimal() else 0
@@ -61,16 +59,12 @@ def _by_time(row: LogRow) -> datetime:
     return row.last_turn
 
 
-async def _unfolded(
-    transcripts: Transcripts, keeping: Keeping | None, handle: str
-) -> dict[str, LogRow]:
-    """The logs that have open rows or rows of format 2, by key."""
-    heads = [] if handle in transcripts.migrated else await heads_of(transcripts.store, handle)
-    rows = {key_of(handle, one.conversation): LogRow(one.conversation, one.at) for one in heads}
-    if keeping is None:
-        return rows
-    for key, position in (await open_logs(keeping.store, f"{handle}.")).items():
-        if (span := await open_span(keeping.store, key, position)) is not None:
+async def _unfolded(transcripts: Transcripts, handle: str) -> dict[str, LogRow]:
+    """The logs that have open rows, by key."""
+    store = transcripts.keeping.store
+    rows = {}
+    for key, position in (await open_logs(store, f"{handle}.")).items():
+        if (span := await open_span(store, key, position)) is not None:
             async for turn in turns_back(transcripts, handle, span.conversation):
                 rows[key] = LogRow(span.conversation, turn.starts[-1][1])
                 break
@@ -81,13 +75,9 @@ async def conversations_by_digest(transcripts: Transcripts, handle: str, digest:
     """The seat's conversations whose SHA-256 starts with these ten hex digits."""
     if not re.fullmatch(f"[0-9a-f]{{{SHORT}}}", digest):
         return set()
-    if (keeping := await transcripts.keeping()) is None:
-        names = (head.conversation for head in await heads_of(transcripts.store, handle))
-        return {one for one in names if key_of(handle, one).startswith(f"{handle}.{digest}.")}
-    store = keeping.store
+    store = transcripts.keeping.store
     prefix = f"{handle}.{digest}."
-    heads = [] if handle in transcripts.migrated else await heads_of(store, handle, digest)
-    found = {head.conversation for head in heads}
+    found = set()
     for key, position in (await open_logs(store, prefix)).items():
         if (span := await open_span(store, key, position)) is not None:
             found.add(span.conversation)
@@ -116,12 +106,5 @@ async def turns_back(
     transcripts: Transcripts, handle: str, conversation: str
 ) -> AsyncGenerator[Span, None]:
     """The turns of a log, the latest first. Each is read only when it is asked for."""
-    reader: Transcript | LogStore = await transcripts.reader(handle, conversation)
-    if isinstance(reader, Transcript):
-        async for turn in reader.turns():
-            yield turn
-    elif (latest := await format_2.latest(reader, conversation)) is not None:
-        for turn in reversed(turns_of(latest)):
-            yield turn
-        async for turn in format_2.back_from(reader, latest, latest.first, 0):
-            yield turn
+    async for turn in (await transcripts.reader(handle, conversation)).turns():
+        yield turn

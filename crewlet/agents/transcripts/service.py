@@ -1,4 +1,4 @@
-"""A node's conversation logs: chooses their format, and folds finished turns in the background."""
+"""A node's conversation logs: opens them, and folds finished turns in the background."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import structlog
 from actors.fleet.lease import Fence
 from actors.ports import Clock
 from actors.tasks import Tasks
-from crewlet.agents.log_store import LogStore, Numbered, StoredLog
+from crewlet.agents.log_store import Numbered, StoredLog
 from crewlet.agents.rows import Row
 from crewlet.agents.transcripts.transcript import (
     ERASE_AFTER_S,
@@ -69,7 +69,6 @@ class Transcripts:
         self,
         store: Store,
         clock: Clock,
-        upgraded: Callable[[], Awaitable[bool]] | None = None,
         retention: timedelta = OPEN_FOR,
         on_rows: Callable[[str], None] | None = None,
     ) -> None:
@@ -77,63 +76,25 @@ class Transcripts:
         self.store = store
         self.retention = retention
         self._clock = clock
-        self._upgraded = upgraded
-        self._keeping = Keeping(store, clock, retention) if isinstance(store, Archive) else None
-        self.migrated: set[str] = set()
-        """The seats that have no log of format 2 any more."""
-        self._old_attempts: dict[str, tuple[LogStore, Callable[[], bool]]] = {}
+        assert isinstance(store, Archive)
+        self.keeping = Keeping(store, clock, retention)
         self._ended: dict[str, tuple[float, Transcript]] = {}
         self._erasures: deque[tuple[float, Erasure]] = deque()
         self._tasks = Tasks()
         self._running: set[str] = set()
         self._stopped = False
 
-    async def keeping(self) -> Keeping | None:
-        """None while logs are stored in format 2. Raises StoreUnavailable."""
-        return self._keeping if await self.is_upgraded() else None
-
-    async def is_upgraded(self) -> bool:
-        """Whether every node can read what this release stores. Raises StoreUnavailable."""
-        return self._upgraded is not None and await self._upgraded()
-
-    async def open(
-        self, handle: str, conversation: str, fence: Fence | None, is_over: Callable[[], bool]
-    ) -> StoredLog:
-        """The log for an attempt that runs until `is_over`. Raises StoreUnavailable."""
-        stored = await self._open(handle, conversation, fence, is_over)
-        return _Announced(stored, partial(self._on_rows, handle)) if self._on_rows else stored
-
-    async def _open(
-        self, handle: str, conversation: str, fence: Fence | None, is_over: Callable[[], bool]
-    ) -> StoredLog:
-        earlier = self._old_attempts.get(handle)
-        if earlier is not None and earlier[0].writing and await self.keeping():
-            raise StoreUnavailable("an earlier attempt still writes to the log")
-        old = LogStore(self.store, handle, conversation, fence)
-        self._old_attempts[handle] = (old, is_over)  # first: a migration may overtake the answer
-        if (keeping := await self.keeping()) is None:
-            return old
-        self._old_attempts.pop(handle, None)
+    async def open(self, handle: str, conversation: str, fence: Fence | None) -> StoredLog:
+        """The log for one attempt."""
         # Otherwise each turn of a busy conversation would read all that wait for their fold.
         if (due := self._ended.pop(key_of(handle, conversation), None)) is not None:
             await self._fold(due[1])
-        migrating = handle not in self.migrated
-        return Transcript(
-            keeping, handle, conversation, fence, migrating=migrating, on_end=self._fold_soon
-        )
+        stored = Transcript(self.keeping, handle, conversation, fence, on_end=self._fold_soon)
+        return _Announced(stored, partial(self._on_rows, handle)) if self._on_rows else stored
 
-    async def reader(self, handle: str, conversation: str) -> Transcript | LogStore:
-        """The log, for reading on any node. Raises StoreUnavailable."""
-        if (keeping := await self.keeping()) is None:
-            return LogStore(self.store, handle, conversation, None)
-        return Transcript(keeping, handle, conversation, migrating=handle not in self.migrated)
-
-    def writes_format_2(self, handle: str) -> bool:
-        """Whether an attempt that began before the upgrade still runs on this node."""
-        if (found := self._old_attempts.get(handle)) is None:
-            return False
-        old, is_over = found
-        return old.writing or not is_over()
+    async def reader(self, handle: str, conversation: str) -> Transcript:
+        """The log, for reading on any node."""
+        return Transcript(self.keeping, handle, conversation)
 
     def erase_later(self, erasures: list[Erasure]) -> None:
         due = self._clock.monotonic() + ERASE_AFTER_S
@@ -198,8 +159,7 @@ class Transcripts:
                 self._erasures.popleft()
 
     async def _erase(self, erasure: Erasure) -> None:
-        assert self._keeping is not None
         try:
-            await self._keeping.store.erase(erasure.bucket, erasure.selection, erasure.through)
+            await self.keeping.store.erase(erasure.bucket, erasure.selection, erasure.through)
         except StoreUnavailable as error:
             log.info("fold_postponed", key=erasure.selection, reason=str(error))

@@ -1,4 +1,4 @@
-"""One conversation's log in storage format 3: reading, fenced writing and folding."""
+"""One conversation's log: reading, fenced writing and folding."""
 
 from __future__ import annotations
 
@@ -16,17 +16,15 @@ from actors.ports import Clock
 from crewlet.agents.log_store import (
     LOST,
     FencedValues,
-    LogStore,
     Numbered,
     digest_of,
     encoded,
 )
 from crewlet.agents.rows import Row
-from crewlet.agents.transcripts import format_2
 from crewlet.agents.transcripts.segments import Segment, Segments
 from crewlet.agents.transcripts.span import Span, joined, raw, span_decoder, turns_of
 from crewlet.broker.coordination.archive import OPEN_TURNS, Archive
-from crewlet.broker.coordination.store import CONVERSATIONS, Bucket
+from crewlet.broker.coordination.store import Bucket
 from crewlet.errors import StoreUnavailable
 
 ERASE_AFTER_S: Final = 60.0
@@ -74,7 +72,7 @@ def positions_in(keys: Iterable[str]) -> list[int]:
 
 
 class Transcript:
-    """Implements `StoredLog`. With `migrating`, it also looks for rows of format 2.
+    """Implements `StoredLog`.
 
     `on_end` is called after each write that leaves the latest turn ended.
     """
@@ -86,7 +84,6 @@ class Transcript:
         conversation: str,
         fence: Fence | None = None,
         *,
-        migrating: bool,
         on_end: Callable[[Transcript], None] = lambda transcript: None,
     ) -> None:
         self._keeping = keeping
@@ -97,8 +94,6 @@ class Transcript:
         self._segments = Segments(store, self.key)
         age_s = max(keeping.retention, OPEN_FOR).total_seconds()
         self._open = FencedValues(store, replace(OPEN_TURNS, age_s=age_s), fence)
-        self._old = LogStore(store, handle, conversation, None) if migrating else None
-        self._old_rows: Span | None = None
         self._folded: Segment | None = None
         self._known: Span | None = None
         """The rows from the start of the last folded turn on."""
@@ -111,8 +106,7 @@ class Transcript:
     def copy(self) -> Transcript:
         """Another object for the same log. It has read nothing and does not write rows."""
         handle = self.key.partition(".")[0]
-        migrating = self._old is not None
-        return Transcript(self._keeping, handle, self._conversation, migrating=migrating)
+        return Transcript(self._keeping, handle, self._conversation)
 
     async def read(self) -> Numbered:
         """Read the rows from the latest `start`. Raises StoreUnavailable."""
@@ -124,11 +118,7 @@ class Transcript:
     async def _load(self) -> None:
         self._fresh_until = self._keeping.clock.monotonic() + FRESH_S
         self._folded = folded = await self._segments.last()
-        known = None if folded is None else await self._segments.rows_of(folded)
-        if self._old is not None:
-            self._old_rows = old = await format_2.latest(self._old, self._conversation)
-            if old and (known is None or (known.log_id == old.log_id and known.last < old.last)):
-                known = old
+        known = await self._rows_before_open()
         listed = [] if known else positions_in(await self._store.names(OPEN_TURNS, f"{self.key}."))
         self.last = known.last if known else folded.label.last if folded else 0
         while known or listed:
@@ -151,6 +141,9 @@ class Transcript:
         self._known = known if known and known.last == self.last and known.starts else None
         if self._known is not None:
             self.log_id = self._known.log_id
+
+    async def _rows_before_open(self) -> Span | None:
+        return None if self._folded is None else await self._segments.rows_of(self._folded)
 
     async def append(self, *rows: Row) -> None:
         """Write the next rows together. Raises Fenced, or StoreUnavailable if that is unknown."""
@@ -179,11 +172,6 @@ class Transcript:
         for turn in reversed(turns_of(self._known)):
             yield turn
         before = self._known.first
-        if self._old is not None and self._old_rows and self._old_rows.log_id == self.log_id:
-            folded = self._folded.label.last if self._folded else 0
-            async for turn in format_2.back_from(self._old, self._old_rows, before, folded):
-                before = turn.first
-                yield turn
         async for segment in self._segments.back_from(self._folded):
             # A turn that got more rows after its fold is also in the next segment.
             if segment.label.log_id == self.log_id and segment.label.first < before:
@@ -210,27 +198,8 @@ class Transcript:
             erasures.append(Erasure(OPEN_TURNS, f"{self.key}.", through))
         return erasures
 
-    async def migrate(self) -> list[Erasure]:
-        """Fold the log, and name its rows of format 2. No attempt may be writing in that format."""
-        erasures = await self.refold()
-        assert self._old is not None
-        head = await self._store.get(CONVERSATIONS, self._old.head_key)
-        if head is None:
-            return erasures
-        old = self._old_rows
-        row = old and await self._store.get(CONVERSATIONS, f"{self._old.prefix}{old.last}")
-        if row:
-            erasures.append(Erasure(CONVERSATIONS, self._old.prefix, row.revision))
-        return [*erasures, Erasure(CONVERSATIONS, self._old.head_key, head.revision)]
-
     async def _fold_rows(self, known: Span | None) -> None:
         keeping = self._keeping
-        old = self._old_rows
-        if self._old is not None and old is not None and self._lacks(old):
-            label = self._folded.label if self._folded else None
-            first = label.first if label and label.log_id == old.log_id else 0
-            async for turn in format_2.forward(self._old, old, first):
-                await self._fold_turn(turn, keeping.until(turn, turn.starts[-1][1]))
         for turn in turns_of(known):
             await self._fold_turn(turn, keeping.until(turn, keeping.clock.now()))
 

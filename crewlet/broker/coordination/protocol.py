@@ -17,7 +17,6 @@ from actors.machines.protocol import (
     StartCheck,
     Wait,
     describe_conflict,
-    least_peer,
     older_nodes,
     protocol_of,
 )
@@ -41,21 +40,21 @@ async def refuse_older_nodes(
     seal: str = "",
     alone: bool = False,
 ) -> None:
-    """Return when no node holds a lease that cannot share a fleet with one of `protocol`.
+    """Return when no node holds a lease with a lower protocol than `protocol`.
 
     Raises NodeRefused at the next renewal of a live older node, and Unavailable if the store
     does not answer. Writes nothing until every older lease has lapsed; then it releases those
     rows, so that a node that was only cut off cannot renew. `seal`: see `StartCheck`. `alone`
     says that no other process can reach the store, so every older node is dead.
     """
-    if (least := least_peer(protocol)) <= FIRST_PROTOCOL:
+    if protocol <= FIRST_PROTOCOL:
         return
     leases = BucketLeases(store)
-    check = StartCheck(least, ttl_s, seal)
+    check = StartCheck(protocol, ttl_s, seal)
     loop = asyncio.get_running_loop()
     log_at = float("-inf")
     while True:
-        older = tuple(older_nodes(await leases.nodes(), least))
+        older = tuple(older_nodes(await leases.nodes(), protocol))
         match Proceed(older) if alone else check.step(older, loop.time()):
             case Refuse(alive=alive):
                 conflict = describe_conflict(alive, protocol)

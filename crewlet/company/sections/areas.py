@@ -130,7 +130,7 @@ SECTION: Final = CompanySection(
     fields={
         "projects": Field(partial(read_areas, key="project"), labelled("project")),
         "spaces": Field(read_spaces, labelled("space")),
-        SKILL_SPACE: Field(read_skill_space, restricts=bool, after_upgrade=True),
+        SKILL_SPACE: Field(read_skill_space, restricts=bool),
     },
 )
 

@@ -38,7 +38,7 @@ SECTION: Final = CompanySection(
     tables={"company": {"artifacts": ARTIFACTS_KEY}},
     inherited={"artifact_tools": TOOLS_KEY},
     fields={
-        "artifacts": Field(_read_switch, after_upgrade=True),
+        "artifacts": Field(_read_switch),
         "artifact_tools": Field(_read_tools, labelled("artifact_tools of"), restricts=bool),
     },
 )

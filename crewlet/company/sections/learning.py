@@ -101,9 +101,7 @@ SECTION: Final = CompanySection(
     inherited=_KEYS,
     tables={"learning": LEARNING},
     fields={
-        "learning": Field(read_learning, labelled("learning of"), after_upgrade=True),
-        "auxiliary_models": Field(
-            read_auxiliary_models, labelled("auxiliary model of"), after_upgrade=True
-        ),
+        "learning": Field(read_learning, labelled("learning of")),
+        "auxiliary_models": Field(read_auxiliary_models, labelled("auxiliary model of")),
     },
 )

@@ -104,5 +104,5 @@ SECTION: Final = CompanySection(
         "search": SEARCH,
         "embeddings": EMBEDDINGS,
     },
-    fields={"embeddings": Field(read_embeddings, after_upgrade=True)},
+    fields={"embeddings": Field(read_embeddings)},
 )

@@ -97,8 +97,6 @@ class ItemBudgets:
                         await self._settle_if_raised(run, asked)
 
     async def _settle_if_raised(self, run: Run, asked: Raise) -> None:
-        if not await self._host.upgrade.is_complete():
-            return
         if await self._ceiling(asked.item) > round(asked.from_usd * MICRO):
             verdict = Verdict(answer="no", at=self._host.clock.now(), by=NODE, is_withdrawal=True)
             await self._host.runs.decide(run, verdict, f"The budget of {asked.item} was raised.")
@@ -119,7 +117,7 @@ class ItemBudgets:
 
         logs = self._host.state_logs
         is_on = any(domain.name == TRACKER for domain in logs.domains())
-        if not is_on or not await self._host.upgrade.is_complete():
+        if not is_on:
             return ()
         fresh = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
         try:

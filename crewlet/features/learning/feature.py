@@ -10,8 +10,7 @@ from crewlet.features.learning import stats, verbs
 from crewlet.features.learning.auxiliary import Auxiliary
 from crewlet.features.learning.episodes import Episodes
 from crewlet.features.learning.in_turn import TurnLessons
-from crewlet.features.learning.lessons import Lessons
-from crewlet.features.learning.notes import erase_memory
+from crewlet.features.learning.lessons import Lessons, erase_memory
 from crewlet.features.learning.opening import Opening
 from crewlet.features.learning.reflection import Reflection
 from crewlet.features.learning.reminder import reminding

@@ -280,3 +280,12 @@ def scoped(version: Version, tool: object, skill: object, about: object) -> Vers
 
 def key_for(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:8]
+
+
+def key_of(row: Lesson) -> str:
+    """The row's key in the bucket `memory`."""
+    return f"{row.handle}.lessons.{digest(row.key)}"
+
+
+def digest(key: str) -> str:
+    return hashlib.sha256(key.encode(errors="replace")).hexdigest()[:32]

@@ -19,16 +19,14 @@ from weakref import WeakKeyDictionary
 import msgspec
 import structlog
 
-from actors.failpoints import reached
 from crewlet.broker.coordination.archive import discard
-from crewlet.broker.coordination.store import MEMORY, Conflict, Entry, delete_unchanged
+from crewlet.broker.coordination.store import MEMORY, Conflict, Entry, Store, delete_unchanged
 from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies import CounterpartyProfileUpdated, LessonChanged, SkillRefined
 from crewlet.events.event_type import Body
 from crewlet.features.feature import Host
 from crewlet.features.learning.events import publish
-from crewlet.features.learning.lesson import Lesson, Version, check_limits
-from crewlet.features.learning.notes import digest, lesson_of_note, write_as_note
+from crewlet.features.learning.lesson import Lesson, Version, check_limits, digest, key_of
 from crewlet.turns.contract.turn import Turn
 
 MAX_CLOSED: Final = 100
@@ -61,7 +59,6 @@ class Lessons:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._store = host.store
-        self._migrated: set[str] = set()
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._of_attempt: WeakKeyDictionary[object, list[Lesson]] = WeakKeyDictionary()
         self.activated: list[Callable[[Lesson], None]] = []
@@ -123,14 +120,8 @@ class Lessons:
         raise StoreUnavailable(f"could not update {handle}/{key}: too many concurrent changes")
 
     async def _read(self, handle: str) -> list[tuple[Lesson, int]]:
-        found: list[tuple[Lesson | None, int]]
-        if not await self._host.upgrade.is_complete():
-            notes = await self._store.list(MEMORY, f"{handle}.notes.")
-            found = [(lesson_of_note(handle, entry), 0) for entry in notes]
-        else:
-            await self._migrate(handle)
-            entries = await self._store.list(MEMORY, f"{handle}.lessons.")
-            found = [(self._decoded(entry), entry.revision) for entry in entries]
+        entries = await self._store.list(MEMORY, f"{handle}.lessons.")
+        found = [(self._decoded(entry), entry.revision) for entry in entries]
         return sorted(((row, at) for row, at in found if row), key=lambda one: one[0].key)
 
     def _decoded(self, entry: Entry) -> Lesson | None:
@@ -140,31 +131,14 @@ class Lessons:
             log.warning("memory_row_skipped", key=entry.key, error=str(error))
             return None
 
-    async def _migrate(self, handle: str) -> None:
-        """Turn the seat's notes into lessons. A note goes only after its lesson is stored."""
-        if handle in self._migrated:
-            return
-        for entry in await self._store.list(MEMORY, f"{handle}.notes."):
-            if (row := lesson_of_note(handle, entry)) is not None:
-                with suppress(Conflict):
-                    await self._store.create(MEMORY, _key(row), msgspec.json.encode(row))
-                reached("memory_after_copy")
-                await self._store.delete(MEMORY, entry.key)
-        self._migrated.add(handle)
-
     async def _write(self, old: Lesson, new: Lesson, revision: int) -> None:
-        if new.handle not in self._migrated:
-            if await self._host.upgrade.is_complete():
-                raise Conflict("the upgrade was completed after the notes were read")
-            await write_as_note(self._store, new)
-            return
         if new.proposal is not None and new.proposal != old.proposal:
             mark = f"{OPEN}{new.handle}.{digest(new.key)}"
             await self._store.put(MEMORY, mark, msgspec.json.encode(self._host.clock.now()))
         if revision:
-            await self._store.update(MEMORY, _key(new), msgspec.json.encode(new), revision)
+            await self._store.update(MEMORY, key_of(new), msgspec.json.encode(new), revision)
         else:
-            await self._store.create(MEMORY, _key(new), msgspec.json.encode(new))
+            await self._store.create(MEMORY, key_of(new), msgspec.json.encode(new))
 
     async def _prune(self, rows: list[tuple[Lesson, int]]) -> None:
         closed = [(row, at) for row, at in rows if row.is_closed and not row.is_refused]
@@ -172,7 +146,7 @@ class Lessons:
         own = [(row, at) for row, at in closed if row.versions]
         own.sort(key=lambda one: one[0].decided_at or datetime.min)
         for row, revision in (*expired, *own[:-MAX_CLOSED]):
-            await delete_unchanged(self._store, MEMORY, _key(row), revision)
+            await delete_unchanged(self._store, MEMORY, key_of(row), revision)
 
     def _announce(self, old: Lesson, new: Lesson, by: str, turn: Turn | None) -> None:
         for body in _events(old, new, by):
@@ -181,8 +155,10 @@ class Lessons:
             listener(new)
 
 
-def _key(row: Lesson) -> str:
-    return f"{row.handle}.lessons.{digest(row.key)}"
+async def erase_memory(store: Store, handle: str) -> None:
+    """Delete all rows of a seat. Raises StoreUnavailable."""
+    for entry in await store.list(MEMORY, f"{handle}."):
+        await store.delete(MEMORY, entry.key)
 
 
 def _events(old: Lesson, new: Lesson, by: str) -> Iterator[Body]:

@@ -59,8 +59,7 @@ class Reflection:
         if event.type != TurnCompleted.TYPE or turn is None or turn.seat.handle != handle:
             return
         try:
-            if await self._host.upgrade.is_complete():
-                await self._learn(turn, event.read(TurnCompleted))
+            await self._learn(turn, event.read(TurnCompleted))
         except (CorruptEvent, StoreUnavailable) as error:
             log.warning("reflection_lost", seat=handle, turn=turn.turn_id, error=str(error))
         except Exception:

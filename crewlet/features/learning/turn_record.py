@@ -44,7 +44,7 @@ async def record_of(host: Host, turn: Turn, completed: TurnCompleted) -> Record:
 
 
 async def _rows_of(host: Host, turn: Turn) -> Numbered:
-    logs = Transcripts(host.store, host.clock, host.upgrade.is_complete)
+    logs = Transcripts(host.store, host.clock)
     conversation = (await origin_of(host.store, turn)).conversation
     searched = 0
     async with aclosing(turns_back(logs, turn.seat.handle, conversation)) as spans:

@@ -38,9 +38,6 @@ class PageHooks:
         self._host = host
         self.guards: list[Guard] = []
 
-    async def is_upgraded(self) -> bool:
-        return await self._host.upgrade.is_complete()
-
     def read(self, turn: Turn | None, via: Via, pages: Mapping[str, str], query: str = "") -> None:
         """Publish that a turn has read these pages, given as `SPACE/Title` by id."""
         if turn is None or not turn.turn_id or not pages:

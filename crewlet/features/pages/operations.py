@@ -71,8 +71,6 @@ async def _preview(access: Access, args: ChangePage) -> PagePreview | None:
 async def _check_reviewer(access: Access) -> None:
     if not is_person(access.by):
         raise Rejected("forbidden", "only a person with a seat, or an admin, can review a page")
-    if not await access.use(PageHooks).is_upgraded():
-        raise Rejected("not_now", "pages can be reviewed once every node runs this version")
 
 
 async def list_pages(access: Access, args: ListPages) -> Answer[PageList]:

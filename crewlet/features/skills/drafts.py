@@ -107,7 +107,7 @@ class Drafts:
 
     async def _steps(self, id: str, turn: Position) -> list[Step]:
         host = self._host
-        logs = Transcripts(host.store, host.clock, host.upgrade.is_complete)
+        logs = Transcripts(host.store, host.clock)
         if not (steps := await steps_at(logs, turn, id)):
             raise Refused("not_found", f"the turn {id} has no transcript, or it has expired")
         return page_of(steps, 0)[0]  # without secrets

@@ -17,8 +17,8 @@ from crewlet.events.bodies import ToolSkillBlocked
 from crewlet.features.feature import Host
 from crewlet.features.learning.events import publish
 from crewlet.features.learning.in_turn import lines_of
+from crewlet.features.learning.lesson import digest
 from crewlet.features.learning.lessons import Lessons
-from crewlet.features.learning.notes import digest
 from crewlet.features.pages.hooks import PageHooks
 from crewlet.turns.contract.tool import ToolResult
 from crewlet.turns.contract.turn import Turn, state_of

@@ -117,7 +117,7 @@ async def _was_for_insiders(host: Host, progress: OpenItem) -> bool:
 
 async def _events(host: Host, handle: str, conversation: str, turn_id: str = "") -> list[Events]:
     """Return what woke a turn of the conversation, by default the last."""
-    logs = Transcripts(host.store, host.clock, host.upgrade.is_complete)
+    logs = Transcripts(host.store, host.clock)
     async with aclosing(turns_back(logs, handle, conversation)) as spans:
         async for span in spans:
             rows = [row for _, row in span.decoded() if isinstance(row, Events)]

@@ -22,7 +22,7 @@ SPEC: Final = log_spec(
     "usage", "CREWLET_USAGE_LOG", "no node can vouch that another node's day is complete"
 )
 
-VERBS: Final = Verbs[tuple[Host, Usage | None]]()
+VERBS: Final = Verbs[Usage | None]()
 
 
 async def setup(host: Host) -> Parts:
@@ -37,7 +37,7 @@ async def setup(host: Host) -> Parts:
         host.closers.push_async_callback(usage.stop)
         publishing = asyncio.create_task(usage.run(), name="usage-timer")
         host.closers.push_async_callback(cancel_and_wait, publishing)
-    return Parts(verbs=VERBS.bound((host, usage)), provides=(SPEC,))
+    return Parts(verbs=VERBS.bound(usage), provides=(SPEC,))
 
 
 @VERBS.add(
@@ -47,13 +47,10 @@ async def setup(host: Host) -> Parts:
     about="Turns, tokens and cost by day, also of nodes that have left",
     row=UsageReport,
 )
-async def report(of: tuple[Host, Usage | None], args: UsageArgs, caller: Caller) -> Rows:
-    host, usage = of
+async def report(usage: Usage | None, args: UsageArgs, caller: Caller) -> Rows:
     instead = "`crewlet spend` reads the event stores of the live nodes"
     if usage is None:
         raise Refused("domain_off", f"this node's broker has no state logs; {instead}")
-    if not await host.upgrade.is_complete():
-        raise Refused("domain_off", f"usage begins once every node is upgraded; {instead}")
     try:
         yield await usage.report(args)
     except (BadParams, LogRefusal) as error:

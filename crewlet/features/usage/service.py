@@ -87,7 +87,7 @@ class Usage:
 
     async def _publish_within(self, seconds: float) -> None:
         """A publication that takes longer goes on. One more may wait behind it, for all callers."""
-        if not self._host.upgrade.complete or self._host.settings.retention.mode != "normal":
+        if self._host.settings.retention.mode != "normal":
             return
         if len(self._publishing) < 2:
             self._publishing.start(self._publish(), name="usage")

@@ -85,7 +85,6 @@ class Applier:
         self.mode: Mode = "normal"
         self.own_last = 0
         """The sequence of this node's last write."""
-        self.may_migrate = False
         self._migration: Migration | None = None
         self._domain = domain
         self._logs = logs
@@ -292,7 +291,7 @@ class Applier:
         if (floor := self.floor or 0) > self._wakes_floor:
             await self._store.write(lambda db: schema.delete_wakes(db, floor))
             self._wakes_floor = floor
-        if self.may_migrate and self._migration is not None:
+        if self._migration is not None:
             await self._migrate()
         return True
 

@@ -205,11 +205,6 @@ class Replica:
         """Refuse writes with `log_truncated`, or no longer if `detail` is empty."""
         self._applier.truncated = detail
 
-    def allow_migration(self) -> None:
-        """No node of an older version is left that could need this copy."""
-        self._applier.may_migrate = True
-        self._applier.changed()
-
     def set_mode(self, mode: Mode) -> None:
         self._applier.mode = mode
 

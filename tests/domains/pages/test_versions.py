@@ -74,17 +74,13 @@ def test_a_migration_that_is_cut_off_ends_with_the_rows_of_a_new_copy(monkeypatc
 
 
 @pytest.mark.parametrize("appends", [100, pytest.param(1000, marks=pytest.mark.long)])
-@pytest.mark.parametrize("allowed", ["from the start", "afterwards"])
 @with_fleet
-async def test_a_copy_grows_with_what_was_written(fleet, tmp_path, appends, allowed):
+async def test_a_copy_grows_with_what_was_written(fleet, tmp_path, appends):
     replica = (await fleet.node("a", PAGES, tmp_path / "pages.db")).replica
-    if allowed == "from the start":
-        replica.allow_migration()
     await replica.write(commands.SET_SPACE, arguments.SetSpace(key="eng"), by=DEV)
     await replica.write(commands.CREATE, commands.CREATE.args(space="eng", title="Log"), by=DEV)
     for number in range(appends):
         change = commands.CHANGE.args(page="eng/Log", append=f"{number:04} " * 100)
         await replica.write(commands.CHANGE, change, by=DEV)
-    replica.allow_migration()
     await asyncio.sleep(1)
     assert replica.size() < 4.5 * 2**20 + appends * 5.5 * 1024

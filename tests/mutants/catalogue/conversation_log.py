@@ -9,7 +9,6 @@ from crewlet.agents.session import _Request
 from crewlet.agents.transcripts import listing, service
 from crewlet.agents.transcripts.service import Transcripts
 from crewlet.agents.transcripts.transcript import Keeping
-from crewlet.broker.coordination.upgrade import FleetUpgrade
 from crewlet.broker.memory.store import Shelf
 from tests.mutants.mutant import Patches, Tier
 
@@ -65,25 +64,6 @@ def an_erasure_takes_later_rows(patch: Patches) -> None:
 def folded_rows_are_erased_at_once(patch: Patches) -> None:
     """A reader that got its last segment from a deposed leader misses a whole turn."""
     patch.set(service, "ERASE_AFTER_S", 0.0)
-
-
-@TIER.fault(
-    f"{TRANSCRIPTS}test_a_turn_that_began_before_the_upgrade_is_migrated_only_after_it",
-    lines=(401,),
-)
-def a_running_turn_is_migrated(patch: Patches) -> None:
-    """A log is migrated under an attempt that still writes the old format."""
-    patch.set(Transcripts, "writes_format_2", lambda transcripts, handle: False)
-
-
-@TIER.fault(
-    "tests/node/test_fleet_upgrade.py"
-    "::test_the_upgrade_waits_for_an_older_node_and_then_shuts_it_out",
-    lines=(401,),
-)
-def the_upgrade_ignores_older_nodes(patch: Patches) -> None:
-    """The new format is switched on beside a node that cannot read it."""
-    patch.set(FleetUpgrade, "_may_run", lambda upgrade, row: False)
 
 
 @TIER.fault(

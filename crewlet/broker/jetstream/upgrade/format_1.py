@@ -30,7 +30,6 @@ from actors.failpoints import reached
 from actors.machines.mailbox_order import MAX_RECORDED, Attempts
 from actors.ports import Unavailable
 from crewlet import topics
-from crewlet.broker.coordination.archive import TRANSCRIPTS
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.api import (
     MAILBOX_MISSING,
@@ -42,18 +41,19 @@ from crewlet.broker.jetstream.api import (
 )
 from crewlet.broker.jetstream.batch_write import EXPECT
 from crewlet.broker.jetstream.copies import Copies
-from crewlet.broker.jetstream.format_1 import Durable, DurableDeleted, OldDurables
 from crewlet.broker.jetstream.replicas import check_replicas, wait_until_applied
 from crewlet.broker.jetstream.seat_stream import SeatStream
 from crewlet.broker.jetstream.shared_mailboxes import Mailboxes
 from crewlet.broker.jetstream.streams import (
     FORMAT,
     FORMAT_KEY,
-    UPGRADED_FORMAT,
     Config,
     Topology,
     compare,
 )
+from crewlet.broker.jetstream.upgrade.durables import Durable, DurableDeleted, OldDurables
+from crewlet.broker.jetstream.upgrade.format_4 import PURGED
+from crewlet.broker.jetstream.upgrade.permissions import check_permissions
 from crewlet.broker.subjects import is_seat_mailbox, mailbox_of
 from crewlet.errors import BrokerRefused, StoreUnavailable
 
@@ -62,6 +62,8 @@ R = TypeVar("R")
 
 UNFINISHED: Final = "1"
 """The value of FORMAT_KEY from step 2 until step 5."""
+
+FINISHED: Final = "2"
 
 PARALLEL: Final = 32
 LOG_EVERY_S: Final = 5.0
@@ -74,7 +76,7 @@ NAMED_READERS: Final = 5
 log = structlog.get_logger(__name__)
 
 
-class Migration:
+class Format1Migration:
     """`refuse_older_nodes` raises NodeRefused while a node of format 1 holds a lease."""
 
     def __init__(
@@ -92,6 +94,8 @@ class Migration:
         self._copies = copies
         self._old = OldDurables(api, consumers)
         self._refuse_older_nodes = refuse_older_nodes
+        self.has_older_format = False
+        """Whether the last `run` has left a format before the current one."""
 
     async def run(self) -> None:
         """Return when the seats' stream is absent or needs no migration, which takes one request.
@@ -108,17 +112,7 @@ class Migration:
             except StoreUnavailable as error:
                 raise Unavailable(str(error)) from error
         if migrated:
-            log.warning(
-                "migration_finished", format=FORMAT, took_s=round(time.monotonic() - began, 1)
-            )
-
-    async def upgrade(self) -> None:
-        """Go on to format 3, which code of format 2 refuses. Raises BrokerError."""
-        with as_port_errors():
-            await self._topology.ensure_bucket(TRANSCRIPTS)
-            present = (await self._api.call(f"STREAM.INFO.{names.AGENT}"))["config"]
-            if not _needs_migration(present):
-                await self._update(present, str(UPGRADED_FORMAT))
+            log.warning("mailboxes_migrated", took_s=round(time.monotonic() - began, 1))
 
     async def _unmigrated(self) -> dict[str, Any] | None:
         """The stream's info, if its format is 1."""
@@ -126,14 +120,17 @@ class Migration:
             info = await self._api.call(f"STREAM.INFO.{names.AGENT}")
         except ApiError as error:
             if error.code == STREAM_MISSING:
+                self.has_older_format = False
                 return None
             raise
+        self.has_older_format = _format_of(info["config"]) != str(FORMAT)
         return info if _needs_migration(info["config"]) else None
 
     async def _advance(self, info: Mapping[str, Any]) -> None:
         """Do the next step that the broker's state calls for."""
         present = info["config"]
         compare(self._topology.seats(), self._config(present, UNFINISHED))
+        await check_permissions(self._api, updated=[names.AGENT], purged=PURGED)
         await self._refuse_older_nodes()
         listed = await _each("read", await self._old.list(), self._old.read)
         durables = [one for one in listed if one is not None]
@@ -147,14 +144,14 @@ class Migration:
             await self._replace(durables)
         elif (current := await self._unmigrated()) is not None:
             reached("migration_before_format")
-            await self._update(current["config"], str(FORMAT))
+            await self._update(current["config"], FINISHED)
 
     async def _change_retention(self, mailboxes: int) -> None:
         info = await self._unmigrated()  # the checks before this may have taken a lease's TTL
         if info is None or info["config"]["retention"] != "interest":
             return
         check_replicas(info, info["config"]["num_replicas"])
-        log.warning("migration_started", from_format=1, to_format=FORMAT, mailboxes=mailboxes)
+        log.warning("mailboxes_being_migrated", from_format=1, mailboxes=mailboxes)
         reached("migration_before_retention")
         await self._update(info["config"], UNFINISHED)
         reached("migration_after_retention")
@@ -257,15 +254,20 @@ class Migration:
         reached("migration_after_durable")
 
 
+def _format_of(config: Config) -> str | None:
+    stored: str | None = (config.get("metadata") or {}).get(FORMAT_KEY)
+    return stored
+
+
 def _needs_migration(config: Config) -> bool:
     """Raises BrokerRefused for a format that this version does not know."""
-    stored = (config.get("metadata") or {}).get(FORMAT_KEY)
+    stored = _format_of(config)
     if stored is None:
         return bool(config["retention"] == "interest" and config["subjects"] == [topics.AGENT])
-    if stored not in (UNFINISHED, str(FORMAT), str(UPGRADED_FORMAT)):
+    if stored not in map(str, range(1, FORMAT + 1)):
         raise BrokerRefused(
             f"the broker's data has storage format {stored}, and this version of crewlet reads "
-            f"formats 1 to {UPGRADED_FORMAT}; install the newer version that wrote the data"
+            f"formats 1 to {FORMAT}; install the newer version that wrote the data"
         )
     return bool(stored == UNFINISHED)
 

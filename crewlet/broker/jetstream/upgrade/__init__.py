@@ -1,0 +1,1 @@
+"""Brings the streams of earlier storage formats to the current one."""

@@ -1,0 +1,53 @@
+"""Changes the configuration of the streams of formats 2 and 3 to that of format 4."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from crewlet.broker.coordination.archive import TRANSCRIPTS
+from crewlet.broker.coordination.store import BUCKETS, LEASES
+from crewlet.broker.jetstream import names
+from crewlet.broker.jetstream.api import Api
+from crewlet.broker.jetstream.streams import FORMAT, FORMAT_KEY, Config, Topology
+from crewlet.broker.jetstream.upgrade.permissions import check_permissions
+
+RESHAPED: Final[Mapping[str, tuple[str, ...]]] = {}
+"""For a stream's name, the fields of its configuration that take today's values."""
+
+PURGED: Final = (LEASES,)
+"""One bucket of each stream from which a step erases values."""
+
+
+class StreamUpgrade:
+    """Its methods raise ApiError, BrokerRefused and Unavailable."""
+
+    def __init__(self, api: Api, topology: Topology) -> None:
+        self._api = api
+        self._topology = topology
+
+    async def check(self) -> None:
+        """Raise BrokerRefused if the account may not do all of the migration. Changes nothing."""
+        await check_permissions(self._api, updated=await self._changes(), purged=PURGED)
+
+    async def run(self) -> None:
+        """Idempotent. Earlier versions refuse the data from the first update on."""
+        await self._topology.ensure_bucket(TRANSCRIPTS)
+        for name, config in (await self._changes()).items():
+            await self._api.call(f"STREAM.UPDATE.{name}", config)
+
+    async def _changes(self) -> dict[str, Config]:
+        """The new configuration of each stream that differs, the seats' stream first."""
+        changes = {}
+        seats = await self._topology.present(names.AGENT) or {}
+        metadata = seats.get("metadata") or {}
+        if metadata.get(FORMAT_KEY) != str(FORMAT):
+            changes[names.AGENT] = seats | {"metadata": metadata | {FORMAT_KEY: str(FORMAT)}}
+        buckets = map(self._topology.bucket, BUCKETS)
+        wanted = {one["name"]: one for one in (*self._topology.streams(), *buckets)}
+        for name, fields in RESHAPED.items():
+            if (present := await self._topology.present(name)) is not None:
+                config = present | {field: wanted[name][field] for field in fields}
+                if config != present:
+                    changes[name] = config
+        return changes

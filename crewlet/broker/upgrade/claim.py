@@ -1,0 +1,122 @@
+"""The row `fleet/migration`: the steps that are done, and the node that does the others."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Collection, Iterable
+from typing import Final
+
+import msgspec
+import structlog
+from msgspec import Struct
+from msgspec.structs import replace
+
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Entry, Store
+
+FLEET: Final = Bucket("fleet", log=OWNERSHIP)
+KEY: Final = "migration"
+
+POLL_S: Final = 0.25
+LOG_EVERY_S: Final = 5.0
+
+log = structlog.get_logger(__name__)
+
+
+class ClaimLost(Exception):
+    """Another node may have taken over the migration."""
+
+
+class Row(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """`holder` is empty unless a process migrates. It then writes the row again within `ttl_s`."""
+
+    done: tuple[str, ...] = ()
+    holder: str = ""
+    node: str = ""
+    seal: str = ""
+    ttl_s: float = 0.0
+    progress: str = ""
+
+
+def row_of(entry: Entry | None) -> Row:
+    return Row() if entry is None else msgspec.json.decode(entry.value, type=Row)
+
+
+class Claim:
+    """Lets one node migrate while the others wait. Its methods raise StoreUnavailable.
+
+    A holder with the same `seal` ran on this data folder, so it is dead. So is any holder if the
+    node is `alone` on its broker."""
+
+    def __init__(self, store: Store, node_id: str, *, ttl_s: float, seal: str, alone: bool) -> None:
+        self._store = store
+        self._alone = alone
+        self._row = Row(holder=secrets.token_hex(8), node=node_id, seal=seal, ttl_s=ttl_s)
+        self._revision = 0
+        self._valid_until = 0.0
+
+    @property
+    def done(self) -> tuple[str, ...]:
+        return self._row.done
+
+    async def take(self, steps: Collection[str]) -> bool:
+        """Wait until this node may migrate. False if another one has done all `steps` meanwhile."""
+        loop = asyncio.get_running_loop()
+        seen = 0
+        seen_at = log_at = loop.time()
+        while True:
+            entry = await self._store.get(FLEET, KEY)
+            row = row_of(entry)
+            if seen and not row.holder and set(steps) <= set(row.done):
+                return False
+            self._revision = 0 if entry is None else entry.revision
+            if self._revision != seen:
+                seen = self._revision
+                seen_at = loop.time()
+            if self._is_free(row) or loop.time() - seen_at >= row.ttl_s:
+                try:
+                    await self._write(replace(self._row, done=row.done))
+                except ClaimLost:
+                    continue
+                return True
+            if loop.time() >= log_at:
+                log_at = loop.time() + LOG_EVERY_S
+                log.warning("waiting_for_migration", node=row.node, progress=row.progress)
+            await asyncio.sleep(POLL_S)
+
+    def check(self) -> None:
+        """Raise ClaimLost if the process has stood still for so long that another may take over."""
+        if asyncio.get_running_loop().time() >= self._valid_until:
+            raise ClaimLost
+
+    async def renew(self, progress: str) -> None:
+        """Raises ClaimLost."""
+        await self._write(replace(self._row, progress=progress))
+
+    async def finish(self, steps: Iterable[str]) -> None:
+        """Store that these steps are done. Raises ClaimLost."""
+        await self._write(replace(self._row, done=(*self._row.done, *steps)))
+
+    async def release(self) -> None:
+        """Raises ClaimLost."""
+        await self._store_row(Row(done=self._row.done))
+
+    def _is_free(self, row: Row) -> bool:
+        is_predecessor = self._alone or (bool(row.seal) and row.seal == self._row.seal)
+        return row.holder in ("", self._row.holder) or is_predecessor
+
+    async def _write(self, row: Row) -> None:
+        began = asyncio.get_running_loop().time()
+        await self._store_row(row)
+        self._row = row
+        self._valid_until = began + row.ttl_s
+
+    async def _store_row(self, row: Row) -> None:
+        value = msgspec.json.encode(row)
+        try:
+            if self._revision:
+                self._revision = await self._store.update(FLEET, KEY, value, self._revision)
+            else:
+                self._revision = await self._store.create(FLEET, KEY, value)
+        except Conflict:
+            raise ClaimLost from None

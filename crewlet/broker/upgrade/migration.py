@@ -1,0 +1,163 @@
+"""Runs the steps that the stored data lacks, on one node, before any node serves.
+
+1. Refuse if the account lacks a permission, or a node of an older protocol runs.
+2. Claim the migration, or wait for the node that has claimed it.
+3. Raise the storage format. From here on, earlier versions refuse the data.
+4. Run each step, and then store its name.
+
+A start after a kill goes on with the first step whose name is not stored.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final, Protocol, runtime_checkable
+
+import msgspec
+import structlog
+
+from actors.failpoints import reached
+from actors.ports import Clock, Unavailable
+from actors.retry import retry_until_answered
+from actors.tasks import cancel_and_wait
+from crewlet.broker.coordination.protocol import refuse_older_nodes
+from crewlet.broker.coordination.store import Conflict
+from crewlet.broker.port import CompanyBroker
+from crewlet.broker.settings import StreamSettings
+from crewlet.broker.upgrade.claim import FLEET, KEY, Claim, ClaimLost, Row, row_of
+from crewlet.broker.upgrade.step import Step, Upgrade
+from crewlet.errors import StoreUnavailable
+
+OLD_KEY: Final = "protocol"
+"""Each fleet of 0.3.0 to 0.9.1 has this row in FLEET."""
+
+RENEWALS: Final = 4
+"""The claim is renewed, and the progress logged, this often in a lease's TTL."""
+
+TRIES: Final = 5
+AGAIN_S: Final = 2.0
+"""With the deadlines of the calls that fail, the tries outlast an election."""
+
+log = structlog.get_logger(__name__)
+
+
+@runtime_checkable
+class Versioned(Protocol):
+    """A broker whose data can outlive this version. Its methods raise BrokerRefused."""
+
+    @property
+    def has_older_format(self) -> bool:
+        """Whether the start of the broker has found the streams of an earlier version."""
+
+    async def check_upgrade(self) -> None:
+        """Refuse if the account lacks a permission that the migration needs. Changes nothing."""
+
+    async def upgrade_format(self) -> None:
+        """Take the storage format that earlier versions refuse. Idempotent."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Migration:
+    """`ttl_s` is that of a lease, and `seal` that of the node's data folder."""
+
+    broker: CompanyBroker
+    steps: Sequence[Step]
+    clock: Clock
+    settings: StreamSettings
+    node_id: str
+    protocol: int
+    ttl_s: float
+    seal: str = ""
+    alone: bool = False
+
+    async def run(self) -> None:
+        """Return when no older node runs and the data has the current format.
+
+        Raises NodeRefused and BrokerRefused. After Unavailable or StoreUnavailable, the next start
+        goes on."""
+        claim = Claim(
+            self.broker.store, self.node_id, ttl_s=self.ttl_s, seal=self.seal, alone=self.alone
+        )
+        await retry_until_answered(
+            lambda: self._try(claim),
+            (Unavailable, StoreUnavailable),
+            tries=TRIES,
+            pause_s=AGAIN_S,
+            on_retry=lambda error: log.warning("migration_interrupted", reason=str(error)),
+        )
+
+    async def _try(self, claim: Claim) -> None:
+        if not await self._is_needed():
+            return await self._refuse_older_nodes()
+        if isinstance(self.broker, Versioned):
+            await self.broker.check_upgrade()
+        await self._refuse_older_nodes()
+        while await claim.take(self._names):
+            with suppress(ClaimLost):
+                return await self._migrate(claim)
+        return None
+
+    @property
+    def _names(self) -> tuple[str, ...]:
+        return tuple(step.name for step in self.steps)
+
+    async def _is_needed(self) -> bool:
+        store = self.broker.store
+        if isinstance(self.broker, Versioned) and self.broker.has_older_format:
+            return True
+        if (entry := await store.get(FLEET, KEY)) is not None:
+            return not set(self._names) <= set(row_of(entry).done)
+        if await store.get(FLEET, OLD_KEY) is not None:
+            return True
+        await self._upgrade_format()
+        with suppress(Conflict):  # another node of this new fleet was first
+            await store.create(FLEET, KEY, msgspec.json.encode(Row(done=self._names)))
+        return False
+
+    async def _migrate(self, claim: Claim) -> None:
+        began = self.clock.monotonic()
+        steps = [step for step in self.steps if step.name not in claim.done]
+        note = "earlier versions refuse this data from now on"
+        log.warning("migration_started", steps=len(steps), note=note)
+        reached("upgrade_before_format")
+        await self._run(claim, Step("format", lambda _: self._shut_out_older_nodes()), "format")
+        reached("upgrade_after_format")
+        for number, step in enumerate(steps, 1):
+            title = f"{number} of {len(steps)}: {step.name}"
+            log.warning("migration_step", step=title)
+            await self._run(claim, step, title)
+            reached("upgrade_after_step")
+            await claim.finish([step.name])
+            reached("upgrade_after_step_stored")
+        await claim.release()
+        log.warning("migration_finished", took_s=round(self.clock.monotonic() - began, 1))
+
+    async def _run(self, claim: Claim, step: Step, title: str) -> None:
+        """Run the step for as long as the claim can be renewed."""
+        upgrade = Upgrade(self.broker, self.clock, self.settings, claim.check)
+        claim.check()
+        work = asyncio.ensure_future(step.run(upgrade))
+        try:
+            while not (await asyncio.wait({work}, timeout=self.ttl_s / RENEWALS))[0]:
+                log.warning("migration_progress", step=title, done=upgrade.done, of=upgrade.total)
+                await claim.renew(f"step {title}, {upgrade.done} of {upgrade.total} done")
+            await work
+        finally:
+            if not work.done():
+                await cancel_and_wait(work)
+
+    async def _shut_out_older_nodes(self) -> None:
+        await self._upgrade_format()
+        await self._refuse_older_nodes()  # one may have passed its check of the format just before
+
+    async def _upgrade_format(self) -> None:
+        if isinstance(self.broker, Versioned):
+            await self.broker.upgrade_format()
+
+    async def _refuse_older_nodes(self) -> None:
+        await refuse_older_nodes(
+            self.broker.store, self.protocol, ttl_s=self.ttl_s, seal=self.seal, alone=self.alone
+        )
