@@ -68,18 +68,6 @@ def _reason() -> click.Argument:
     return click.Argument(["reason"], required=False, default="operator")
 
 
-class _MemoryCommand(RemoteCommand):
-    """`--forget` calls a verb of its own, which is recorded and refused to turns."""
-
-    def run(self, data: Path, out: Output, args: Args) -> None:
-        handle = args["handle"]
-        key = args["forget"]
-        if key is None:
-            super().run(data, out, {"handle": handle})
-        else:
-            out.rows(ask(data, "seat.forget", {"handle": handle, "key": key}), DONE)
-
-
 class _LogCommand(RemoteCommand):
     """Prints one log as indented text, because its entries have several lines."""
 
@@ -199,14 +187,6 @@ ACTS: Final = (
         params=(handle(),),
         columns=columns_of("at turn_id outcome signals input", free="input"),
         examples="seat episodes dev\nseat episodes dev -o json",
-    ),
-    _MemoryCommand(
-        words="seat memory",
-        about="List a seat's active lessons, or remove one.",
-        more="`crewlet lesson` has their sources, versions and proposals.",
-        params=(handle(), click.Option(["--forget"], metavar="KEY", help="Remove this lesson.")),
-        columns=columns_of("key at text", free="text"),
-        examples="seat memory dev\nseat memory dev --forget release-day",
     ),
     RemoteCommand(
         words="seat tell",

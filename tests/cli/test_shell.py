@@ -257,7 +257,6 @@ LINES = {
     "seat attach": "seat attach dev",
     "seat pause": "seat pause dev",
     "seat resume": "seat resume dev",
-    "seat memory": "seat memory dev",
     "seat tell": "seat tell dev hurry",
     "seat log": "seat log dev",
     "seat move": "seat move dev n1",

@@ -84,8 +84,8 @@ def test_the_notes_of_a_released_data_folder_become_lessons_despite_a_kill(tmp_p
         with company.running(*settings) as node:
             node.send("dev", "hello")
             until(lambda: "Be brief. (an old note)" in text_of(vendor.seen[-1]), 90)
-            assert crewlet(company, "seat", "memory", "dev") == before
             rows = crewlet(company, "lesson", "ls")
+            assert {row["key"]: row["text"] for row in rows} == notes
             assert [(row["id"], row["source"]) for row in rows] == [
                 ("dev/day", "unknown"),
                 ("dev/tone", "unknown"),

@@ -111,10 +111,8 @@ def test_notes_become_lessons_also_if_the_node_dies_between_two_writes(monkeypat
             ("dev/a/b c", "unknown", "turn-old"),
             ("dev/day", "unknown", "turn-old"),
         ]
-        assert [row["key"] for row in await school.ask("seat.memory", handle="dev")][1] == "day"
-        await school.ask("seat.forget", handle="dev", key="day")
-        again = await school.refused("seat.forget", handle="dev", key="day")
-        assert "has no note" in again.message and "Monday" not in await school.prompt()
+        await school.ask("lesson.rm", id="dev/day")
+        assert "Monday" not in await school.prompt()
 
     attend(test, COMPANY)
 
@@ -125,10 +123,10 @@ def test_a_note_loses_what_a_person_cannot_see_and_can_be_removed():
         await put_note(store, "day", "Mon\U000e0041day\u202e")
         await put_note(store, "day\u200b", "Tuesday")
         await run_step(CONVERT_NOTES, store)
-        plain, other = await school.ask("seat.memory", handle="dev")
+        plain, other = await school.ask("lesson.ls")
         assert (plain["text"], other["text"]) == ("Monday", "Tuesday") and other["key"].isascii()
-        await school.ask("seat.forget", handle="dev", key=other["key"])
-        assert await school.ask("seat.memory", handle="dev") == [plain]
+        await school.ask("lesson.rm", id=other["id"])
+        assert await school.ask("lesson.ls") == [plain]
 
     attend(test, COMPANY)
 

@@ -77,9 +77,9 @@ def test_a_model_remembers_across_a_restart_and_its_answers_are_posted(tmp_path)
                 node.post("issue_comment", payload)
                 until(lambda number=number: len(vendors.posts) == number, 60)
                 if sender == "stranger":
-                    assert note["text"] in crewlet(company.data, "seat", "memory", "dev").stdout
-                    crewlet(company.data, "seat", "memory", "dev", "--forget", note["key"])
-                    assert not node.call("seat.memory", handle="dev")
+                    assert note["text"] in crewlet(company.data, "lesson", "ls").stdout
+                    crewlet(company.data, "lesson", "rm", f"dev/{note['key']}")
+                    assert not node.call("lesson.ls")
             finally:
                 node.end()
     assert [post.shown for post in vendors.posts] == ["Noted.", "Tuesday."]

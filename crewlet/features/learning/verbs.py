@@ -21,12 +21,10 @@ from crewlet.features.learning.lesson import (
     checked,
     checked_key,
     key_for,
-    one_line,
     scoped,
 )
 from crewlet.features.learning.lessons import Change, Lessons
-from crewlet.features.learning.notes import MemoryNote
-from crewlet.features.operation import ACT, SHOWN, Done, OfSeat, Rows, Verbs, agent_of, the_handle
+from crewlet.features.operation import ACT, SHOWN, Done, Rows, Verbs, agent_of, the_handle
 from crewlet.features.people import speaks_as_person
 from crewlet.features.todo import Todo
 
@@ -338,28 +336,3 @@ async def waiting(subject: Subject) -> list[Todo]:
         for row in (await subject.lessons.proposals() if company.remembering else ())
         if (one := row.proposal) is not None and row.handle in company.remembering
     ]
-
-
-class ForgetNote(Struct, frozen=True, forbid_unknown_fields=True):
-    handle: str
-    key: str
-
-
-@VERBS.add("seat.memory", OfSeat)
-async def notes(subject: Subject, args: OfSeat, caller: Caller) -> Rows:
-    agent_of(subject.host.company(), args.handle)
-    for row in await subject.lessons.of_seat(args.handle):
-        if (one := row.active) is not None:
-            yield MemoryNote(key=row.key, text=one.text, at=one.at, turn_id=one.turn_id)
-
-
-@VERBS.add("seat.forget", ForgetNote, target=the_handle, people_only=True)
-async def forget(subject: Subject, args: ForgetNote, caller: Caller) -> Rows:
-    host = subject.host
-    handle = args.handle
-    key = args.key[:SHOWN]
-    by = teacher(host, handle, caller)
-    if not (await _remove(subject, handle, one_line(args.key), by)).changed:
-        remedy = f"`crewlet seat memory {handle}` lists its notes"
-        raise Refused("unknown_note", f"{handle} has no note {key!r}; {remedy}")
-    yield Done(target=handle, node=host.node_id, changed=True, note=f"the note {key!r} is deleted")

@@ -198,7 +198,6 @@ def state():
     return {
         "question": run("run show", "dev", waiting["run_id"]),
         "spent": [(row["window"], row["spent"]) for row in run("budget ls")],
-        "notes": run("seat memory", "dev"),
         "log": run("seat log", "dev", "tracker:ENG-1"),
         "tokens": run("token ls"),
         "turn": run("turn ls", "--seat", "dev"),
