@@ -49,7 +49,7 @@ from actors.messages import (
     StartConsumer,
     StartNode,
 )
-from actors.ports import Broker, ConsumerSpec
+from actors.ports import ConsumerSpec, LeasingBroker
 from actors.system import Actor, Address, ChildFailed, Supervision, Terminated, handles
 
 ESTABLISH_LIMIT: Final = 16
@@ -80,7 +80,7 @@ class NodeSpec(Struct, frozen=True):
     nothing. `reclaim_router` requeues the router's orphaned deliveries at the start.
     """
 
-    broker: Broker
+    broker: LeasingBroker
     seats: Sequence[SeatSpec] = ()
     router: ConsumerSpec | None = None
     epoch: int = 1

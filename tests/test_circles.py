@@ -16,7 +16,7 @@ def test_there_are_no_import_cycles(with_types: bool) -> None:
         "actors", "crewlet", exclude_type_checking_imports=not with_types, cache_dir=None
     )
     needs = {one: graph.find_modules_directly_imported_by(one) for one in graph.modules}
-    assert "actors.consumer.broker_adapter" in needs["actors.consumer.gateway"]
+    assert "actors.consumer.reclaimer" in needs["actors.consumer.gateway"]
     try:
         TopologicalSorter(needs).prepare()
     except CycleError as error:

@@ -15,8 +15,8 @@ from typing import Any, Final, Literal, TypeAlias
 import structlog
 from msgspec import Struct, field, structs
 
-from actors.consumer.broker_adapter import Reclaimer, as_leasing
 from actors.consumer.leased_mailbox import LeasedAttachment
+from actors.consumer.reclaimer import Reclaimer
 from actors.delivery import Dead, Delivery, Done, Mailbox, Retry
 from actors.failpoints import reached
 from actors.fleet.lease import SeatLease
@@ -42,7 +42,7 @@ from actors.messages import (
     ReleaseBox,
     SettleBox,
 )
-from actors.ports import Attachment, Broker, BrokerError
+from actors.ports import Attachment, BrokerError, LeasingBroker
 from actors.retry import retry_until_accepted
 from actors.system import Actor, Address, EffectEnded, handles
 
@@ -188,10 +188,9 @@ class _RecallAgain(Struct, frozen=True):
 class Gateway(Actor):
     """The node's only gateway. Each attachment gets a ticket that is never used again."""
 
-    def __init__(self, broker: Broker) -> None:
+    def __init__(self, broker: LeasingBroker) -> None:
         super().__init__()
-        self._broker = as_leasing(broker)
-        self._adapted = self._broker is not broker
+        self._broker = broker
         self._reclaimer = Reclaimer(broker)
         self._attached = Attachments()
         self._in_flight: dict[tuple[Mailbox, str], InFlightDelivery] = {}
@@ -245,7 +244,7 @@ class Gateway(Actor):
             log.info("messages_reclaimed", mailbox=str(wanted.mailbox), messages=count)
         reached("before_attach")
         attachment = await self._broker.attach(wanted.mailbox, wanted.epoch)
-        unleased = not self._adapted and not isinstance(attachment, LeasedAttachment)
+        unleased = not isinstance(attachment, LeasedAttachment)
         if unleased and wanted.lease is not None and lease_valid():
             try:  # a seat's mailbox on a program's own topic keeps its consumer
                 await self._reclaimer.reclaim(wanted.mailbox, wanted.epoch)

@@ -9,7 +9,7 @@ from typing import Final, Protocol, TypeAlias
 from msgspec import Struct
 
 from actors.delivery import Mailbox
-from actors.ports import Broker
+from actors.ports import LeasingBroker
 from crewlet.broker.coordination.store import Store
 
 Listen: TypeAlias = Callable[[str, bytes], None]
@@ -55,7 +55,7 @@ class Subscription(Protocol):
         """No call of the handler begins after this returns. Idempotent."""
 
 
-class CompanyBroker(Broker, Protocol):
+class CompanyBroker(LeasingBroker, Protocol):
     """One node's client of the broker: the mailboxes of `actors.ports` and the calls below.
 
     Every call raises NotLive before `start` and after `stop`, and Unavailable while the broker does

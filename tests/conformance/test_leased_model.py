@@ -283,16 +283,3 @@ def test_a_stale_replica_does_not_bring_back_what_the_previous_owner_deleted():
         machine.publish(1, announced=True)
         machine.fetch(1, 1.0)
         assert list(machine.in_flight) == [4]
-
-
-def test_a_fetch_through_the_adapter_that_is_cancelled_strands_nothing():
-    """Behind the adapter for released brokers, the fetch itself waits for the write of attempts."""
-    with owners() as machine:
-        machine.attachment.box.begins_at_fetch = True
-        machine.slow_down(lag=0, latency_s=0.03)
-        machine.publish(1, announced=True)
-        while not machine.attachment.box.order.tried:
-            machine.fetch(1, 0.002)
-        machine.interrupt(cancel=True)
-        machine.fetch(1, 1.0)
-        assert list(machine.in_flight) == [2]

@@ -8,7 +8,7 @@ Write a `Harness` for your broker and run the tables on it::
     def test_mine(case):
         asyncio.run(case.run(MyHarness()))
 
-If the broker has `begin` (`actors.ports.LeasingBroker`), add `leased_cases`; if it has `logs`
+If the broker leases mailboxes (`actors.ports.LeasingBroker`), add `leased_cases`; if it has `logs`
 (`crewlet.broker.logs.HasStateLogs`), add `log_cases`, and with `blobs` also `blob_cases`. Skip a
 case whose `needs` your harness cannot meet: a restart of the broker, or virtual time.
 
@@ -53,7 +53,7 @@ broker_cases: tuple[Case, ...] = (
 """The mailboxes of `actors.ports.Broker`, read as shared, and the rest of `crewlet.broker.port`."""
 
 leased_cases: tuple[Case, ...] = leased_table(broker_cases)
-"""The leased mailboxes of `actors.ports.LeasingBroker`; only for a broker that has `begin`."""
+"""The leased mailboxes of `actors.ports.LeasingBroker`; only for a broker that has them."""
 
 store_cases: tuple[Case, ...] = (*stores.CASES, *store_watches.CASES, *store_records.CASES)
 """The coordination store of `crewlet.broker.coordination.store.Store`."""

@@ -6,12 +6,12 @@ import asyncio
 import itertools
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
-from typing import Final, Literal, Protocol, TypeAlias, cast
+from typing import Final, Literal, Protocol, TypeAlias
 
 from msgspec import Struct
 
 from actors.delivery import Delivery, Done, Mailbox
-from actors.ports import Attachment, LeasingBroker, MailboxState, Receipt
+from actors.ports import Attachment, MailboxState, Receipt
 from crewlet import topics
 from crewlet.broker.port import CompanyBroker
 
@@ -92,7 +92,7 @@ class Seat:
     async def begin(self, deliveries: Sequence[Delivery]) -> None:
         """Start a turn. As in the runtime, only the owner of a lease tells the broker."""
         if self.attachment.epoch > 0:
-            await cast(LeasingBroker, self.client).begin(deliveries)
+            await self.client.begin(deliveries)
 
     async def done(self, deliveries: Sequence[Delivery]) -> None:
         await self.client.settle([(delivery, Done()) for delivery in deliveries])

@@ -1,4 +1,4 @@
-"""A fleet on a broker without `begin`, which keeps a consumer for every mailbox."""
+"""A fleet on a broker that keeps a consumer for every mailbox."""
 
 from __future__ import annotations
 
@@ -9,12 +9,13 @@ import pytest
 from actors.consumer.gateway import SWEEP_S, SWEEP_SPREAD
 from actors.delivery import Ack
 from actors.machines.retry_policy import PROCESS_DIED
+from actors.runtime import NodeSpec, SeatRuntime
 from actors.system import run_virtual
 from crewlet import topics
 from tests.actors.fleet.fleet_bench import TIMING, Fleet
 
 
-class ReleasedBroker:
+class UnleasedBroker:
     """The in-memory broker with a consumer for every mailbox: what a dead node held stays hidden
     until it is reclaimed."""
 
@@ -22,18 +23,16 @@ class ReleasedBroker:
         self._client = client
 
     def __getattr__(self, name):
-        if name == "begin":
-            raise AttributeError(name)
         return getattr(self._client, name)
 
     async def attach(self, mailbox, epoch):
         return await self._client.attach(mailbox, 0)
 
 
-async def released_fleet(run=None):
+async def unleased_fleet(run=None):
     fleet = Fleet(1, run)
     client = fleet.broker.client
-    fleet.broker.client = lambda node: ReleasedBroker(client(node))
+    fleet.broker.client = lambda node: UnleasedBroker(client(node))
     await fleet.ready()
     return fleet
 
@@ -48,7 +47,7 @@ def test_a_takeover_reclaims_the_messages_in_flight_in_order_and_with_their_coun
         return Ack()
 
     async def main():
-        fleet = await released_fleet(run)
+        fleet = await unleased_fleet(run)
         await fleet.join("a")
         await fleet.join("b")
         await fleet.send("s0", "first")
@@ -70,7 +69,7 @@ def test_attaching_again_under_the_same_lease_does_not_reclaim_a_running_turn():
         return Ack()
 
     async def main():
-        fleet = await released_fleet(run)
+        fleet = await unleased_fleet(run)
         runtime = await fleet.join("a")
         await fleet.send("s0", "running")
         await asyncio.sleep(5)
@@ -86,7 +85,7 @@ def test_attaching_again_under_the_same_lease_does_not_reclaim_a_running_turn():
 @pytest.mark.certifies(291)
 def test_a_message_that_the_broker_gave_up_on_is_swept_into_the_dead_letters():
     async def main():
-        fleet = await released_fleet()
+        fleet = await unleased_fleet()
         await fleet.send("s0", "stranded")
         inbox = await fleet.setup.attach(topics.inbox_of("s0"), 0)
         while await fleet.setup.fetch(inbox, 1, 0.0):
@@ -101,7 +100,7 @@ def test_a_message_that_the_broker_gave_up_on_is_swept_into_the_dead_letters():
     run_virtual(main)
 
 
-def test_a_broker_with_begin_is_not_asked_to_reclaim_or_sweep(monkeypatch):
+def test_a_broker_that_leases_is_not_asked_to_reclaim_or_sweep(monkeypatch):
     asked = []
 
     async def record(client, mailbox):
@@ -145,3 +144,9 @@ def test_a_takeover_reclaims_a_seats_mailbox_that_the_broker_does_not_lease(monk
         await fleet.stop()
 
     run_virtual(main)
+
+
+@pytest.mark.certifies(291)
+def test_a_broker_without_begin_is_refused_with_the_remedy():
+    with pytest.raises(TypeError, match=r"object lacks `async def begin.*forward it"):
+        SeatRuntime(NodeSpec(object()))

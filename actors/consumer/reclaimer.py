@@ -1,0 +1,25 @@
+"""Takes over a seat's mailbox that the broker does not lease, and that so keeps a consumer."""
+
+from __future__ import annotations
+
+import structlog
+
+from actors.delivery import Mailbox
+from actors.ports import Broker
+
+log = structlog.get_logger(__name__)
+
+
+class Reclaimer:
+    """Requeues what earlier owners left in flight at a mailbox's consumer."""
+
+    def __init__(self, broker: Broker) -> None:
+        self._broker = broker
+        self._epochs: dict[Mailbox, int] = {}
+
+    async def reclaim(self, mailbox: Mailbox, epoch: int) -> None:
+        """Acts once an epoch: a turn of an earlier attachment under this lease may still run."""
+        if epoch > 0 and self._epochs.get(mailbox) != epoch:
+            if count := await self._broker.reclaim(mailbox):
+                log.info("messages_reclaimed", mailbox=str(mailbox), messages=count)
+            self._epochs[mailbox] = epoch
