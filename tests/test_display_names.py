@@ -57,10 +57,9 @@ def test_a_providers_error_cannot_add_a_button():
     assert [one.label for one in seat.remedies] == ["Try now"]
 
 
-def test_a_used_budget_has_its_button_also_in_the_words_of_an_older_node():
-    for command in ("spend --seat dev", "budget ls dev"):
-        (remedy,) = remedies_in(f"wait for the reset (`crewlet {command}`)")
-        assert (remedy.label, remedy.args) == ("Raise budget", {"handle": "dev"})
+def test_a_used_budget_has_its_button():
+    (remedy,) = remedies_in("wait for the reset (`crewlet spend --seat dev`)")
+    assert (remedy.label, remedy.args) == ("Raise budget", {"handle": "dev"})
 
 
 @pytest.mark.parametrize(

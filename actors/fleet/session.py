@@ -85,8 +85,6 @@ class _Wrote(Struct, frozen=True):
 class SessionKeeper(Actor):
     """Steps the session machine and carries out its effects."""
 
-    _tree_kind = "LeaseSupervisor"  # released value of `kind` in `crewlet tree`
-
     def __init__(self, spec: FleetSpec, session: Session) -> None:
         super().__init__()
         self._spec = spec

@@ -52,8 +52,6 @@ class _Again(Struct, frozen=True):
 class SingletonActor(Actor):
     """Runs a singleton. Its parent is the seat supervisor."""
 
-    _tree_kind = "DutyActor"  # released value of `kind` in `crewlet tree`
-
     def __init__(self, plan: SingletonState) -> None:
         super().__init__()
         self._plan = plan

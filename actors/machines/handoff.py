@@ -47,15 +47,9 @@ class State(Enum):
 
 
 class Take(Struct, frozen=True):
-    """Acquire the seat. `row` is its last known row.
-
-    `died` (the last owner did not release the seat) is for released programs that drive this
-    machine and reclaim messages themselves. It comes back as `Establish.reclaim` and
-    `WriteRelease.mail_out`. The runtime sets and reads none of the three.
-    """
+    """Acquire the seat. `row` is its last known row."""
 
     row: Lease | None
-    died: bool = False
 
 
 class Claimed(Struct, frozen=True):
@@ -139,7 +133,6 @@ class Establish(Struct, frozen=True):
     """Start the seat under this row."""
 
     row: Lease
-    reclaim: bool = False
 
 
 class Drain(Struct, frozen=True):
@@ -156,7 +149,6 @@ class WriteRelease(Struct, frozen=True):
     row: Lease
     to: str
     ordered: bool
-    mail_out: bool = False
     unprepared: bool = False
 
 
@@ -185,7 +177,6 @@ class Handoff:
         self.reason = ""
         self.beats = 0
         self.was_held = False
-        self._reclaim = False
         self._given_up: GiveUp | None = None
         self._writing = False
         self._unprepared = False
@@ -209,7 +200,6 @@ class Handoff:
 
     def _take(self, given: Take) -> None:
         self.state = State.CLAIMING
-        self._reclaim = given.died
         self.was_held = False
         self.beats = 0
         self._do(WriteClaim(given.row))
@@ -224,7 +214,7 @@ class Handoff:
             self._give_up(self._given_up)
             return
         self.state = State.ESTABLISHING
-        self._do(Establish(given.row, self._reclaim))
+        self._do(Establish(given.row))
 
     def _not_claimed(self, _: NotClaimed) -> None:
         self._forget(LOST_CLAIM, voluntary=False)
@@ -269,8 +259,7 @@ class Handoff:
     def _write_release(self) -> None:
         assert self.row is not None
         self._writing = True
-        mail_out = self._reclaim and not self.was_held
-        self._do(WriteRelease(self.row, self._to, self._ordered, mail_out, self._unprepared))
+        self._do(WriteRelease(self.row, self._to, self._ordered, self._unprepared))
 
     def _not_empty(self, _: NotEmpty) -> None:
         self.state = State.UNDEAD
@@ -315,7 +304,6 @@ class Handoff:
         self.reason = ""
         self._to = ""
         self._ordered = False
-        self._reclaim = False
         self._given_up = None
         self._writing = False
         self._unprepared = False

@@ -303,9 +303,7 @@ class RunningCell(Cell):
 
     @property
     def kind(self) -> str:
-        # `crewlet tree` prints this, so a renamed class pins its released name in `_tree_kind`.
-        # vars(): a subclass does not inherit the pin.
-        return str(vars(self.cls).get("_tree_kind", self.cls.__name__))
+        return self.cls.__name__
 
     def counts(self) -> tuple[int, int, int]:
         return self.restarts, len(self.effects), len(self.timers)

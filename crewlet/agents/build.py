@@ -9,9 +9,10 @@ from typing import Any
 from crewlet.agents.handlers.callable import CallableHandler
 from crewlet.agents.handlers.command import CommandHandler, checked_program
 from crewlet.agents.handlers.overdue import OverdueCalls
+from crewlet.company.sections.handler import HandlerSpec
 from crewlet.company.sections.models import ModelSpec
 from crewlet.errors import ConfigError
-from crewlet.turns.contract.handler import Handler, HandlerSpec, OnOverdue, ignore_overdue
+from crewlet.turns.contract.handler import Handler, OnOverdue, ignore_overdue
 from crewlet.user_code import checked, load
 
 
@@ -31,9 +32,7 @@ def build_handler(
     environment. `strays` is the node's registry of calls that outlived their turns. `models` are
     the company's, for an `agent`.
     """
-    # These two are not in the released protocol.
-    agent = getattr(spec, "agent", None)
-    program = getattr(spec, "program", None)
+    agent, program = spec.agent, spec.program
     if sum(map(bool, (spec.python, spec.command, spec.openai, agent, program))) != 1:
         raise ConfigError(
             "a handler needs exactly one of 'python', 'command', 'openai', 'agent' and 'program'"

@@ -147,7 +147,7 @@ def session_inputs(*, leaves: bool = True) -> st.SearchStrategy[lease.Input]:
 def takes(handle: str = "dev") -> st.SearchStrategy[handoff.Take]:
     """An order to acquire a seat, with its last lease row if it has one."""
     row = st.one_of(st.none(), leases(SEAT + handle))
-    return st.builds(handoff.Take, row=row, died=st.booleans())
+    return st.builds(handoff.Take, row=row)
 
 
 def give_ups() -> st.SearchStrategy[handoff.GiveUp]:

@@ -41,14 +41,20 @@ def load(
     try:
         module = _module(module_name, path, None if folder is None else folder.resolve())
     except (Exception, SystemExit) as error:
-        raise ConfigError(
-            f"{key}: {target!r} cannot be imported: {type(error).__name__}: {error}"
-        ) from error
+        raise ConfigError(f"{key}: {target!r} cannot be imported: {_cause(error)}") from error
     found = _attribute(module, path)
     if found is _ABSENT:
         where = getattr(module, "__file__", None) or "a module without a file"
         raise ConfigError(f"{key}: {target!r}: {module_name} has no {path!r} (looked in {where})")
     return checked(found, target, key=key, given=given)
+
+
+def _cause(error: BaseException) -> str:
+    cause = f"{type(error).__name__}: {error}"
+    module = error.name or "" if isinstance(error, ImportError) else ""
+    if module.partition(".")[0] in ("crewlet", "actors"):
+        return f"{cause}; if an upgrade has moved that name, crewlet's CHANGELOG.md has the new one"
+    return cause
 
 
 def checked(

@@ -72,7 +72,7 @@ def test_the_program_of_the_readme_has_the_actors_that_the_docs_show(tmp_path: P
         finally:
             program.kill()
     page = (ROOT / "docs/runtime.md").read_text()
-    of_a_repository = {("lander dev", "DutyActor")}
+    of_a_repository = {("lander dev", "SingletonActor")}
     assert actors_in(tree) | of_a_repository == actors_in(page)
 
 

@@ -9,7 +9,6 @@ from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.row import Item, Landing, Source
 from crewlet.features.checks.people.changed_task import changed_task
 from crewlet.features.tracker.surroundings import Surroundings
-from crewlet.storage.statelog.refusals import BadParams
 from tests.guards.test_changed_task import BEGAN, COMPANY, added
 from tests.guards.virtual import virtual
 
@@ -17,7 +16,6 @@ pytestmark = pytest.mark.certifies(2283)
 
 SAME = Surroundings()
 CHANGED = added("Make it required")
-OLDER_NODES = BadParams("no such question")
 HOST = SimpleNamespace(company=lambda: COMPANY, is_agent_or_program=lambda handle: handle == "dev")
 
 
@@ -40,10 +38,8 @@ async def why(*found, seat="dev"):
     [
         ((), ""),
         ((SAME, SAME), ""),
-        ((OLDER_NODES,), ""),
         ((CHANGED, SAME), "ENG-2"),
         ((SAME, CHANGED), "ENG-3"),
-        ((OLDER_NODES, CHANGED), "ENG-3"),
     ],
 )
 @virtual

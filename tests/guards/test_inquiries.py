@@ -149,10 +149,3 @@ def test_what_a_waiting_caller_sees(heard, expected):
     row = tracker.progress(heard)
     assert (row and (row.outcome, row.final, row.answer)) == expected
     assert tracker.progress(heard) is None
-
-
-def test_on_an_older_node_only_the_turn_for_the_last_reply_answers():
-    tracker = TaskTracker("task")
-    tracker.progress(ack("task", outcome="suspend", due=["one", "two"]))
-    assert tracker.progress(ack("two")) is None
-    assert tracker.progress(ack("one")).final

@@ -19,10 +19,10 @@ from tests.client.test_call import (
     BUSY,
     DOWN,
     LIMITED,
-    OLD,
     REPEATED,
     REVOKED,
     SILENT,
+    UNFIT,
     WAITING,
     Nodes,
 )
@@ -59,7 +59,7 @@ def test_a_send_that_is_cut_at_any_step_and_repeated_runs_once(step, takes_effec
     ("first", "may_be_stored"),
     [(DOWN, False), (LIMITED, False), (SILENT, True), (BUSY, True), ([], True), (None, True)],
 )
-@pytest.mark.parametrize("last", [REVOKED, OLD, [{"of": "another server"}]])
+@pytest.mark.parametrize("last", [REVOKED, UNFIT, [{"of": "another server"}]])
 def test_a_refusal_says_whether_the_task_may_run_all_the_same(first, may_be_stored, last):
     nodes = Nodes(a=[None, first, last])
     nodes.call("send")

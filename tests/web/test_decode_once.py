@@ -13,7 +13,6 @@ from crewlet.company import parse_company
 from crewlet.events.bodies import RawWebhook
 from crewlet.node.ingress import WebhookEdge
 from crewlet.sources import body as bodies
-from crewlet.sources import registry
 from crewlet.web import make_app
 from tests.clocks import run_on_idle_time
 
@@ -83,24 +82,3 @@ def test_a_sender_cannot_set_the_delivery_pseudo_header():
     _, raw = post("slack", {":delivery": "chosen"})
     assert raw.delivery == "d1"
     assert ":delivery" not in raw.headers
-
-
-def test_a_source_without_the_base_class_gets_the_defaults(monkeypatch):
-    class Plain:
-        name, contact, kept = "github", "github_login", ()
-
-        def verify(self, headers, body, secret):
-            return True
-
-        def delivery_key(self, headers):
-            return "from-the-plain-source"
-
-        def decode(self, headers, body):
-            return json.loads(body)
-
-        def parse(self, headers, payload):
-            return []
-
-    monkeypatch.setitem(registry._SOURCES, "github", Plain())
-    response, raw = post("github")
-    assert (response.status_code, raw.delivery) == (202, "from-the-plain-source")

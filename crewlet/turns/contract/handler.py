@@ -7,7 +7,6 @@ from typing import Protocol, TypeAlias
 
 import structlog
 
-from crewlet.company.sections.endpoint import ModelEndpoint
 from crewlet.turns.contract.turn import Outcome, Turn, Unavailable
 
 log = structlog.get_logger()
@@ -47,26 +46,6 @@ def provider_of(handler: Handler) -> str:
     """Return the name of the service that the handler needs, or ''."""
     name = getattr(handler, "provider", "")
     return name if isinstance(name, str) else ""
-
-
-class HandlerSpec(Protocol):
-    """A handler as the company file specifies it.
-
-    One of `python` ('module:function'), `command` (an argument list) and `openai` (an endpoint) is
-    set. `timeout_s` limits one turn; 0 means no limit.
-    """
-
-    @property
-    def python(self) -> str: ...
-
-    @property
-    def command(self) -> tuple[str, ...]: ...
-
-    @property
-    def openai(self) -> ModelEndpoint | None: ...
-
-    @property
-    def timeout_s(self) -> float: ...
 
 
 def ignore_overdue(turn_id: str, reason: str) -> None:

@@ -72,10 +72,10 @@ class Shell(RuleBasedStateMachine):
     # -- placement ------------------------------------------------------------------------
 
     @precondition(lambda self: self.machine.state is State.FREE)
-    @rule(row=st.sampled_from([None, ROW]), died=st.booleans())
-    def take(self, row: Lease | None, died: bool) -> None:
+    @rule(row=st.sampled_from([None, ROW]))
+    def take(self, row: Lease | None) -> None:
         self.takes += 1
-        assert self.step(h.Take(row, died)) == [h.WriteClaim(row)]
+        assert self.step(h.Take(row)) == [h.WriteClaim(row)]
 
     @precondition(lambda self: self.machine.state is not State.FREE)
     @rule(given=GIVE_UPS)
@@ -197,14 +197,14 @@ def at(*inputs: h.Input) -> Handoff:
     return machine
 
 
-HELD = (h.Take(None, False), h.Claimed(ROW), h.Established())
+HELD = (h.Take(None), h.Claimed(ROW), h.Established())
 STUCK = (*HELD, h.GiveUp("balance", "b"), h.NotEmpty())
 
 
 def test_acquire_establish_and_release() -> None:
     machine = Handoff()
-    assert machine.step(h.Take(ROW, True)) == [h.WriteClaim(ROW)]
-    assert machine.step(h.Claimed(ROW)) == [h.Establish(ROW, reclaim=True)]
+    assert machine.step(h.Take(ROW)) == [h.WriteClaim(ROW)]
+    assert machine.step(h.Claimed(ROW)) == [h.Establish(ROW)]
     assert machine.step(h.Established()) == [] and machine.was_held
     assert machine.step(h.GiveUp("moved", "b", ordered=True)) == [h.Drain()]
     assert machine.step(h.Empty()) == [h.WriteRelease(ROW, "b", ordered=True)]
@@ -212,7 +212,7 @@ def test_acquire_establish_and_release() -> None:
 
 
 def test_a_seat_given_up_during_its_claim_is_released_without_being_established() -> None:
-    machine = at(h.Take(None, False))
+    machine = at(h.Take(None))
     assert machine.step(h.GiveUp("balance", "b")) == []
     assert machine.step(h.Claimed(ROW)) == [h.Drain()]
     assert machine.step(h.Empty()) == [h.WriteRelease(ROW, "b", ordered=False)]
@@ -220,7 +220,7 @@ def test_a_seat_given_up_during_its_claim_is_released_without_being_established(
 
 def test_a_claim_answered_after_the_session_ended_is_dropped() -> None:
     for answer in (h.Claimed(ROW), h.NotClaimed()):
-        machine = at(h.Take(None, False), h.Fence("over"))
+        machine = at(h.Take(None), h.Fence("over"))
         assert machine.step(answer) == [h.Gone(False, "over")]
 
 
@@ -256,16 +256,16 @@ def test_a_seat_fenced_after_its_drain_counts_as_released_voluntarily() -> None:
 
 
 def test_a_new_claim_resets_the_machine() -> None:
-    machine = at(*HELD, h.Fence("over"), h.Forsaken(), h.Take(ROW, True), h.Claimed(ROW))
+    machine = at(*HELD, h.Fence("over"), h.Forsaken(), h.Take(ROW), h.Claimed(ROW))
     assert not machine.was_held
     machine.step(h.NotEstablished())
-    released = h.WriteRelease(ROW, "", ordered=False, mail_out=True, unprepared=True)
+    released = h.WriteRelease(ROW, "", ordered=False, unprepared=True)
     assert machine.step(h.Empty()) == [released]
 
 
 def test_an_unrequested_reply_is_refused_and_changes_nothing() -> None:
     for before in ((), HELD[:1], HELD[:2], HELD, STUCK):
-        for given in (h.Take(None, False), h.Claimed(ROW), h.NotClaimed(), h.Forsaken()):
+        for given in (h.Take(None), h.Claimed(ROW), h.NotClaimed(), h.Forsaken()):
             machine = at(*before)
             known = dict(vars(machine))
             if (not before and isinstance(given, h.Take)) or (
@@ -281,7 +281,7 @@ def test_an_unrequested_reply_is_refused_and_changes_nothing() -> None:
 @pytest.mark.parametrize("stuck", [False, True])
 def test_an_operator_may_name_another_node_until_the_row_is_written(*, stuck: bool) -> None:
     machine = Handoff()
-    for given in (h.Take(None, died=False), h.Claimed(ROW), h.Established()):
+    for given in (h.Take(None), h.Claimed(ROW), h.Established()):
         machine.step(given)
     machine.step(h.GiveUp("balance", "b"))
     if stuck:
@@ -299,7 +299,7 @@ def test_an_operator_may_name_another_node_until_the_row_is_written(*, stuck: bo
 @pytest.mark.certifies(272)
 def test_a_drain_keeps_an_operators_move_made_during_the_claim() -> None:
     machine = Handoff()
-    machine.step(h.Take(None, died=False))
+    machine.step(h.Take(None))
     machine.step(h.GiveUp("moved", "b", ordered=True))
     machine.step(h.GiveUp("drain"))
     assert machine.step(h.Claimed(ROW)) == [h.Drain()]

@@ -105,7 +105,7 @@ class Three(RuleBasedStateMachine):
         """Claim from the latest row if the seat is free, or else from a stale one."""
         available = self.row is None or self.row.released or not self.stands(self.row)
         row = self.row if available else given.row
-        self.step(one_of(self.idle(), which), h.Take(row, given.died))
+        self.step(one_of(self.idle(), which), h.Take(row))
 
     @precondition(lambda self: self.busy())
     @rule(which=WHICH, given=give_ups())
