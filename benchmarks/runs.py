@@ -183,12 +183,12 @@ async def _longest_stall(seconds: float) -> float:
 
 
 def run(*, quick: bool) -> Report:
-    from crewlet.agents.workspaces.sandbox import is_confined
+    from crewlet.agents.workspaces.sandbox import why_unavailable
 
     report = Report("runs")
     with TemporaryDirectory() as folder:
         asyncio.run(_many_runs(report, Path(folder), quick=quick))
-    if not is_confined("auto"):
+    if why_unavailable():
         report.missing("relay and gateway", "bwrap does not work here")
         return report
     with ThreadingHTTPServer(("127.0.0.1", 0), _Host) as server, TemporaryDirectory() as folder:

@@ -27,7 +27,7 @@ from benchmarks.task_nights import measure_nights
 from benchmarks.task_projects import Project, Registry, projects, serving, sh
 from crewlet import Node
 from crewlet.agents.models.scripted import Step
-from crewlet.agents.workspaces.sandbox import is_confined
+from crewlet.agents.workspaces.sandbox import why_unavailable
 from crewlet.features.feature import Host, Parts
 from crewlet.testing.local_company import LocalCompany
 
@@ -144,7 +144,7 @@ async def _measure(
 
 def run(*, quick: bool) -> Report:
     report = Report("task")
-    if not shutil.which("bwrap") or not is_confined("auto"):
+    if not shutil.which("bwrap") or why_unavailable():
         report.missing("crewlet", "bwrap does not work here")
         return report
     with TemporaryDirectory() as packages, serving(Path(packages)) as registry:

@@ -77,7 +77,6 @@ def check(
     from crewlet.agents import changed_defaults, tool_notes
     from crewlet.company import env_file
     from crewlet.company.node_file import read_node_settings
-    from crewlet.company.openings import openings
     from crewlet.company.problems import Mark, Report
     from crewlet.features.domains.register import storage_fault
 
@@ -110,7 +109,7 @@ def check(
             changed = changed_defaults.notes(read.accepted(), Path(file).parent, settings)
             split = _fleet_notes(read.accepted(), settings)
             of_tools = tool_notes.notes(read.accepted(), Path(file).parent)
-            for line in (*openings(read.accepted()), *changed, *of_tools, *split):
+            for line in (*changed, *of_tools, *split):
                 click.echo(f"note: {line}", err=True)
     return FAILED if errors else OK
 

@@ -22,6 +22,7 @@ from crewlet.agents.workspaces.git import git
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import Company, HandlerSpec
 from crewlet.company.secret import Secret
+from crewlet.company.sections.confinement import OWN_BRANCHES
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.polling import feature as polling
 from crewlet.node import Node
@@ -102,5 +103,5 @@ async def _redirected(
     )
     if own.repo and shutil.which("git"):
         await git(None, "init", "--quiet", "--bare", str(repository))
-        spec = replace(spec, repo=str(repository))
+        spec = replace(spec, repo=str(repository), push=(OWN_BRANCHES,) if own.is_closed else None)
     return replace(tried, seats=tuple(seats), workspaces={handle: spec})

@@ -1,4 +1,4 @@
-"""Tries in a seat's sandbox what ordinary tests do, and advises limits for it."""
+"""Tries in a seat's sandbox what ordinary tests do."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from typing import Final
 
 from actors import syscalls
 from crewlet.agents.turn_workspace import has_sandbox
-from crewlet.cli.machine_limits import proposed_limits
 from crewlet.company.hosts import LOOPBACK
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.coding.shell import Shell, output_of
@@ -43,8 +42,3 @@ async def try_sandbox(shell: Shell, handle: str, spec: WorkspaceSpec) -> AsyncIt
         if ended.code != 0:
             error = output_of(ended).rpartition("\n")[2]
             yield Finding("warning", f"sandbox of {handle}", f"a test cannot {what}: {error}", fix)
-    unset = [f"{key}: {n}" for key, n in proposed_limits().items() if not getattr(spec, key)]
-    if unset:
-        why = "one runaway command can use up this machine"
-        fix = f"add to `workspace`: {' and '.join(unset)}"
-        yield Finding("warning", f"limits of {handle}", why, fix)

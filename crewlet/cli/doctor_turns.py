@@ -39,7 +39,7 @@ from crewlet.events import Event
 from crewlet.events.bodies import AccessRefused
 from crewlet.features.checks.git.trial import Trials, named, workspaces_of
 from crewlet.features.checks.turn.claims import has_checkout
-from crewlet.features.coding.shell import Shell, last_words, may_run, output_of
+from crewlet.features.coding.shell import Shell, last_words, output_of
 from crewlet.features.feature import Feature, Host, Parts
 from crewlet.features.outbound import Poster
 from crewlet.features.polling import feature as polling
@@ -255,7 +255,7 @@ class _Probe:
     async def _inside(self, turn: Turn) -> AsyncIterator[None]:
         workspace = open_workspace(turn)
         spec = spec_of(turn)
-        if workspace and spec and may_run(spec) and turn.seat.handle not in self._tried:
+        if workspace and spec and turn.seat.handle not in self._tried:
             self._tried.add(turn.seat.handle)
             handle = turn.seat.handle
             clone = workspaces_of(turn).checkout_of(workspace).clone.path

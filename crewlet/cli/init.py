@@ -14,7 +14,6 @@ import click
 from crewlet import disk
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, OK, REFUSED, USAGE, Failed
-from crewlet.cli.machine_limits import proposed_limits
 from crewlet.cli.options import COMPANY_FILE, output_option
 from crewlet.cli.output import Output, encode, note
 from crewlet.cli.terminal import visible
@@ -193,7 +192,6 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
         check=check,
         base=found.base,
         tests=found.proposal.tests,
-        limits=proposed_limits(),
         hosts=init_workspace.hosts_for(found),
         forge=forge,
         account=account,

@@ -142,13 +142,14 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
         yield f"{team.handler} is not on the PATH; docs/reference/programs.md has its package"
     if team.handler == "codex":
         yield "Codex needs an API key here; a ChatGPT plan does not work"
-    if team.repo:
-        from crewlet.agents.workspaces.sandbox import is_confined
+    if team.repo or team.handler != "agent":
+        from crewlet.agents.workspaces.sandbox import require
 
         try:
-            is_confined("required")
+            require(otherwise=team.workspace.edit_for_no_sandbox)
         except SeatBlocked as error:
             yield f"{error}: {error.fix}"
+    if team.repo:
         repo = os.path.relpath((folder / team.repo).resolve()) if is_local else team.repo
         yield from _about_the_place(folder, NEW if new_repo else repo)
 

@@ -38,8 +38,8 @@ def dropped_files(company: Company) -> Iterator[Stray]:
     }
     for seat in company.agents():
         handler = company.handler_of(seat)
-        spec = specs.get(seat.handle, WorkspaceSpec())
-        if handler and handler.command and (place := _place_of_command(spec, of_models)):
+        spec = specs.get(seat.handle)
+        if spec and handler and handler.command and (place := _place_of_command(spec, of_models)):
             yield Stray(f"files of {seat.handle}", f"its command runs in {place}", _FIX_COMMAND)
         for server in seat.tools:
             if server.write and wants_checkout(server) and not has_checkout(company, seat.handle):
@@ -53,10 +53,8 @@ def _place_of_command(spec: WorkspaceSpec, of_models: set[str]) -> str:
         is_doubtful = spec.repo in of_models and spec.per != "seat"
         own = f"a checkout of {spec.repo} for each conversation, with files of its own"
         return own if is_doubtful else ""
-    if spec.read is not None or spec.wrapper:
+    if spec.is_closed:
         return "a sandbox, whose folder is deleted after each turn with all files in it"
-    if spec.mode == "required":
-        return "a sandbox, where the company file's folder is read-only"
     return ""
 
 

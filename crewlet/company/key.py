@@ -31,7 +31,8 @@ class Key(Struct, frozen=True, kw_only=True):
     `spellings` are alternative names. `may_be_empty`
     allows '' as a value. `removable` allows `none` in place of a named table. `instead` is
     a word that may stand in place of a list, as its only entry. `takes_app` allows
-    `${github_apps.NAME}`, which the value's user replaces by a current token.
+    `${github_apps.NAME}`, which the value's user replaces by a current token. `removed` has
+    each value that is no longer valid, with the edit that takes its place.
     """
 
     shape: Shape = "line"
@@ -42,6 +43,7 @@ class Key(Struct, frozen=True, kw_only=True):
     minimum: float | None = None
     maximum: float | None = None
     choices: tuple[str, ...] = ()
+    removed: tuple[tuple[str, str], ...] = ()
     of: str = ""
     spellings: tuple[str, ...] = ()
     may_be_empty: bool = False

@@ -408,6 +408,8 @@ def _converted(value: str, node: Text, key: Key) -> object:
     fault = scalars.text_fault(value) if key.shape == "text" else scalars.line_fault(value)
     if fault:
         return _Fault(f"the text {shown(node.text)} {fault}" if node.text else "the text is empty")
+    if edit := dict(key.removed).get(value):
+        return _Fault(f"{shown(value)} is no longer a value of this key; {edit}")
     if key.choices and value not in key.choices:
         return _Fault(_misread(node, " or ".join(key.choices)) + nearest(value, key.choices))
     return value

@@ -11,8 +11,9 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
+from crewlet.company.hosts import REGISTRIES
 from crewlet.company.model_names import CURRENT
-from crewlet.company.sections.confinement import ALL_REFS
+from crewlet.company.sections.confinement import ALL_REFS, OWN_BRANCHES
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.company.starter import handles_for, scalar
 
@@ -82,7 +83,6 @@ class Team(Struct, frozen=True, kw_only=True):
     check: str = ""
     base: str = ""
     tests: tuple[str, ...] = ()
-    limits: dict[str, int] = {}
     hosts: tuple[str, ...] = ()
     """The entries of `network` beside `registries`."""
     forge: str = ""
@@ -93,7 +93,13 @@ class Team(Struct, frozen=True, kw_only=True):
 
     @property
     def network(self) -> str:
-        return _list(["registries", *self.hosts])
+        return _list([REGISTRIES, *self.hosts])
+
+    @property
+    def workspace(self) -> WorkspaceSpec:
+        """The keys of the file's `workspace` that bear on its sandbox."""
+        network = (REGISTRIES, *self.hosts) if self.repo and self.hosts else None
+        return WorkspaceSpec(repo=self.repo, network=network, push=(OWN_BRANCHES,))
 
     def text(self) -> str:
         lines = [
@@ -178,14 +184,16 @@ class Team(Struct, frozen=True, kw_only=True):
             yield from _block(keys)
 
     def _workspace(self) -> Iterator[str]:
-        keys = {"repo": _inline(self.repo), "network": self.network, "read": "[]"}
+        keys = {
+            "repo": _inline(self.repo),
+        }
+        keys |= {"network": self.network} if self.hosts else {}
         keys |= {"token": f'"${{{self.token}}}"'} if self.token else {}
         spec = WorkspaceSpec(repo=self.repo)
         if self.handler != "agent" and not (spec.is_http or spec.is_local):
             keys["push"] = f'["{ALL_REFS}"]'  # the gateway cannot limit a push over SSH
-        keys |= {key: str(number) for key, number in self.limits.items()}
         keys |= self.proposed()
-        yield "workspace:                    # a closed sandbox"
+        yield "workspace:                    # agents work in a closed sandbox"
         yield from (f"  {key}: {value}" for key, value in keys.items())
 
 

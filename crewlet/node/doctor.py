@@ -18,19 +18,21 @@ from crewlet.agents.handlers.check_file import check_references
 from crewlet.agents.models.model import PROBE, Model
 from crewlet.agents.models.reply import ModelError
 from crewlet.agents.secrets import default_keys, use_env_file
+from crewlet.agents.turn_workspace import has_sandbox
 from crewlet.agents.workspaces.bases import find_base, kept_base
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials, with_token_advice
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
 from crewlet.agents.workspaces.mirrors import UserMirrors
 from crewlet.agents.workspaces.repository import is_checkout, try_push
-from crewlet.agents.workspaces.sandbox import is_confined, why_unavailable
+from crewlet.agents.workspaces.sandbox import why_unavailable
 from crewlet.agents.workspaces.service import clone_path, must_push, url_of
 from crewlet.company import Company, env_file
 from crewlet.company.environment import APP_REFERENCE
 from crewlet.company.hosts import MIRRORS
 from crewlet.company.load import read_company
 from crewlet.company.problems import Report
+from crewlet.company.sections.handler import HandlerSpec
 from crewlet.company.sections.models import ModelSpec
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
@@ -113,13 +115,13 @@ async def _env_file(folder: Path) -> list[Finding]:
 
 
 def _mirrors(company: Company) -> Iterator[Finding]:
-    specs = [spec for spec in company.workspaces.values() if spec.repo and spec.network != ()]
+    specs = [spec for spec in company.workspaces.values() if spec.repo and spec.hosts]
     if not specs or not (urls := UserMirrors().urls):
         return
-    if any(MIRRORS in (spec.network or ()) for spec in specs):
+    if any(MIRRORS in spec.hosts for spec in specs):
         yield Finding("ok", "mirrors", f"the sandbox uses {urls}")
     else:
-        fix = f"add `{MIRRORS}` to `workspace.network`; `[open, {MIRRORS}]` keeps it open"
+        fix = f"add `{MIRRORS}` to `workspace.network`, as in `[registries, {MIRRORS}]`"
         yield Finding("warning", "mirrors", f"the sandbox does not use {urls}", fix)
 
 
@@ -147,17 +149,27 @@ def _programs(company: Company, folder: Path) -> Iterator[Finding]:
 
 
 def _sandbox(company: Company) -> Iterator[Finding]:
-    modes = {spec.mode for spec in company.workspaces.values() if not spec.wrapper} - {"off"}
-    if modes:
+    found: dict[Finding, None] = {}
+    for seat in company.agents():
+        handler = company.handler_of(seat)
+        spec = company.workspaces.get(seat.handle)
+        if spec is None and handler is not None and handler.program:
+            spec = WorkspaceSpec()
+        if spec is None or spec.wrapper or not _starts_processes(handler, spec):
+            continue
         try:
-            is_confined("required")
+            if has_sandbox(spec):
+                found[Finding("ok", "sandbox", "it confines commands here")] = None
         except SeatBlocked as error:
-            reason = why_unavailable()
-            yield Finding(
-                "failed" if "required" in modes else "warning", "sandbox", reason, error.fix
-            )
-        else:
-            yield Finding("ok", "sandbox", "it confines commands here")
+            found[Finding("failed", "sandbox", why_unavailable(), error.fix)] = None
+    yield from found
+
+
+def _starts_processes(handler: HandlerSpec | None, spec: WorkspaceSpec) -> bool:
+    if handler is not None and (handler.program or handler.command):
+        return True
+    has_tools = handler is not None and handler.agent and spec.tools != "none"
+    return bool(spec.repo and (has_tools or spec.setup or spec.check))
 
 
 async def _model(spec: ModelSpec, offline: bool) -> Finding:

@@ -8,7 +8,7 @@ import pytest
 
 from actors.system import SystemClock
 from crewlet import Node
-from crewlet.agents.workspaces.sandbox import is_confined
+from crewlet.agents.workspaces.sandbox import why_unavailable
 from crewlet.broker.memory import MemoryBroker
 from crewlet.features.feature import Parts
 from tests.checks import shop
@@ -48,7 +48,7 @@ class EmbeddedShop(shop.Shop):
 @contextlib.contextmanager
 def embedded(seats, **top):
     """On a machine without a sandbox, the seats do without one."""
-    if not is_confined("auto"):
+    if why_unavailable():
         seats = {name: {"sandbox": "off", **keys} for name, keys in seats.items()}
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(shop, "Shop", EmbeddedShop)

@@ -42,9 +42,10 @@ def test_a_file_that_would_get_round_the_check_is_refused(keys, problem):
 
 @pytest.mark.certifies(847)
 def test_a_colleague_without_merge_cannot_push_that_base_either():
-    specs = parse_company(company(MERGING, {"repo": "app/"}, {"repo": "other"})).workspaces
-    limits = [(one.limits_pushes, one.mode) for one in specs.values()]
-    assert limits == [(True, "required"), (True, "required"), (False, "auto")]
+    open_one = {"repo": "other", "sandbox": "off"}
+    specs = parse_company(company(MERGING, {"repo": "app/"}, open_one)).workspaces
+    limits = [(one.limits_pushes, one.sandbox) for one in specs.values()]
+    assert limits == [(True, "required"), (True, "required"), (False, "off")]
 
 
 @pytest.mark.certifies(845)

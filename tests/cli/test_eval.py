@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from crewlet.agents.workspaces.sandbox import is_confined
+from crewlet.agents.workspaces.sandbox import why_unavailable
 from crewlet.cli.evaluation.company import Candidate
 from crewlet.cli.evaluation.result import verdict
 from crewlet.cli.evaluation.tasks import FILES, ITEMS, PAGE, TASKS, Found
@@ -60,7 +60,7 @@ def found(answer="", files=None, states=None, questions=()):
 
 @pytest.fixture
 def _sandbox():
-    if not is_confined("auto"):
+    if why_unavailable():
         pytest.skip("this machine has no sandbox")
 
 

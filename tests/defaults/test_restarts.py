@@ -68,7 +68,7 @@ def test_the_file_that_a_release_wrote_keeps_its_guards(folder):
     make_repository(folder / "app", "true")
     company = load_company(Path(shutil.copy(Path(__file__).with_name("company-0.5.yaml"), folder)))
     spec = company.workspaces["dev"]
-    assert (spec.mode, spec.network, spec.read) == ("required", ("registries",), ())
+    assert (spec.sandbox, spec.network, spec.read) == ("required", ("registries",), ())
     assert (spec.check, spec.merge, spec.limits_pushes) == ("make test", "ask", True)
     ((limit,),) = (budget.limits for budget in company.budgets)
     assert (limit.period, limit.measure, limit.ceiling) == ("day", "USD", 5_000_000)

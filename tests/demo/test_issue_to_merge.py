@@ -53,7 +53,7 @@ def company_text(folder, repository, model_url):
     program.chmod(0o755)
     fixer = company["roles"][2]
     fixer["handler"]["executable"] = str(program)
-    sandbox = "auto" if shutil.which("bwrap") else "off"
+    sandbox = "required" if shutil.which("bwrap") else "off"
     fixer["workspace"] = {"repo": str(repository), "sandbox": sandbox}
     return json.dumps(company)
 

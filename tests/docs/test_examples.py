@@ -22,7 +22,7 @@ def test_the_readme_shows_a_part_of_the_company_that_init_writes():
     model = {"handler": "agent", "provider": "anthropic", "key": "ANTHROPIC_API_KEY"}
     written = Team(template=TEMPLATES["software"], check="make test", **names, **model).text()
     assert all(line.rstrip("}") in written for line in shown.splitlines())
-    assert len(shown.splitlines()) == 16
+    assert len(shown.splitlines()) == 14
     assert parse_company(shown, env={"ANTHROPIC_API_KEY": "k"}).seat("dev")
 
 
@@ -62,7 +62,7 @@ def test_each_example_with_a_repository_has_the_closed_sandbox():
         if workspace.get("repo", "none") != "none"
     ]
     assert len(found) >= 12
-    assert [name for name, one in found if None in (one.get("network"), one.get("read"))] == []
+    assert [name for name, one in found if "sandbox" in one] == []
 
 
 @pytest.mark.quick

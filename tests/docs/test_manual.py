@@ -6,7 +6,7 @@ import click
 import httpx
 import pytest
 
-from crewlet.agents.workspaces.sandbox import is_confined
+from crewlet.agents.workspaces.sandbox import why_unavailable
 from crewlet.cli.app import app
 from crewlet.cli.groups import find
 from tests.docs.tutorial import CHAPTERS, Reader, missing
@@ -87,7 +87,7 @@ class Phone(Vendor):
 
 @pytest.fixture
 def sandbox():
-    if not is_confined("auto"):
+    if why_unavailable():
         pytest.skip("the manual's company needs bubblewrap")
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from crewlet.agents.workspaces.sandbox import is_confined
+from crewlet.agents.workspaces.sandbox import why_unavailable
 from tests.doubles import Answer, Vendor
 from tests.end_to_end.harness import until
 from tests.first_job import STEPS, make_repository
@@ -100,7 +100,7 @@ def newcomers_environment(home):
 
 @pytest.fixture
 def terminal(tmp_path):
-    if not is_confined("auto"):
+    if why_unavailable():
         pytest.skip("the README's company needs bubblewrap")
     (tmp_path / ".gitconfig").write_text("[user]\nname = Ada\nemail = ada@example.org\n")
     with ExitStack() as stack:

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import httpx
 import pytest
 
-from crewlet.agents.workspaces.sandbox import is_confined
+from crewlet.agents.workspaces.sandbox import why_unavailable
 from tests.doubles import Answer, Failure, Vendor
 from tests.end_to_end.harness import until
 
@@ -59,7 +59,7 @@ def crewlet(tmp_path):
 
 
 def test_from_an_empty_folder_to_a_merged_commit_with_one_key(crewlet):
-    if not is_confined("auto"):
+    if why_unavailable():
         pytest.skip("the company of `init` needs bubblewrap")
     look = f"echo hello > README; env; cat {crewlet.folder}/.env {crewlet.folder}/company.yaml"
     steps = [("workspace_run", {"command": look}), ("workspace_push", {"message": "Add a README"})]

@@ -16,7 +16,7 @@ import pytest
 
 from crewlet.agents.gateway import closed_sandbox, ports
 from crewlet.agents.workspaces import sandbox, seatbelt
-from crewlet.cli import doctor_sandbox, machine_limits
+from crewlet.cli import doctor_sandbox
 from crewlet.cli.doctor_turns import try_turns
 from crewlet.company import parse_company
 from tests.doubles import sandbox_exec
@@ -62,7 +62,7 @@ def macos(monkeypatch, tmp_path):
     program = tmp_path / "sandbox-exec"
     program.write_text(f'#!/bin/sh\nexec {sys.executable} -IS {sandbox_exec.__file__} "$@"\n')
     program.chmod(0o700)
-    for module in (sandbox, seatbelt, closed_sandbox, ports, doctor_sandbox, machine_limits):
+    for module in (sandbox, seatbelt, closed_sandbox, ports, doctor_sandbox):
         monkeypatch.setattr(module, "syscalls", SimpleNamespace(MACOS=True))
     monkeypatch.setattr(seatbelt, "PROGRAM", str(program))
 
@@ -76,14 +76,13 @@ def allows(argv, operation, path):
     return matching[-1:] == ["allow"]
 
 
-@pytest.mark.parametrize("closed", [None, []])
-def test_the_innermost_path_decides_in_the_profile(macos, tmp_path, closed):
+def test_the_innermost_path_decides_in_the_profile(macos, tmp_path):
     home = tmp_path / 'a") (allow default'
     checkout = home / "data" / "checkout"
     checkout.mkdir(parents=True)
     (home / ".env").touch()
     paths = {"writable": [checkout], "readable": [home], "hidden": [home / "data", home / ".env"]}
-    argv = sandbox.confined(["true"], mode="required", closed=closed, **paths)
+    argv = sandbox.confined(["true"], **paths)
     assert "allow default" not in argv[argv.index("-p") + 1]
     for path, read, write in [
         (checkout / "file", True, True),
@@ -91,7 +90,7 @@ def test_the_innermost_path_decides_in_the_profile(macos, tmp_path, closed):
         (home / ".env", False, False),
         (home / "data" / "broker", False, False),
         (Path("/usr/bin/git"), True, False),
-        (Path("/Users/ada/.ssh/id_ed25519"), closed is None, False),
+        (Path("/Users/ada/.ssh/id_ed25519"), False, False),
     ]:
         assert (allows(argv, "file-read*", path), allows(argv, "file-write*", path)) == (
             read,
@@ -102,7 +101,7 @@ def test_the_innermost_path_decides_in_the_profile(macos, tmp_path, closed):
 
 def test_a_closed_network_leaves_only_the_gateways_port(macos):
     paths = {"writable": [], "readable": [], "hidden": []}
-    argv = sandbox.confined(["true"], mode="required", offline=True, port=4711, **paths)
+    argv = sandbox.confined(["true"], port=4711, **paths)
     assert re.findall(r'(?:remote|local) ip "(.*?)"', argv[argv.index("-p") + 1]) == [
         "localhost:4711"
     ]
@@ -111,7 +110,7 @@ def test_a_closed_network_leaves_only_the_gateways_port(macos):
 def test_a_command_keeps_its_input_and_exit_code_and_loses_its_temporary_files(macos):
     script = 'read line; touch "$TMPDIR/x"; echo "$line $CREWLET_SANDBOX $TMPDIR"; exit 7'
     paths = {"writable": [], "readable": [], "hidden": []}
-    argv = sandbox.confined(["sh", "-c", script], mode="required", **paths)
+    argv = sandbox.confined(["sh", "-c", script], **paths)
     done = subprocess.run(argv, input="hi\n", capture_output=True, text=True, check=False)
     line, mark, temporary = done.stdout.split()
     assert (done.returncode, line, mark, Path(temporary).exists()) == (7, "hi", "1", False)
@@ -172,7 +171,7 @@ def test_mktemp_is_given_the_sandboxs_own_folder(macos, options):
     """Linux's `mktemp` refuses these prefixes, and would otherwise fill in ten characters."""
     script = f'made=$(mktemp {options}) && test -e "$made" && echo "${{made#$TMPDIR}}"'
     paths = {"writable": [], "readable": [], "hidden": []}
-    argv = sandbox.confined(["sh", "-c", script], mode="required", **paths)
+    argv = sandbox.confined(["sh", "-c", script], **paths)
     assert re.fullmatch(r"/(tmp|build)\.\w{8}\n", subprocess.check_output(argv, text=True))
 
 
@@ -184,7 +183,7 @@ def test_java_takes_the_sandboxs_folder_and_ipv4(macos, origin, tmp_path):
 
 
 def test_a_closed_profile_allows_what_those_of_codex_and_sandbox_runtime_both_do():
-    argv = seatbelt.command(["true"], {}, offline=True, port=0, mark="M")
+    argv = seatbelt.command(["true"], {}, port=0, mark="M")
     profile = argv[argv.index("-p") + 1]
     words = set(re.findall(r"[\w.*/-]+", profile))
     prefixes = tuple(re.findall(r'sysctl-name-prefix "(.*?)"', profile))

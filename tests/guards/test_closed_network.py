@@ -4,6 +4,7 @@
 import re
 from types import SimpleNamespace
 
+import psutil
 import pytest
 
 from actors import syscalls
@@ -37,32 +38,20 @@ def command(machine, tmp_path):
 
 @pytest.mark.parametrize("connects", [True, False])
 @pytest.mark.parametrize(
-    ("keys", "has_hosts_network"),
-    [
-        ("network: []", False),
-        ("network: [example.org]", False),
-        ("network: [], read: []", False),
-        ("network: [], sandbox: auto", False),
-        ("read: []", True),
-        ("memory_mb: 500", True),
-        ("sandbox: required", True),
-    ],
+    "keys", ["per: seat, repo: app", "network: []", "network: [open]", "sandbox: required"]
 )
-def test_any_list_of_hosts_takes_the_hosts_network_away(command, keys, has_hosts_network, connects):
+def test_no_sandbox_has_the_hosts_network(command, keys, connects):
     words = command(keys, connects=connects)
     assert "/usr/bin/bwrap" in words
-    assert ("--unshare-net" not in words) == has_hosts_network
+    assert "--unshare-net" in words
 
 
-@pytest.mark.parametrize(
-    ("keys", "has_hosts_network"),
-    [("network: []", False), ("network: [example.org]", False), ("read: []", True)],
-)
-def test_on_macos_a_list_of_hosts_leaves_only_the_gateway(command, keys, has_hosts_network):
+@pytest.mark.parametrize("keys", ["network: []", "network: [example.org]", "repo: app"])
+def test_on_macos_only_the_gateway_is_left(command, keys):
     syscalls.MACOS = True
     (profile,) = after(command(keys), "-p")
     allowed = re.findall(r'\(allow network-outbound \(remote ip "(.*?)"', profile)
-    assert set(allowed) - {f"localhost:{PORT}"} == ({"*:*"} if has_hosts_network else set())
+    assert allowed == [f"localhost:{PORT}"]
 
 
 @pytest.mark.parametrize(
@@ -71,7 +60,8 @@ def test_on_macos_a_list_of_hosts_leaves_only_the_gateway(command, keys, has_hos
         ("read: []", ""),
         ("read: [~/docs]", "docs/guide.md docs/company/plan.md"),
         ("read: [plan.md]", "docs/company/plan.md"),
-        ("network: []", "notes.txt docs/guide.md docs/company/plan.md"),
+        ("repo: app", ""),
+        ("read: [~/]", "notes.txt docs/guide.md docs/company/plan.md"),
     ],
 )
 def test_a_command_reads_what_is_listed_and_never_the_nodes_keys(command, machine, keys, readable):
@@ -81,7 +71,7 @@ def test_a_command_reads_what_is_listed_and_never_the_nodes_keys(command, machin
     assert access(machine.home / "data/tree/app.py") == "write"
 
 
-@pytest.mark.parametrize("keys", ["network: []", "read: []", "memory_mb: 500", "processes: 50"])
+@pytest.mark.parametrize("keys", ["repo: app", "network: []", "memory_mb: 500"])
 def test_a_closed_command_never_runs_without_a_sandbox(command, machine, keys):
     machine.lacks = {"bwrap"}
     with pytest.raises(SeatBlocked, match="the sandbox is required"):
@@ -94,6 +84,20 @@ def test_a_limit_is_enforced_or_holds_the_seat(command, keys):
     syscalls.MACOS = True
     with pytest.raises(SeatBlocked, match="macOS cannot enforce"):
         command(keys)
+
+
+@pytest.mark.certifies(365)
+def test_without_keys_a_command_gets_half_of_the_memory_and_4096_processes(command, tmp_path):
+    words = command("repo: app")
+    settings = words[words.index(str(tmp_path.resolve() / "relay.py")) + 1]
+    memory_mb, processes = map(int, settings.split(",")[1:3])
+    assert abs(memory_mb - psutil.virtual_memory().total / 2**21) <= 256
+    assert processes == 4096
+
+
+def test_sandbox_off_leaves_the_command_as_it_is(command, machine):
+    machine.lacks = {"bwrap"}
+    assert command("sandbox: off") == ["make"]
 
 
 def test_a_turn_that_began_with_an_open_network_runs_no_command_once_it_is_closed(command):
@@ -109,14 +113,14 @@ def test_the_gateway_alone_has_the_passwords_of_mirrors(
 ):
     settings = machine.home / "notes.txt"
     monkeypatch.setattr(closed_sandbox, "files_with_passwords", lambda: [settings])
-    assert access_by(command(keys))(settings) == access
+    assert access_by(command(f"{keys}, read: [~/]"))(settings) == access
 
 
 def test_the_relay_leads_to_the_gateway(command, tmp_path):
     words = command("network: [example.org]")
     relay = tmp_path.resolve() / "relay.py"
-    port, is_proxy, *_, socket = words[words.index(str(relay)) + 1].split(",")
-    assert (port, is_proxy, socket) == (str(PORT), "1", str(relay.with_name(SOCKET)))
+    port, *_, socket = words[words.index(str(relay)) + 1].split(",")
+    assert (port, socket) == (str(PORT), str(relay.with_name(SOCKET)))
     assert relay.exists() and access_by(words)(relay) == "read"
 
 

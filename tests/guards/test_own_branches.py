@@ -9,7 +9,7 @@ from crewlet.agents.workspaces import push_rule
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import StoreUnavailable
 
-CLOSED = WorkspaceSpec(network=())
+CLOSED = WorkspaceSpec(push=("crewlet/{seat}/*",))
 
 
 @pytest.fixture

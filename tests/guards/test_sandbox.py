@@ -20,42 +20,42 @@ from crewlet.agents.workspaces import sandbox, seatbelt
 from crewlet.company import env_file
 from crewlet.errors import SeatBlocked
 
-FILES = {  # in a closed sandbox, and in an open one
-    "home/notes.txt": "none read",
-    "home/.ssh/id_ed25519": "none none",
-    "home/.netrc": "none none",
-    "home/.cargo/bin/cargo": "read read",
-    "home/.cargo/credentials.toml": "none read",
-    "home/.rustup/toolchains/rustc": "read read",
-    "home/.local/bin/tool": "read read",
-    "home/.local/lib/tool.so": "read read",
-    "home/.local/lib/private/key": "none read",
-    "home/.local/share/keyrings/login": "none read",
-    "home/.local/etc/token": "none read",
-    "home/bin/script": "read read",
-    "home/project/scripts/run": "read read",
-    "home/project/lib/secret.py": "none read",
-    "home/relative/program": "none read",
-    "home/conda/bin/python": "read read",
-    "home/conda/ssl/cert.pem": "read read",
-    "home/conda/.condarc": "none read",
-    "home/conda/conda-meta/history": "none read",
-    "home/conda/envs/other/key": "none read",
-    "home/docs/guide.md": "read read",
-    "home/docs/.env": "none none",
-    "home/docs/company/plan.md": "read read",
-    "home/docs-private/plan.md": "none read",
-    "home/data/tokens": "none none",
-    "home/data/bin/program": "none none",
-    "home/data/clone/HEAD": "read read",
-    "home/data/tree/app.py": "write write",
-    "home/data/tree/.git/config": "read read",
-    "home/data/tree/.env": "none none",
-    "home/data/tree-of-another/app.py": "none none",
-    "home/database/bin/psql": "read read",
-    "runtime/bus": "none none",
-    "temp/of-another-turn": "none none",
-    "temp/tools/program": "read read",
+FILES = {
+    "home/notes.txt": "none",
+    "home/.ssh/id_ed25519": "none",
+    "home/.netrc": "none",
+    "home/.cargo/bin/cargo": "read",
+    "home/.cargo/credentials.toml": "none",
+    "home/.rustup/toolchains/rustc": "read",
+    "home/.local/bin/tool": "read",
+    "home/.local/lib/tool.so": "read",
+    "home/.local/lib/private/key": "none",
+    "home/.local/share/keyrings/login": "none",
+    "home/.local/etc/token": "none",
+    "home/bin/script": "read",
+    "home/project/scripts/run": "read",
+    "home/project/lib/secret.py": "none",
+    "home/relative/program": "none",
+    "home/conda/bin/python": "read",
+    "home/conda/ssl/cert.pem": "read",
+    "home/conda/.condarc": "none",
+    "home/conda/conda-meta/history": "none",
+    "home/conda/envs/other/key": "none",
+    "home/docs/guide.md": "read",
+    "home/docs/.env": "none",
+    "home/docs/company/plan.md": "read",
+    "home/docs-private/plan.md": "none",
+    "home/data/tokens": "none",
+    "home/data/bin/program": "none",
+    "home/data/clone/HEAD": "read",
+    "home/data/tree/app.py": "write",
+    "home/data/tree/.git/config": "read",
+    "home/data/tree/.env": "none",
+    "home/data/tree-of-another/app.py": "none",
+    "home/database/bin/psql": "read",
+    "runtime/bus": "none",
+    "temp/of-another-turn": "none",
+    "temp/tools/program": "read",
 }
 ON_PATH = ". .cargo/bin .local/bin bin project/scripts conda/bin data/bin database/bin"
 HIDDEN = ".ssh .netrc docs/.env data data/tree/.env"
@@ -97,14 +97,13 @@ class Machine:
     def paths(self, names):
         return [self.home / name for name in names.split()]
 
-    def command(self, is_closed=True, argv=("make",), mode="required", **options):
+    def command(self, argv=("make",), more="", **options):
         return sandbox.confined(
             argv,
-            mode=mode,
             writable=self.paths("data/tree missing"),
-            readable=self.paths("link docs/inner data/clone data/tree/.git missing"),
+            readable=self.paths(f"link docs/inner data/clone data/tree/.git missing {more}"),
             hidden=self.paths(HIDDEN),
-            closed=self.paths(". docs/company .local/lib/private") if is_closed else None,
+            closed=self.paths(". docs/company .local/lib/private"),
             **options,
         )
 
@@ -153,19 +152,17 @@ def access_by(words):
 
 
 @pytest.mark.parametrize("macos", [False, True])
-@pytest.mark.parametrize("is_closed", [True, False])
-def test_a_command_gets_its_tools_and_no_key_beside_them(machine, root, macos, is_closed):
+def test_a_command_gets_its_tools_and_no_key_beside_them(machine, root, macos):
     syscalls.MACOS = macos
-    words = machine.command(is_closed)
+    words = machine.command()
     assert (seatbelt.PROGRAM if macos else "/usr/bin/bwrap") in words
     access = access_by(words)
-    expected = {name: both.split()[not is_closed] for name, both in FILES.items()}
-    assert {name: access(root / name) for name in FILES} == expected
+    assert {name: access(root / name) for name in FILES} == FILES
     needed = ("/usr/bin/env", Path(sys.prefix).resolve(), Path(sandbox.__file__).resolve())
     assert set(map(access, needed)) == {"read"}
     assert access(root / "tmp/of-the-user") == "none"
     others = ("/var/lib/data", "/srv/data", "/root/.aws", "/home/other", "/mnt/disk")
-    assert set(map(access, others)) == {"none" if is_closed else "read"}
+    assert set(map(access, others)) == {"none"}
 
 
 def test_the_checkout_that_crewlet_runs_from_is_not_shown(machine, monkeypatch):
@@ -176,37 +173,31 @@ def test_the_checkout_that_crewlet_runs_from_is_not_shown(machine, monkeypatch):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="it needs /run")
-@pytest.mark.parametrize("offline", [True, False])
-def test_an_offline_command_has_no_network_and_no_socket_of_a_service(machine, offline):
-    words = machine.command(is_closed=False, offline=offline)
-    assert ("--unshare-net" in words) == offline
-    assert (access_by(words)("/run/service.sock") == "none") == offline
+def test_a_command_has_no_network_and_no_socket_of_a_service(machine):
+    words = machine.command()
+    assert "--unshare-net" in words
+    assert access_by(words)("/run/service.sock") == "none"
     assert {"--unshare-pid", "--unshare-ipc", "--die-with-parent", "--proc", "--dev"} <= set(words)
     assert after(words, "--cap-drop") == ["ALL"]
     assert sandbox.MARK in after(words, "--setenv")
 
 
-@pytest.mark.parametrize(
-    ("is_closed", "links", "read_only"),
-    [(True, "link data/next", "/ .local/lib/private"), (False, "data/next", ".ssh data")],
-)
-def test_links_lead_to_what_is_shown_and_nothing_hidden_takes_writes(
-    machine, is_closed, links, read_only
-):
+def test_links_lead_to_what_is_shown_and_nothing_hidden_takes_writes(machine):
+    links, read_only = "link data/next", "/ .local/lib/private"
     os.environ["PATH"] += ":/bin"
-    words = machine.command(is_closed)
+    words = machine.command()
     made = list(map(Path, after(words, "--symlink", 2)))
     assert {one for one in made if one.is_relative_to(machine.home)} == set(machine.paths(links))
     assert len(made) == len(set(made))
     assert not any(one.is_relative_to("/usr") for one in made)
-    assert (Path("/bin") in made) == (is_closed and Path("/bin").is_symlink())
+    assert (Path("/bin") in made) == Path("/bin").is_symlink()
     assert set(machine.paths(read_only)) <= set(map(Path, after(words, "--remount-ro")))
 
 
 @pytest.mark.parametrize(
     ("hidden", "other", "is_used"),
     [
-        (".netrc", "docs/guide.md", True),
+        ("docs/.env", "docs/guide.md", True),
         (".ssh", "docs", True),
         (".ssh", "link", False),
         (".ssh", "docs/guide.md", False),
@@ -217,7 +208,7 @@ def test_links_lead_to_what_is_shown_and_nothing_hidden_takes_writes(
 )
 def test_a_stand_in_opens_no_other_file(machine, hidden, other, is_used):
     hidden, other = machine.paths(f"{hidden} {other}")
-    words = machine.command(is_closed=False, stand_ins={hidden: other})
+    words = machine.command(more=".", stand_ins={hidden: other})
     assert (access_by(words)(hidden) == str(other)) == is_used
 
 
@@ -245,26 +236,23 @@ def test_a_command_is_confined_whether_or_not_env_can_start_it(machine, program,
     ("lacks", "said", "reason", "fix"),
     [
         ("bwrap", b"", "not on the PATH", "install bubblewrap"),
-        ("--unshare-pid", b"no namespaces\n", r"here \(no namespaces\)", "install bubblewrap"),
+        ("--unshare-pid", b"no namespaces\n", r"here \(no namespaces\)", "user namespaces"),
         (seatbelt.PROGRAM, b"", "exit 1", "outside any other sandbox"),
     ],
 )
 def test_a_required_sandbox_is_never_skipped(machine, lacks, said, reason, fix):
-    assert machine.command(mode="auto") != machine.command(mode="off") == ["make"]
     syscalls.MACOS = lacks == seatbelt.PROGRAM
     machine.lacks, machine.said = {lacks}, said
-    with pytest.raises(SeatBlocked, match=reason) as raised:
+    with capture_logs() as logged, pytest.raises(SeatBlocked, match=reason) as raised:
         machine.command()
     assert fix in raised.value.fix
-    with capture_logs() as logged:
-        assert machine.command(mode="auto") == ["make"]
     assert [one["event"] for one in logged] == ["sandbox_unavailable"]
 
 
 def test_a_busy_machine_does_not_switch_the_sandbox_off(machine):
     machine.lacks = {"time"}
     with pytest.raises(SeatBlocked):
-        machine.command(mode="auto")
+        machine.command()
 
 
 def test_no_program_of_a_checkout_is_found_outside_the_sandbox(monkeypatch):

@@ -144,13 +144,6 @@ async def test_a_goal_that_make_takes_for_a_folder_is_no_pass(check, tmp_path, a
     assert ("`.PHONY: test`" in (await check(0, 0, answer)).skipped) == is_skipped
 
 
-def test_no_check_runs_without_a_sandbox(monkeypatch):
-    monkeypatch.setattr("crewlet.features.coding.shell.has_sandbox", lambda spec: False)
-    trial.require_sandbox(WorkspaceSpec(sandbox="off"))
-    with pytest.raises(SeatBlocked, match="needs a sandbox"):
-        trial.require_sandbox(WorkspaceSpec())
-
-
 @pytest.mark.parametrize(("spec", "is_copied"), [({}, True), ({"base": "unborn"}, False)])
 @pytest.mark.usefixtures("check")
 @virtual
@@ -169,13 +162,12 @@ async def test_a_seat_starts_with_the_cache_of_its_base_or_else_the_default_bran
     assert [one.name for one in tmp_path.glob("seat/*")] == ["package"] * is_copied
 
 
-@pytest.mark.parametrize(("spec", "gateway"), [({}, None), ({"network": ()}, "a gateway")])
+@pytest.mark.parametrize(("spec", "gateway"), [({"sandbox": "off"}, None), ({}, "a gateway")])
 @virtual
 async def test_the_check_of_a_closed_workspace_has_a_gateway(
     agents, monkeypatch, tmp_path, spec, gateway
 ):
     monkeypatch.setattr(turn_gateway, "new_gateway", lambda *_: nullcontext("a gateway"))
-    monkeypatch.setattr(trial, "require_sandbox", Mock())
     monkeypatch.setattr(trial, "hidden_sources", AsyncMock(return_value={}))
     monkeypatch.setattr(trial, "structs", Mock(replace=lambda _, **new: SimpleNamespace(**new)))
     monkeypatch.setattr(trial, "Shell", lambda job, *_: job)

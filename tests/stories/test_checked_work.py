@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from crewlet.agents.workspaces.sandbox import is_confined
+from crewlet.agents.workspaces.sandbox import why_unavailable
 from crewlet.demo.webhooks import post
 from tests.checks.embedded import embedded
 from tests.checks.shop import PUSH, call, claim, mend, run, work
@@ -14,7 +14,7 @@ from tests.workspaces.test_model_seat import Seat
 pytestmark = [pytest.mark.real, pytest.mark.quick]
 
 CHECKED = {"check": "sh check.sh"}
-CLOSED = {"network": [], "read": ["."]} if is_confined("auto") else {}
+CLOSED = {"network": [], "read": ["."]} if not why_unavailable() else {}
 SEATS = {
     "auto": {**CHECKED, **CLOSED, "merge": "auto"},
     "ask": {**CHECKED, "merge": "ask"},

@@ -9,7 +9,7 @@ import pytest
 
 from crewlet.agents.tools import turn_call
 from crewlet.agents.tools.folders import Folders
-from crewlet.agents.workspaces.sandbox import is_confined
+from crewlet.agents.workspaces.sandbox import why_unavailable
 from crewlet.company import parse_company
 from crewlet.turns.contract.turn import Turn
 from tests.tools.servers import (
@@ -119,7 +119,7 @@ def test_a_server_that_a_turn_waits_with_is_the_last_to_make_room(tmp_path):
 @pytest.mark.real
 @pytest.mark.certifies(357)
 def test_a_server_in_a_checkout_is_in_the_seats_sandbox(tmp_path):
-    if not is_confined("auto"):
+    if why_unavailable():
         pytest.skip("this machine has no sandbox")
     repo, data = tmp_path / "repo", tmp_path / "data"
     git = ["git", "-c", "user.name=A", "-c", "user.email=a@example.com", "-C", repo]

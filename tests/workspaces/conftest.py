@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from crewlet.agents.workspaces.sandbox import is_confined
+from crewlet.agents.workspaces.sandbox import why_unavailable
 from tests.workspaces.git_server import serving
 
 needs_bwrap = pytest.mark.skipif(
-    not is_confined("auto"), reason="bwrap is missing or cannot run here"
+    bool(why_unavailable()), reason="bwrap is missing or cannot run here"
 )
 
 

@@ -45,17 +45,14 @@ def test_the_relay_names_a_missing_program() -> None:
 
 @needs_bwrap
 @pytest.mark.skipif(sys.platform != "linux", reason="only bwrap has mounts")
-@pytest.mark.parametrize("closed", [None, []])
-def test_only_a_mount_that_changes_nothing_is_left_out(tmp_path, closed) -> None:
+def test_only_a_mount_that_changes_nothing_is_left_out(tmp_path) -> None:
     sh(tmp_path, "mkdir -p same open/kept hidden/shown hidden/not; echo secret > same/key")
     script = f"cd {tmp_path}; touch same/x open/x open/kept/x; find . -name x"
     argv = confined(
         ["sh", "-c", f"{script}; ls hidden; cat same/key"],
-        mode="required",
         writable=[tmp_path / "open"],
         readable=[tmp_path / name for name in (".", "same", "open/kept", "hidden/shown")],
         hidden=[tmp_path / "hidden", tmp_path / "same/key"],
-        closed=closed,
     )
     assert subprocess.run(argv, capture_output=True).stdout.split() == [b"./open/x", b"shown"]
     assert str(tmp_path / "same") not in argv
@@ -63,12 +60,11 @@ def test_only_a_mount_that_changes_nothing_is_left_out(tmp_path, closed) -> None
 
 
 @needs_bwrap
-@pytest.mark.parametrize("closed", [None, []])
-def test_a_program_in_a_hidden_folder_starts_through_its_link(tmp_path, closed) -> None:
+def test_a_program_in_a_hidden_folder_starts_through_its_link(tmp_path) -> None:
     sh(tmp_path, "mkdir real; cp /bin/echo real/echo; ln -s real bin")
     program = tmp_path / "bin/echo"
-    paths = {"writable": [], "readable": [program], "hidden": [tmp_path], "closed": closed}
-    argv = confined([str(program), "started"], mode="required", **paths)
+    paths = {"writable": [], "readable": [program], "hidden": [tmp_path]}
+    argv = confined([str(program), "started"], **paths)
     assert subprocess.run(argv, capture_output=True).stdout == b"started\n"
 
 

@@ -7,9 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from crewlet.agents.gateway.pushes import read_push
-from crewlet.company import check_text, parse_company
+from crewlet.company import check_text
 from crewlet.company.hosts import Hosts, entry_for, is_public
-from crewlet.company.openings import openings
 from crewlet.company.sections.confinement import may_push
 
 NOT_PUBLIC = """
@@ -93,21 +92,12 @@ def company_text(block: str, handler: str = "{program: claude}") -> str:
         ("network: [10.0.0.256]", "is not a host"),
         ("network: none", "a list"),
         ('repo: "https://a.example/a", push: ["a b"]', "is not a branch"),
-        ("network: [], sandbox: off", "need the sandbox"),
+        ("network: [], sandbox: off", "only the sandbox enforces `network`"),
         ('repo: "git@a.example:a", network: []', "https://"),
-        ("repo: ./a, push: [main]", "`sandbox: required` or"),
+        ("repo: ./a, push: [main], sandbox: off", "the sandbox or"),
         ("wrapper: [docker, run, image]", "must mount"),
     ],
 )
 def test_a_rule_that_cannot_hold_is_refused(block, said) -> None:
     (problem,) = check_text(company_text(block), env={})
     assert said in str(problem)
-
-
-def test_check_says_what_is_open() -> None:
-    repo = 'repo: "https://a.example/a"'
-    (line,) = openings(parse_company(company_text(repo)))
-    assert all(f"workspace.{key}" in line for key in ("network", "read", "push"))
-    assert openings(parse_company(company_text(f"{repo}, network: open, read: []"))) == []
-    (line,) = openings(parse_company(company_text("network: []", '{python: "a:b"}')))
-    assert "Python handler" in line

@@ -10,7 +10,6 @@ import subprocess
 import pytest
 
 from crewlet import Node
-from crewlet.agents.turn_workspace import sandboxed
 from crewlet.agents.workspaces.sandbox import confined
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
@@ -72,12 +71,11 @@ def test_a_function_gets_the_path(tmp_path, origin) -> None:
     assert (answer, row["state"]) == (row["path"], "clean")
 
 
-def test_without_bwrap_only_a_required_sandbox_holds_the_seat(tmp_path, monkeypatch) -> None:
+def test_without_bwrap_the_seat_is_held(tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     paths = {"writable": [], "readable": [], "hidden": []}
-    assert confined(["work"], mode="auto", **paths) == ["work"]
     with pytest.raises(SeatBlocked, match="bwrap is not on the PATH") as caught:
-        confined(["work"], mode="required", **paths)
+        confined(["work"], **paths)
     assert "install bubblewrap" in caught.value.fix
 
 
@@ -85,7 +83,7 @@ def test_without_bwrap_only_a_required_sandbox_holds_the_seat(tmp_path, monkeypa
 @needs_bwrap
 def test_a_sandboxed_command_has_time_to_clean_up_after_sigterm() -> None:
     script = "trap 'sleep 0.1; echo cleaned; exit' TERM; echo ready; while :; do sleep 0.05; done"
-    argv = sandboxed(["sh", "-c", script], writable=[])
+    argv = confined(["sh", "-c", script], writable=[], readable=[], hidden=[])
     with subprocess.Popen(argv, stdout=subprocess.PIPE, cwd="/", start_new_session=True) as child:
         assert child.stdout.readline() == b"ready\n"
         os.killpg(child.pid, signal.SIGTERM)

@@ -23,7 +23,7 @@ MAX_TRANSFERS: Final = 10_000
 
 _METHODS: Final = {"download": "GET", "upload": "PUT", "verify": "POST"}
 _REDIRECTS: Final = 3
-_JSON: Final = b"application/vnd.git-lfs+json"
+JSON: Final = b"application/vnd.git-lfs+json"
 
 
 class _Action(Struct):
@@ -51,7 +51,7 @@ class Transfers:
                 if len(data) > MAX_BATCH_BYTES:
                     raise Refusal(502, "the git host's LFS answer is too long")
         if (status := response.status_code) != 200:
-            await exchange.answer(403 if status == 401 else status, bytes(data), _JSON)
+            await exchange.answer(403 if status == 401 else status, bytes(data), JSON)
             return
         answer = _object(bytes(data), 502)
         try:
@@ -64,7 +64,7 @@ class Transfers:
                     one["authenticated"] = True
         except (TypeError, AttributeError, msgspec.ValidationError):
             raise Refusal(502, "the git host's LFS answer cannot be read") from None
-        await exchange.answer(200, msgspec.json.encode(answer), _JSON)
+        await exchange.answer(200, msgspec.json.encode(answer), JSON)
 
     async def make(self, exchange: Exchange, token: dict[bytes, bytes]) -> None:
         method, action = self._offered.get(exchange.path, ("", None))

@@ -1,58 +1,103 @@
-"""`/git` for a repository on this machine, which the sandbox can read but not write."""
+"""`/git` for a repository on this machine, which the sandbox hides."""
 
 from __future__ import annotations
 
 import asyncio
 import os
+import re
 import signal
-from collections.abc import AsyncIterable, AsyncIterator
+import zlib
+from collections.abc import AsyncIterable, AsyncIterator, Iterable
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from crewlet.agents.gateway.exchange import CHUNK_BYTES, Exchange, Refusal
 from crewlet.agents.gateway.git import GitRoute, MayPush, OnPush
+from crewlet.agents.gateway.lfs import TRANSFERS
+from crewlet.agents.gateway.local_lfs import LocalFiles
 from crewlet.agents.gateway.pushes import Push
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.workspaces.credentials import git_settings
-from crewlet.agents.workspaces.durable import flush_repository, receive_pack
+from crewlet.agents.workspaces.durable import common_dir, flush_repository, receive_pack
 
 _NAME: Final = "/local"
-_GREETING: Final = b"001f# service=git-receive-pack\n0000"
+_WANTS: Final = ("Any", "Tip", "Reachable")
+_MAX_FETCH_BYTES: Final = 16 * 1024 * 1024
+"""A fetch's request has 50 bytes for each ref that it wants and each commit that it has."""
 
 
 class LocalGitRoute(GitRoute):
-    """Takes only pushes. The repository's own hooks run, as for any push."""
+    """Shows the branches and tags, as a server does, and no stash or other ref of the owner.
+
+    Without `may_push` it takes no push. `pushes` has the patterns of `workspace.push`, whose refs
+    are shown too. The repository's own hooks run, as for any push.
+    """
 
     def __init__(
         self,
         url: str,
         base: str,
-        may_push: MayPush,
+        may_push: MayPush | None,
         refusals: Refusals,
         on_push: OnPush | None = None,
+        pushes: Iterable[str] = (),
     ) -> None:
-        super().__init__(f"file://{_NAME}", base, _no_token, may_push, refusals, on_push)
+        refuses = may_push or (lambda ref: False)
+        super().__init__(f"file://{_NAME}", base, _no_token, refuses, refusals, on_push)
         self._url = url
+        self._folder = Path(url.removeprefix("file://"))
+        self._takes_pushes = may_push is not None
+        lfs = common_dir(self._folder) / "lfs"
+        self._files = LocalFiles(lfs, base, takes_uploads=self._takes_pushes)
+        named = (re.sub(r"/[^/]*[*{].*", "", one) for one in pushes if one.startswith("refs/"))
+        shown = [f"!{prefix}" for prefix in ("refs/heads", "refs/tags", *named)]
+        self._hidden = ["HEAD", "refs", *shown, "refs/stash"]  # the last match decides
 
     @property
     def variables(self) -> dict[str, str]:
-        rewrite = (f"url.{self._base}{_NAME}.pushInsteadOf", self._url)
-        return git_settings([rewrite, (f"http.{self._base}.proxy", "")])
+        rewrite = (f"url.{self._base}{_NAME}.insteadOf", self._url)
+        no_locks = (f"lfs.{self._base}.locksverify", "false")
+        return git_settings([rewrite, no_locks, (f"http.{self._base}.proxy", "")])
 
-    def _service(self, exchange: Exchange) -> str:
-        service = super()._service(exchange)
+    async def __call__(self, exchange: Exchange) -> None:
+        if exchange.path.startswith(TRANSFERS):
+            await self._files.transfer(exchange)
+        elif (service := self._service(exchange)) == "info/lfs/objects/batch":
+            await self._files.batch(exchange)
+        elif service.startswith("info/lfs/"):
+            raise Refusal(404, "a repository on this machine has no LFS locks")
+        else:
+            await super().__call__(exchange)
+
+    def _program(self, exchange: Exchange) -> str:
+        service = self._service(exchange)
         asked = exchange.query.removeprefix("service=") if service == "info/refs" else service
-        if asked != "git-receive-pack":
-            raise Refusal(404, "only plain pushes reach a repository on this machine, and no LFS")
-        return service
+        if asked == "git-receive-pack" and not self._takes_pushes:
+            raise Refusal(403, "this command cannot push; an agent pushes with `workspace_push`")
+        if asked not in ("git-receive-pack", "git-upload-pack"):
+            raise Refusal(404, "only git's smart protocol reaches a repository on this machine")
+        return asked
+
+    def _command(self, program: str, *, lists_refs: bool) -> list[str]:
+        """In its first protocol, which it speaks here, git sends only what a shown ref reaches."""
+        settings = [f"transfer.hideRefs={one}" for one in self._hidden]
+        settings += [f"uploadpack.allow{kind}SHA1InWant=false" for kind in _WANTS]
+        git, *rest = receive_pack() if program == "git-receive-pack" else ["git", "upload-pack"]
+        options = ["--stateless-rpc", *(["--advertise-refs"] if lists_refs else [])]
+        words = [word for one in settings for word in ("-c", one)]
+        return [git, *words, *rest, *options, str(self._folder)]
 
     async def _forward(
         self, exchange: Exchange, url: str, body: AsyncIterable[bytes] | None, push: Push | None
     ) -> None:
-        options = ["--stateless-rpc", *(["--advertise-refs"] if push is None else [])]
+        program = self._program(exchange)
+        lists_refs = self._service(exchange) == "info/refs"
+        is_fetch = program == "git-upload-pack" and not lists_refs
+        wanted = await _fetch_request(exchange) if is_fetch else b""
         git = await asyncio.create_subprocess_exec(
-            *(*receive_pack(), *options, self._url.removeprefix("file://")),
+            *self._command(program, lists_refs=lists_refs),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
@@ -63,11 +108,12 @@ class LocalGitRoute(GitRoute):
         try:
             if push is not None and body is not None:
                 await _feed(git.stdin, body)
+            git.stdin.write(wanted)  # without waiting, because git answers while it reads
             git.stdin.close()
             await exchange.skip_body()
-            kind = b"advertisement" if push is None else b"result"
-            headers = [(b"content-type", b"application/x-git-receive-pack-" + kind)]
-            chunks = self._output(_GREETING * (push is None), git.stdout)
+            kind = "advertisement" if lists_refs else "result"
+            headers = [(b"content-type", f"application/x-{program}-{kind}".encode())]
+            chunks = self._output(_greeting(program) if lists_refs else b"", git.stdout)
             await exchange.stream(200, headers, self._reported(push, chunks) if push else chunks)
         except BaseException:
             git.stdin.close()
@@ -81,6 +127,22 @@ class LocalGitRoute(GitRoute):
         while chunk := await pipe.read(CHUNK_BYTES):
             yield chunk
         await flush_repository(self._url)
+
+
+def _greeting(program: str) -> bytes:
+    line = f"# service={program}\n".encode()
+    return b"%04x%b0000" % (len(line) + 4, line)
+
+
+async def _fetch_request(exchange: Exchange) -> bytes:
+    """Git compresses a long one."""
+    body = await exchange.whole_body(_MAX_FETCH_BYTES)
+    if not exchange.header(b"content-encoding"):
+        return body
+    try:
+        return zlib.decompressobj(wbits=31).decompress(body, _MAX_FETCH_BYTES)
+    except zlib.error:
+        raise Refusal(400, "the request is not in gzip's format") from None
 
 
 async def _feed(pipe: asyncio.StreamWriter, body: AsyncIterable[bytes]) -> None:

@@ -5,10 +5,10 @@ run in a container with another Python, so it imports only from the standard lib
 Each command waits for those imports. With `socket`, `signal`, `subprocess`, `json` and `pathlib`,
 Python would take more than twice as long to start.
 
-SETTINGS is `PORT,PROXY,MEMORY_MB,PROCESSES,START,SOCKET`. SOCKET and PORT name both ends, and a
-PROXY of 1 makes the port the program's proxy. START is given in a container, which gets the
-program's variables under that name. MEMORY_MB and PROCESSES are limits, or 0. On macOS SOCKET is
-empty, because the gateway itself listens on the port.
+SETTINGS is `PORT,MEMORY_MB,PROCESSES,START,SOCKET`. SOCKET and PORT name both ends, and the port is
+the program's proxy. START is given in a container, which gets the program's variables under that
+name. MEMORY_MB and PROCESSES are limits, or 0. On macOS SOCKET is empty, because the gateway itself
+listens on the port.
 """
 
 from __future__ import annotations
@@ -152,22 +152,21 @@ def java_proxy(port: int) -> str:
 
 
 def main(text: str, *argv: str) -> int:
-    *numbers, start, path = text.split(",", 5)
-    port, proxy, memory_mb, processes = map(int, numbers)
+    *numbers, start, path = text.split(",", 4)
+    port, memory_mb, processes = map(int, numbers)
     variables = dict(os.environ)
     signal.signal(signal.SIGTERM, lambda *_: None)  # in bwrap, the program gets its own
-    if port and path:
+    if path:
         threading.Thread(target=serve, args=(_listen(port), path), daemon=True).start()
     if start:
         variables.update(variables_from(path, start))
-    if proxy:
-        url = f"http://127.0.0.1:{port}"
-        own = {"http": url, "https": url, "all": url, "no": "127.0.0.1,localhost,::1"}
-        for name, value in own.items():
-            variables[f"{name}_proxy"] = variables[f"{name.upper()}_PROXY"] = value
-        variables["NODE_USE_ENV_PROXY"] = "1"
-        variables["YARN_HTTP_PROXY"] = variables["YARN_HTTPS_PROXY"] = url
-        variables["JAVA_TOOL_OPTIONS"] = variables.get("JAVA_TOOL_OPTIONS", "") + java_proxy(port)
+    url = f"http://127.0.0.1:{port}"
+    own = {"http": url, "https": url, "all": url, "no": "127.0.0.1,localhost,::1"}
+    for name, value in own.items():
+        variables[f"{name}_proxy"] = variables[f"{name.upper()}_PROXY"] = value
+    variables["NODE_USE_ENV_PROXY"] = "1"
+    variables["YARN_HTTP_PROXY"] = variables["YARN_HTTPS_PROXY"] = url
+    variables["JAVA_TOOL_OPTIONS"] = variables.get("JAVA_TOOL_OPTIONS", "") + java_proxy(port)
     if processes:
         # It stops a fork bomb between two polls. The margin is for the relay's own threads.
         with suppress(ValueError):

@@ -61,8 +61,8 @@ async def new_gateway(job: Job, spec: WorkspaceSpec) -> AsyncIterator[Gateway]:
         except OSError as error:
             fix = "check that TMPDIR is writable, and the node's limit on open files"
             raise SeatBlocked(f"cannot open the turn's gateway ({error})", fix=fix) from None
-        if spec.network is not None:
-            gateway.proxy = Tunnels(Hosts(spec.network), refusals_of(job))
+        if spec.is_closed:
+            gateway.proxy = Tunnels(Hosts(spec.hosts), refusals_of(job))
         yield gateway
 
 
@@ -88,11 +88,21 @@ def serve_git(
     on_push = partial(_pushed, turn, on_push)
     if spec.is_http:
         route = GitRoute(spec.repo, base, partial(_token, turn, spec), allowed, refusals, on_push)
-    elif spec.is_local and spec.limits_pushes and allowed is not None:
-        route = LocalGitRoute(_workspaces(turn).url_of(spec.repo), base, allowed, refusals, on_push)
+    elif spec.is_local and spec.is_closed and allowed is not None:
+        url = _workspaces(turn).url_of(spec.repo)
+        route = LocalGitRoute(url, base, allowed, refusals, on_push, spec.pushes or ())
     else:
         return {}
     gateway.routes["git"] = route
+    gateway.resources.push_async_callback(route.upstream.aclose)
+    return route.variables
+
+
+def serve_fetches(gateway: Gateway, turn: Turn, spec: WorkspaceSpec) -> Mapping[str, str]:
+    """Add `/fetch` for a repository on this machine. Return the variables that make git use it."""
+    url = _workspaces(turn).url_of(spec.repo)
+    route = LocalGitRoute(url, f"{gateway.url}/fetch", None, refusals_of(turn))
+    gateway.routes["fetch"] = route
     gateway.resources.push_async_callback(route.upstream.aclose)
     return route.variables
 

@@ -296,16 +296,14 @@ def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:
     """
     workspace = open_workspace(turn)
     spec = spec_of(turn)
-    if workspace is None and (spec is None or spec.mode != "required"):
+    if workspace is None and (spec is None or not spec.is_closed):
         return launch
     words = list(launch.argv)
     if at := script_index(words, launch.folder):
         words[at] = str(launch.folder / words[at])
     files = [Path(word) for word in (words[0], words[at]) if word.startswith("/")]
     variables = {**launch.variables, **(workspace.env if workspace else {})}
-    folder = workspace.path if workspace else launch.folder
-    if workspace is None and spec is not None and (spec.read is not None or spec.wrapper):
-        folder = private  # the company's folder is hidden
+    folder = workspace.path if workspace else private  # the company's folder is hidden
     words = sandboxed(
         words, turn=turn, writable=[private], readable=files, variables=variables, folder=folder
     )

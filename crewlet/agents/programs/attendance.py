@@ -132,8 +132,7 @@ class Attendance:
             if workspace and ("CREWLET_GIT_TOKEN" in workspace.env or spec.pushes is not None):
                 self.git_variables = serve_git(gateway, turn, spec, self._pushed)
             if self.start.offline:
-                hosts = Hosts(("open",) if spec.network is None else spec.network)
-                gateway.proxy = Tunnels(hosts, refusals_of(turn))
+                gateway.proxy = Tunnels(Hosts(spec.hosts), refusals_of(turn))
             stack.push_async_callback(McpSocket(folder.door, lambda: self).close)
             await stack.enter_async_context(gateway.listening(folder.path / runner.NODE))
             yield

@@ -60,7 +60,7 @@ class _Dialogue(Struct):
 
 def scope_of(turn: Turn) -> Scope:
     conversation = conversation_in(turn) or turn.turn_id
-    confined = partial(sandboxed, writable=(), turn=turn, pushes=False)
+    confined = partial(sandboxed, writable=(), turn=turn)
     return Scope(turn.turn_id, conversation, turn.workspace, confined)
 
 

@@ -55,13 +55,6 @@ _LOOPBACK: Final = """\
 (allow network-outbound (remote ip "localhost:*"))"""
 """A listener needs `*`, because `localhost` does not match IPv4 on a socket of IPv6."""
 
-_ONLINE: Final = """\
-(allow network-outbound (remote ip "*:*"))
-(allow network-bind network-inbound (local ip "*:*"))
-(allow network-outbound (remote unix-socket (path-literal "/private/var/run/mDNSResponder")))
-(allow mach-lookup (global-name "com.apple.dnssd.service")
-  (global-name "com.apple.SystemConfiguration.DNSConfiguration"))"""
-
 _NO_NODE: Final = (
     '(deny network-outbound (remote unix-socket (path-regex #"/crewlet(-[0-9a-f]+)?[.]sock$")))'
 )
@@ -104,35 +97,33 @@ def temporary_folders(turn_id: str) -> list[Path]:
 def probe() -> list[str]:
     """Return a command that succeeds if the system accepts every kind of rule that is used."""
     paths: dict[Path, Access] = {Path("/"): "read", Path("/private/tmp"): "none"}
-    return command(["/usr/bin/true"], paths, offline=False, port=1, mark="PROBE", loopback_but=[2])
+    return command(["/usr/bin/true"], paths, port=1, mark="PROBE", loopback_but=[2])
 
 
 def command(
     argv: Sequence[str],
     paths: Mapping[Path, Access],
     *,
-    offline: bool,
     port: int,
     mark: str,
     loopback_but: Collection[int] | None = None,
 ) -> list[str]:
     """Return `argv` in the sandbox, with a private TMPDIR and the variable `mark`.
 
-    The innermost of `paths` decides. `port` is a loopback port that is open even if `offline`.
+    The innermost of `paths` decides. `port` is a loopback port that is open.
     With `loopback_but`, so are all but those, and the command may listen.
     """
     rules = [_BASE]
     parameters = []
     for number, path in enumerate(sorted(paths)):  # a folder sorts before its contents
         parameters += ["-D", f"P{number}={path}"]
-        rules += _rules(f"P{number}", paths[path], sockets=path != Path("/"))
+        rules += _rules(f"P{number}", paths[path])
     # Tools list these on their search for a project's root. That shows only names.
     parents = {parent for path in paths if paths[path] == "write" for parent in path.parents}
     for number, parent in enumerate(sorted(parents)):
         parameters += ["-D", f"L{number}={parent}"]
         rules.append(f'(allow file-read* (literal (param "L{number}")))')
-    rules += _rules("TMP", "write", sockets=True)
-    rules += [] if offline else [_ONLINE]
+    rules += _rules("TMP", "write")
     if loopback_but is not None:
         rules.append(_LOOPBACK)
         rules += [_port_rule("deny", one) for one in sorted(loopback_but) if one != port]
@@ -145,13 +136,13 @@ def _port_rule(verdict: str, port: int) -> str:
     return f'({verdict} network-outbound (remote ip "localhost:{port}"))'
 
 
-def _rules(parameter: str, access: Access, *, sockets: bool) -> list[str]:
+def _rules(parameter: str, access: Access) -> list[str]:
     below = f'(subpath (param "{parameter}"))'
     read = "deny" if access == "none" else "allow"
     write = "allow" if access == "write" else "deny"
     return [
         f"({read} file-read* {below})",
         f"({write} file-write* {below})",
-        f"({read if sockets else 'deny'} network-outbound (remote unix-socket {below}))",
+        f"({read} network-outbound (remote unix-socket {below}))",
         f"({write} network-bind network-inbound (local unix-socket {below}))",
     ]

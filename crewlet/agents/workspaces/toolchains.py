@@ -67,14 +67,14 @@ _ALWAYS_SHOWN: Final = ("/usr/", "/bin/", "/sbin/", "/opt/", "/nix/")
 def tool_variables(spec: WorkspaceSpec, home: Path, cache: Path | None) -> dict[str, str]:
     """Return the variables with which tools find their installation, their cache and mirrors."""
     variables = {} if cache is None else cache_variables(cache)
-    if MIRRORS in (spec.network or ()):
+    if MIRRORS in spec.hosts:
         variables |= use_mirrors(home)
     if spec.wrapper:  # an image has its own tools
         return variables
     variables |= {name: str(path) for name, path in _roots().items()}
     variables |= {name: os.environ[name] for name in _CHOICES if name in os.environ}
     variables["PATH"] = search_path()
-    if spec.network is not None and not _UV_PYTHONS.intersection(spec.network):
+    if not _UV_PYTHONS.intersection(spec.hosts):
         variables["UV_PYTHON_DOWNLOADS"] = "manual"  # uv then names the version to install
     if options := " ".join(_java_options(spec, home, cache)):
         variables["JAVA_TOOL_OPTIONS"] = options
@@ -86,10 +86,10 @@ def tool_variables(spec: WorkspaceSpec, home: Path, cache: Path | None) -> dict[
 def _java_options(spec: WorkspaceSpec, home: Path, cache: Path | None) -> Iterator[str]:
     """Java takes its home from the user database, not from HOME."""
     shown = [entry.rstrip("/") for entry in spec.read or () if ".m2" in entry]
-    if spec.read is not None and not shown:
+    if spec.is_closed and not shown:
         yield f'-Duser.home="{home}"'
-    has_users_packages = spec.read is None or any(not one.endswith(".xml") for one in shown)
-    if not has_users_packages or spec.network is None or "registries" in spec.network:
+    has_users_packages = not spec.is_closed or any(not one.endswith(".xml") for one in shown)
+    if not has_users_packages or not spec.is_closed or "registries" in spec.hosts:
         yield f'-Dmaven.repo.local="{(cache or home) / "maven"}"'
 
 

@@ -82,9 +82,7 @@ def _holds(source: str, condition: str) -> bool:
     from crewlet.agents.workspaces.sandbox import confined
 
     python = [sys.executable, "-I", "-S", "-"]
-    argv = confined(
-        python, mode="required", writable=(), readable=(), hidden=(), offline=True, closed=()
-    )
+    argv = confined(python, writable=(), readable=(), hidden=())
     script = f"__name__ = 'pushed'\nexec({source!r})\nprint('holds', {condition})"
     try:
         ended = subprocess.run(

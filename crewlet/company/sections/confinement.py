@@ -1,4 +1,4 @@
-"""The keys of `workspace` that close a seat's sandbox."""
+"""The keys of `workspace` that say what a seat's sandbox allows."""
 
 from __future__ import annotations
 
@@ -13,24 +13,26 @@ from crewlet.company.reader import SectionValues
 
 OWN_BRANCHES: Final = "crewlet/{seat}/*"
 ALL_REFS: Final = "refs/*"
+PROCESSES: Final = 4096
+"""Threads count too, and a browser or a Java build has hundreds."""
 
 CONFINEMENT: Final = {
     "network": Key(
         shape="lines",
         instead=OPEN,
-        default="the node's network",
+        default="[registries]",
         example="[registries, api.example.com]",
-        about="The only hosts that sandboxed processes reach. They then get no git token either.",
+        about="The only hosts that sandboxed processes reach.",
     ),
     "read": Key(
         shape="lines",
-        default="what the node's user can read",
+        default="[]",
         example="[~/.rustup]",
         about="The only paths that sandboxed processes see beside the system and their own.",
     ),
     "push": Key(
         shape="lines",
-        default="the seat's own branches with `network`, else any ref",
+        default="the seat's own branches; outside the sandbox any ref, unless the node merges",
         example='["crewlet/{seat}/*", "refs/tags/rc-*"]',
         about="The branches or refs that the seat may push.",
     ),
@@ -41,6 +43,7 @@ CONFINEMENT: Final = {
     ),
     "memory_mb": Key(
         shape="integer",
+        default="on Linux, half of the machine's memory",
         minimum=32,
         maximum=16_000_000,
         example="4096",
@@ -48,6 +51,7 @@ CONFINEMENT: Final = {
     ),
     "processes": Key(
         shape="integer",
+        default=f"on Linux, {PROCESSES}",
         minimum=8,
         maximum=1_000_000,
         example="1024",

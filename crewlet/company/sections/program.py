@@ -91,14 +91,14 @@ PROGRAM: Final = {
     "model": Key(default="the program's", example="sonnet", about="The program's model."),
     "other_models": Key(
         shape="lines",
-        default="none with `model` and `workspace.network`, else any",
+        default="none with `model` in the sandbox, else any",
         example='["claude-haiku-*"]',
         about="The models that the program may use beside `model`.",
     ),
     "other_fields": Key(
         shape="lines",
         example="[service_tier]",
-        about="Further fields that its model requests may have in a closed `workspace.network`.",
+        about="Further fields that its model requests may have in the sandbox.",
     ),
     "key": Key(
         shape="secret",

@@ -15,9 +15,8 @@ from crewlet.agents.long_results import call_for
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.processes.run import Ended, run_process
 from crewlet.agents.runaway import KILLED, watched
-from crewlet.agents.turn_workspace import has_sandbox, sandboxed
+from crewlet.agents.turn_workspace import sandboxed
 from crewlet.agents.workspaces.toolchains import PROJECT_BIN, tool_variables
-from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.coding.files import MAX_CHARS, masked
 from crewlet.redaction import known_secrets, redacted_for_storage
 from crewlet.turns.contract.turn import Turn
@@ -73,6 +72,8 @@ class Shell:
         user = Path(os.path.expanduser("~"))  # noqa: ASYNC240, PTH111 - it never raises
         variables = child_environment("basic") | _VARIABLES | self._job.variables
         variables |= {"HOME": str(self._home), "PATH": absolute_path()}
+        if self._job.workspace is not None:
+            variables |= self._job.workspace.fetch_env
         spec = self._job.spec
         variables |= tool_variables(spec, self._home, self._cache or self._home / ".cache")
         if by == "setup":
@@ -85,7 +86,6 @@ class Shell:
             turn=self._job,
             writable=filter(None, [self._home, self._cache]),
             hidden=[user / name for name in _CREDENTIALS],
-            pushes=False,
             variables=variables,
             folder=self._checkout,
             connects=by != "node",
@@ -108,11 +108,6 @@ class Shell:
         """Unlike the node's git, this one may meet settings that a command has just written."""
         script = 'git -c core.hooksPath=/dev/null -c core.quotePath=false "$@"'
         return await self.run(script, *args, timeout_s=timeout_s, by="node")
-
-
-def may_run(spec: WorkspaceSpec) -> bool:
-    """Only `sandbox: off` lets a model's command run unconfined. Raises SeatBlocked."""
-    return spec.sandbox == "off" or has_sandbox(spec)
 
 
 def output_of(ended: Ended) -> str:

@@ -189,9 +189,11 @@ def kind_of(handler: HandlerSpec | None) -> str:
 
 def _sandbox(company: Company, seat: Seat) -> str:
     plain = WorkspaceSpec()
-    spec = company.workspaces.get(seat.handle)
+    if (spec := company.workspaces.get(seat.handle)) is None:
+        is_program = kind_of(company.handler_of(seat)) == "program"
+        spec = plain if is_program else WorkspaceSpec(sandbox="off")
     checkout = {key: getattr(plain, key) for key in ("repo", "per", "base", "token", "keep_days")}
-    return repr(structs.replace(spec or plain, **checkout))
+    return repr(structs.replace(spec, **checkout))
 
 
 def _less_confined(company: Company, hired: Seat, sandboxes: set[str]) -> Iterator[str]:

@@ -7,9 +7,10 @@ from datetime import datetime
 from typing import Final
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from crewlet.company import Company
+from crewlet.node.revisions.upgrade import upgraded
 
 SHORT: Final = 12
 """The number of digest digits shown to users."""
@@ -59,6 +60,9 @@ def encoded(revision: Revision) -> bytes:
 def decoded(value: bytes) -> Revision | None:
     """Decode a revision. None if this version cannot read it."""
     try:
-        return msgspec.json.decode(value, type=Revision)
+        stored = msgspec.json.decode(value, type=Revision)
     except (msgspec.MsgspecError, RecursionError):
         return None
+    if (text := upgraded(stored.source_text)) == stored.source_text:
+        return stored
+    return structs.replace(stored, source_text=text, digest=digest_of(text))

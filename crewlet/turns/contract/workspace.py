@@ -16,7 +16,8 @@ class Workspace(Struct, frozen=True, kw_only=True):
     Its first `own_notes` lines quote nothing from the repository.
     `cache` is the folder for the downloads of package managers. `stand_ins` has, for paths that
     the sandbox hides, the part of the checkout to show there. `loss` is the note that a power cut
-    has taken the edits that were not pushed, or empty.
+    has taken the edits that were not pushed, or empty. `fetch_env` lets git in the sandbox fetch
+    from a repository on this machine, which the sandbox hides.
     """
 
     path: Path
@@ -30,6 +31,7 @@ class Workspace(Struct, frozen=True, kw_only=True):
     cache: Path | None = None
     stand_ins: Mapping[Path, Path] = field(default_factory=dict)
     loss: str = ""
+    fetch_env: Mapping[str, str] = field(default_factory=dict)
 
     def __repr__(self) -> str:
         return f"Workspace({str(self.path)!r}, {self.branch!r})"

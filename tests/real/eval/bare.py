@@ -59,8 +59,8 @@ class Tools:
 
     def run(self, command):
         shell = ["timeout", "60", "bash", "-c", f"exec 2>&1; {command}"]
-        files = {"writable": [self.folder], "readable": (), "hidden": (), "closed": ()}
-        argv = confined(shell, mode="required", offline=True, **files)
+        files = {"writable": [self.folder], "readable": (), "hidden": ()}
+        argv = confined(shell, **files)
         env = {"PATH": "/usr/local/bin:/usr/bin:/bin"}
         ended = subprocess.run(argv, cwd=self.folder, env=env, input=b"", capture_output=True)
         return f"{ended.stdout[-2000:].decode(errors='replace')}[exit code {ended.returncode}]"

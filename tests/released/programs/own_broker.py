@@ -7,13 +7,13 @@ released verdicts. It keeps its messages in a MemoryBroker, which the caller can
 import asyncio
 from collections import Counter
 
+from actors.tenure import Fence
 from support import until
 
 import crewlet
 from actors.delivery import Dead, Done, HandBack, Retry
 from actors.ports import PUBLISH_S, STANDS_S
 from actors.system import LoopClock
-from actors.tenure import Fence
 from crewlet import logs, topics
 from crewlet.broker.memory import MemoryBroker
 from crewlet.broker.port import CompanyBroker

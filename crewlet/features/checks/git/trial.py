@@ -27,7 +27,7 @@ from crewlet.features.checks.git.listing import Listing, listing_of
 from crewlet.features.checks.git.skipped import make_questions, up_to_date, why_skipped
 from crewlet.features.checks.git.working_trees import hidden_sources
 from crewlet.features.checks.machine.verdict import one_line
-from crewlet.features.coding.shell import Shell, may_run, output_of
+from crewlet.features.coding.shell import Shell, output_of
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.contract.workspace import Workspace
 
@@ -106,7 +106,7 @@ class Trials:
         repository = await self.repository()
         name = tips.base_name if tips.base else tips.branch
         origin = origin_of(self._job.seat, repository.url, name)
-        one_host = self._spec.network is not None
+        one_host = self._spec.is_closed
         async with self._workspaces.scratch(self._job.seat.handle, repository) as folder:
             made = Checkout(folder / "checkout", repository.clone, origin, repository.env, one_host)
             await made.create(Fetched(refs=tips.refs, base=name, default=name, start=at))
@@ -200,7 +200,6 @@ class Trials:
     @asynccontextmanager
     async def _shell(self, checkout: Checkout, tips: Tips, cache: Path) -> AsyncIterator[Shell]:
         """The seat's sandbox, with only this checkout."""
-        require_sandbox(self._spec)
         home = checkout.path.with_name("home")
         home.mkdir()
         tracked = await self.listing(tips.base)
@@ -230,12 +229,6 @@ def workspaces_of(turn: Turn | Job) -> Workspaces:
     if agents is None or agents.workspaces is None:
         raise SeatBlocked("a workspace needs a data folder", fix="start the node with `admin=True`")
     return agents.workspaces
-
-
-def require_sandbox(spec: WorkspaceSpec) -> None:
-    if not may_run(spec):
-        fix = "install bubblewrap, or write `sandbox: off`"
-        raise SeatBlocked("`workspace.check` needs a sandbox, and this node has none", fix=fix)
 
 
 def named(script: str) -> str:

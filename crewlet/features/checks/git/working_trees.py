@@ -41,7 +41,7 @@ async def hidden_sources(
     trees = set()
     if spec.is_local:
         trees.add(Path(repository.url.removeprefix("file://").removesuffix("/.git")))
-    if spec.read is None:
+    if spec.read:  # it may show other checkouts too
         imported = (Path(one) for one in sys.path if one.startswith("/"))
         for other in checkouts_around([company, *tools, *imported]) - trees:
             if await is_checkout_of(repository, other):

@@ -16,12 +16,13 @@ from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.review import reviewed
 from crewlet.agents.session import agent_session
 from crewlet.agents.turn_steps import CHECK
+from crewlet.agents.turn_workspace import has_sandbox
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import CrewletError, SeatBlocked
 from crewlet.features.checks import upgrade
-from crewlet.features.checks.git.trial import Trials, require_sandbox, workspaces_of
+from crewlet.features.checks.git.trial import Trials, workspaces_of
 from crewlet.features.checks.git.work import work_on
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import inputs
@@ -50,7 +51,7 @@ class CheckedTurn:
     async def run(self, turn: Turn) -> Outcome | Stopped:
         if not self._spec.check:
             return await self._recorded(turn)
-        require_sandbox(self._spec)  # before a model is paid
+        has_sandbox(self._spec)  # before a model is paid
         if self._spec.setup and from_insiders(turn.events, self._host.company()):
             with suppress(SeatBlocked, GitFailed, OSError):  # the turn's own `setup` reports it
                 await Trials(turn, self._spec).start_seat_cache()
