@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
@@ -30,6 +31,7 @@ KEPT_RENEWED: Final = 32
 
 _registered: set[str] = set()
 _renewed: dict[str, list[str]] = {}
+_changes: Counter[str] = Counter()
 
 
 def register(secrets: Iterable[str]) -> None:
@@ -38,6 +40,7 @@ def register(secrets: Iterable[str]) -> None:
     That lasts for the life of the process, because a replaced key may still be valid.
     """
     _registered.update(secrets)
+    _changes["registered"] += 1
 
 
 def register_renewed(name: str, secrets: Iterable[str]) -> None:
@@ -46,7 +49,12 @@ def register_renewed(name: str, secrets: Iterable[str]) -> None:
     values = [*(one for one in _renewed.get(name, ()) if one not in latest), *latest]
     _renewed[name] = values[-KEPT_RENEWED:]
     _registered.difference_update(values[:-KEPT_RENEWED])
-    _registered.update(latest)
+    register(latest)
+
+
+def registrations() -> int:
+    """A number that changes whenever a secret is registered."""
+    return _changes["registered"]
 
 
 def is_secret_name(name: str) -> bool:

@@ -71,6 +71,13 @@ def check_id(id: object) -> None:
         raise NodeRefused(f"{rule}, not {reprlib.repr(id)}")
 
 
+def checked_cursor(after: object) -> str:
+    """Return a cursor that is safe to pass on. Text that is no cursor gets the whole draft."""
+    if not isinstance(after, str):
+        raise NodeRefused(f"`after` is the `cursor` of a piece, not {type(after).__name__}")
+    return after if re.fullmatch(r"[0-9a-f.]{0,64}", after) else "0"
+
+
 def seconds(name: str, value: float) -> float:
     """Return the time limit in the argument `name`. Raises ValueError."""
     with suppress(TypeError, ArithmeticError):

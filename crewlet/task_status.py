@@ -1,4 +1,4 @@
-"""What `status`, `cancel` and `delayed` return, on a node and in a client."""
+"""What `status`, `cancel`, `delayed` and `stream` return, on a node and in a client."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
-__all__ = ["DelayedTask", "TaskState", "TaskStatus"]
+__all__ = ["DelayedTask", "Piece", "TaskState", "TaskStatus"]
 
 TaskState: TypeAlias = Literal["unknown", "delayed", "waiting", "running", "done", "failed"]
 
@@ -52,3 +52,19 @@ class DelayedTask(Struct, frozen=True, kw_only=True):
     expires_at: datetime | None = None
     sender: str = ""
     text: str = ""
+
+
+class Piece(Struct, frozen=True):
+    """One step of a task's stream. Only `end` is final.
+
+    - `append`: add `text` to what you show.
+    - `replace`: show `text` in its place.
+    - `end`: the task has ended, or is unknown, as `status` says. `text` is its answer, or empty.
+
+    Pass the last `cursor` as `after` to go on from there.
+    """
+
+    kind: Literal["append", "replace", "end"]
+    text: str
+    cursor: str = ""
+    status: TaskStatus | None = None

@@ -106,6 +106,11 @@ def node_tasks(node_id: str) -> str:
     return f"{node_control(node_id)}.tasks"
 
 
+def node_drafts(node_id: str) -> str:
+    """The subject of questions about the drafts of a node's turns. No stream stores it."""
+    return f"{node_control(node_id)}.drafts"
+
+
 def state_subjects(domain: str) -> str:
     """The pattern that covers a domain's state log."""
     return f"{_state(domain)}.>"

@@ -23,6 +23,11 @@ def where_task_waits(colleagues: Sequence[str]) -> str:
     return f"it waits for {', '.join(colleagues)}" if colleagues else "the task stays in its inbox"
 
 
+def stream_timeout(handle: str, id: str, timeout_s: float) -> str:
+    again = "the task goes on, and a call with the last cursor as `after` reads on"
+    return f"the task {id!r} of {handle} did not end within {timeout_s:g} s; {again}"
+
+
 def argument(value: str) -> str:
     """Quote a value for a command that is meant to be pasted. No option may follow it."""
     return ("-- " if value.startswith("-") else "") + shlex.quote(value)

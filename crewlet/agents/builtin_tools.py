@@ -8,11 +8,11 @@ from typing import Final
 from msgspec import Struct
 
 from crewlet.agents.models.errors import cut
-from crewlet.agents.models.reply import Json
+from crewlet.agents.models.reply import REPLY_TOOL, Json
 from crewlet.turns.contract.tool import Tool
 from crewlet.turns.contract.turn import SeatView
 
-REPLY: Final = "reply"
+REPLY: Final = REPLY_TOOL
 A2A_ASK: Final = "a2a_ask"
 ASK_PERSON: Final = "ask_person"
 

@@ -58,6 +58,10 @@ class TurnInquiries:
     async def hears_last_reply(self) -> bool:
         return any(hears_last_reply(one, self._handled()) for one in await self._find())
 
+    async def callers(self) -> list[str]:
+        """The messages whose answer waits for the replies that this turn hears."""
+        return [id for one in await self._find() for id in one.callers]
+
     async def may_be_silent(self) -> bool:
         found = await self._find()
         return bool(found) and all(may_be_silent(one, self._handled()) for one in found)

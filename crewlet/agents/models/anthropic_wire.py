@@ -18,9 +18,9 @@ from crewlet.agents.models.openai.wire import (
     no_answer,
     without,
 )
-from crewlet.agents.models.reply import Json, ModelError, Usage, count_at, decoded
+from crewlet.agents.models.reply import REPLY_TOOL, Json, ModelError, Usage, count_at, decoded
 from crewlet.agents.models.schemas import fitted
-from crewlet.agents.models.streams import extend, mended
+from crewlet.agents.models.streams import Listener, extend, mended
 from crewlet.company.model_names import family_of
 from crewlet.company.sections.endpoint import ModelEndpoint
 
@@ -50,6 +50,10 @@ def request(
     offered = [
         without(one, "parameters") | {"input_schema": one["parameters"]} for one in functions
     ]
+    if endpoint.stream and family_of(endpoint.model)[0] == "claude":
+        # Otherwise the API holds a reply's text back until it is whole.
+        eager = {"eager_input_streaming": True}
+        offered = [one | eager if one["name"] == REPLY_TOOL else one for one in offered]
     if offered:  # seats share their tools, but not their system text
         offered[-1] |= CACHED
     return {
@@ -140,7 +144,8 @@ def _is_not_blank(block: Json) -> bool:
 
 
 class _Assembly:
-    def __init__(self) -> None:
+    def __init__(self, listener: Listener) -> None:
+        self._listener = listener
         self._message: Json = {}
         self._blocks: dict[int, Json] = {}
         self.is_complete = False
@@ -156,12 +161,22 @@ class _Assembly:
                 for key, piece in without(event["delta"], "type").items():
                     if isinstance(piece, str):
                         extend(block, key, piece)
+                        self._pass_on(block, key, piece)
                     elif key == "citation":
                         block["citations"] = [*(block.get("citations") or ()), piece]
             case "message_delta":
                 counts = {key: n for key, n in (event.get("usage") or {}).items() if n is not None}
                 self._message |= event["delta"] | {"usage": self._message.get("usage", {}) | counts}
                 self.is_complete = True
+
+    def _pass_on(self, block: Json, key: str, piece: str) -> None:
+        match block.get("type"), key:
+            case "text", "text":
+                self._listener.text(piece)
+            case "thinking", _:
+                self._listener.thought()
+            case "tool_use", "partial_json":
+                self._listener.arguments(block, block.get("name", ""), piece)
 
     def whole(self) -> Json:
         blocks: list[Json] = mended(list(self._blocks.values()))
@@ -171,8 +186,8 @@ class _Assembly:
         return self._message | {"content": blocks} if self._message else {}
 
 
-def assembly() -> _Assembly:
-    return _Assembly()
+def assembly(listener: Listener) -> _Assembly:
+    return _Assembly(listener)
 
 
 def read_completion(found: Json, settings: Collection[str] = ()) -> Completion | ModelError:

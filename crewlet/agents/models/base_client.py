@@ -24,7 +24,8 @@ from crewlet.agents.models.exceptions import classified
 from crewlet.agents.models.openai.wire import Completion, normalised
 from crewlet.agents.models.parts import thinking_budget
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json, ModelError, ModelReply, Usage
-from crewlet.agents.models.streams import Assembly, mended
+from crewlet.agents.models.streams import Assembly, Listener, mended
+from crewlet.agents.models.words import Audience, Words
 from crewlet.company.sections.endpoint import ModelEndpoint
 from crewlet.wording import argument
 
@@ -53,7 +54,7 @@ class Wire(Protocol):
         final: bool = False,
     ) -> Json: ...
 
-    def assembly(self) -> Assembly: ...
+    def assembly(self, listener: Listener) -> Assembly: ...
 
     def read_completion(
         self, found: Json, settings: Mapping[str, str]
@@ -71,6 +72,7 @@ class BaseClient(ABC):
         self._key = endpoint.key.reveal() if endpoint.key is not None else ""
         self._connections = Connections(transport)
         self._users = 0
+        self._untagged: set[str] = set()
 
     @abstractmethod
     async def _send(self, fields: Json, stream: bool, heard: Callable[[Json], None]) -> Json | None:
@@ -135,23 +137,25 @@ class BaseClient(ABC):
         max_tokens: int | None = None,
         final: bool = False,
         arrival: Arrival | None = None,
+        audience: Audience | None = None,
     ) -> ModelReply | ModelError:
         """Request the model's next answer. A failure is returned, not raised.
 
         `messages` and `tools` have the shape of chat completions, whichever API the model has.
         `max_tokens` replaces the endpoint's `max_completion_tokens`. `final` forbids tool calls.
         `arrival` gets each event, so that a caller who is cancelled knows what to pay for.
+        `audience` gets the words of a streamed answer as they arrive.
         """
         tools = tools if self._endpoint.tools else ()
         limit = max_tokens or self._endpoint.max_completion_tokens
         endpoint = structs.replace(self._endpoint, max_completion_tokens=limit)
         async with self.connected():
             found = await self.load() or await self._exchange(
-                endpoint, messages, tools, final, arrival
+                endpoint, messages, tools, final, arrival, audience
             )
             if endpoint.stream and _refuses_streams(found):
                 endpoint = structs.replace(endpoint, stream=False)
-                found = await self._exchange(endpoint, messages, tools, final, arrival)
+                found = await self._exchange(endpoint, messages, tools, final, arrival, audience)
                 if not isinstance(found, ModelError):
                     self._endpoint = structs.replace(self._endpoint, stream=False)
         names = [tool["function"]["name"] for tool in tools]
@@ -186,10 +190,11 @@ class BaseClient(ABC):
         tools: Sequence[Json],
         final: bool,
         arrival: Arrival | None,
+        audience: Audience | None,
     ) -> Completion | ModelError:
         within_s = endpoint.request_timeout_s
         clock = asyncio.get_running_loop().time
-        assembly = self._wire.assembly()
+        assembly = self._wire.assembly(self._listener(audience, tools))
         end = clock() + LONGEST_S
         events = 0
         settings: Mapping[str, str] = {}
@@ -228,6 +233,13 @@ class BaseClient(ABC):
             return self._read(assembly.whole(), settings)
         written = len(msgspec.json.encode(mended(assembly.whole()))) // BYTES_PER_TOKEN
         return structs.replace(error, timed_out=True, usage=Usage(output_tokens=written))
+
+    def _listener(self, audience: Audience | None, tools: Sequence[Json]) -> Listener:
+        if audience is None:
+            return Listener()
+        names = [tool["function"]["name"] for tool in tools]
+        model = self._endpoint.model
+        return Words(audience, model, self._untagged, has_tools=bool(tools), names=names)
 
     def _read(self, found: Json, settings: Mapping[str, str]) -> Completion | ModelError:
         try:

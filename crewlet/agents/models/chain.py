@@ -15,6 +15,7 @@ from crewlet.agents.models.bench import FALLS_BACK, Benched, benched, chain_erro
 from crewlet.agents.models.messages import RequestSize
 from crewlet.agents.models.model import Model, error_kind_of
 from crewlet.agents.models.reply import Json, ModelError, ModelReply
+from crewlet.agents.models.words import Audience
 from crewlet.company.sections.endpoint import ModelEndpoint
 from crewlet.company.sections.models import ModelSpec
 from crewlet.events import types
@@ -91,21 +92,23 @@ class ModelChain:
         tools: Sequence[Json] = (),
         *,
         final: bool = False,
+        audience: Audience | None = None,
     ) -> ModelReply | ModelError:
         """Request the next answer and add its rounds to the turn's current phase.
 
-        `final` asks for text and no tool call; some servers ignore that.
+        `final` asks for text and no tool call; some servers ignore that. Only with an `audience`
+        do the words of the answer go into the turn's draft.
         A failure is returned. Raises BudgetExhausted if a budget has no room for the request.
         In a turn of `agent` or `openai`, a stop closes the request and raises TurnStopped.
         """
         phase = state_of(turn).current_phase()
         if phase is None:
             async with turn.phase("model"):
-                return await self.complete(turn, messages, tools, final=final)
+                return await self.complete(turn, messages, tools, final=final, audience=audience)
         if not phase.rounds and not phase.auxiliary:
             _record_size(turn, phase, RequestSize.of(messages, tools), len(tools))
         phase.fail("")  # the caller goes on, so an earlier error did not end the phase
-        found = await self._first_answer(turn, phase, messages, tools, final)
+        found = await self._first_answer(turn, phase, messages, tools, final, audience)
         if isinstance(found, ModelError):
             phase.fail(error_kind_of(found), found.reason, category=found.category)
         return found
@@ -121,7 +124,13 @@ class ModelChain:
         return chain_error(errors)
 
     async def _first_answer(
-        self, turn: Turn, phase: Phase, messages: Sequence[Json], tools: Sequence[Json], final: bool
+        self,
+        turn: Turn,
+        phase: Phase,
+        messages: Sequence[Json],
+        tools: Sequence[Json],
+        final: bool,
+        audience: Audience | None,
     ) -> ModelReply | ModelError:
         clock = asyncio.get_running_loop().time
         skipped = {model: one for model, one in self._benched.items() if one.until > clock()}
@@ -134,7 +143,7 @@ class ModelChain:
             else:
                 if errors:
                     turn.checkpoint()
-                found = await model.complete(turn, phase, messages, tools, final)
+                found = await model.complete(turn, phase, messages, tools, final, audience)
                 if isinstance(found, ModelReply) or found.kind not in FALLS_BACK:
                     self._benched.pop(model, None)
                     self._answered = model

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
@@ -18,7 +19,7 @@ from crewlet.agents.models.openai.wire import (
     without,
 )
 from crewlet.agents.models.reply import Json, ModelError, Usage, count_at, decoded
-from crewlet.agents.models.streams import extend
+from crewlet.agents.models.streams import Listener, extend
 from crewlet.company.model_names import family_of
 from crewlet.company.sections.endpoint import ModelEndpoint
 
@@ -126,7 +127,8 @@ def _image(media_type: str, data: str) -> Json:
 class _Assembly:
     """Pieces of text are joined. A signed part stays on its own, as Google asks."""
 
-    def __init__(self) -> None:
+    def __init__(self, listener: Listener) -> None:
+        self._listener = listener
         self._response: Json = {}
         self._candidate: Json = {}
         self._parts: list[Json] = []
@@ -140,18 +142,27 @@ class _Assembly:
         for candidate in (event.get("candidates") or ())[:1]:
             self._candidate |= candidate
             for part in candidate.get("content", {}).get("parts", ()):
+                self._pass_on(part)
                 if self._parts and set(part) == set(self._parts[-1]) == {"text"}:
                     extend(self._parts[-1], "text", part["text"])
                 else:
                     self._parts.append(part)
+
+    def _pass_on(self, part: Json) -> None:
+        if part.get("thought"):
+            self._listener.thought()
+        elif call := part.get(_CALL):  # it comes in one piece
+            self._listener.arguments(call, call.get("name", ""), json.dumps(call.get("args")))
+        elif isinstance(text := part.get("text"), str):
+            self._listener.text(text)
 
     def whole(self) -> Json:
         candidate = self._candidate | {"content": {"parts": self._parts}}
         return self._response | ({"candidates": [candidate]} if self._candidate else {})
 
 
-def assembly() -> _Assembly:
-    return _Assembly()
+def assembly(listener: Listener) -> _Assembly:
+    return _Assembly(listener)
 
 
 def _blocked(response: Json) -> str:

@@ -9,8 +9,8 @@ from typing import Final
 
 from crewlet.agents.models.reply import Json, decoded
 
-_OPEN = "<think>"
-_CLOSE = "</think>"
+THINKING_OPEN = "<think>"
+THINKING_CLOSE = "</think>"
 _MARKS: Final = ("<tool_call>", "[TOOL_CALLS]", "<|python_tag|>", "<|tool_call|>")
 _CALL_STARTS: Final = (*_MARKS, "<function=", "<function_calls>", "<invoke name=", "<|tool_call")
 _ANY_MARK: Final = "|".join(map(re.escape, _MARKS))
@@ -27,15 +27,18 @@ _CALL_LINE: Final = re.compile(
 _FIRST_KEY: Final = re.compile(
     r"""\[?\s*\{\s*["'](?:name|tool|tool_calls?|function|type|id|arguments)["']"""
 )
+_FIRST_WORD: Final = re.compile(r"[\w-]*")
+_CALL_HEAD: Final = 100
+"""So many characters tell a call from other text that begins like one."""
 
 
 def without_reasoning(text: str) -> str:
     """Remove a leading `<think>` block. Some chat templates supply the opening tag themselves."""
     text = text.strip()
-    if text.startswith(_OPEN):
-        return text.partition(_CLOSE)[2].strip()
-    before, closed, after = text.partition(f"\n{_CLOSE}\n")
-    return after.strip() if closed and _OPEN not in before else text
+    if text.startswith(THINKING_OPEN):
+        return text.partition(THINKING_CLOSE)[2].strip()
+    before, closed, after = text.partition(f"\n{THINKING_CLOSE}\n")
+    return after.strip() if closed and THINKING_OPEN not in before else text
 
 
 def calls_in(text: str, names: Collection[str]) -> list[Json]:
@@ -67,6 +70,23 @@ def is_call_markup(text: str, names: Collection[str] = ()) -> bool:
     prose = "".join(text.split("```")[::2])
     has_call = any(name in names for name in _CALL_LINE.findall(prose))
     return has_call or _starts_like_call(text, names)
+
+
+def begins_call(start: str, names: Collection[str]) -> bool | None:
+    """Whether a line that begins so may be a call. None if only more of the text can tell."""
+    if start.startswith(_CALL_STARTS):
+        return True
+    if any(mark.startswith(start) for mark in _CALL_STARTS):
+        return None
+    after_word = _FIRST_WORD.sub("", start, count=1)
+    word = start.removesuffix(after_word)
+    if not after_word:
+        return None if any(name.startswith(word) for name in names) else False
+    if not names or not (word in names or start[0] in "<[{`"):
+        return False
+    if len(start) < _CALL_HEAD:
+        return None
+    return _starts_like_call(start, names) or _FIRST_KEY.match(_unframed(start)) is not None
 
 
 def _starts_like_call(text: str, names: Collection[str]) -> bool:

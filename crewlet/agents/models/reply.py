@@ -14,6 +14,9 @@ ErrorKind: TypeAlias = Literal["outage", "setup", "declined", "too_long", "rejec
 RETRY_AFTER_S: Final = 5.0
 """The delay if the endpoint sends no Retry-After."""
 
+REPLY_TOOL: Final = "reply"
+"""The tool whose argument `text` is a turn's answer."""
+
 BYTES_PER_TOKEN: Final = 4
 
 SAFETY_STOP: Final = "misalignment_policy_violation"

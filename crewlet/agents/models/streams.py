@@ -21,6 +21,19 @@ class Assembly(Protocol):
     def is_complete(self) -> bool: ...
 
 
+class Listener:
+    """Hears the parts of an answer as they arrive, in any of the APIs. This one ignores them."""
+
+    def text(self, piece: str) -> None:
+        """A piece of the answer's text."""
+
+    def thought(self) -> None:
+        """Thinking has come apart from the text."""
+
+    def arguments(self, call: object, name: str, piece: str) -> None:
+        """A piece of a call's arguments as JSON. `call` is the same object for all its pieces."""
+
+
 class Pieces(list[str]):
     """A text that still grows. `mended` joins it."""
 

@@ -29,6 +29,7 @@ from crewlet.agents.models.openai.wire import (
 )
 from crewlet.agents.models.reply import Json, ModelError
 from crewlet.agents.models.schemas import fitted
+from crewlet.agents.models.streams import Listener
 from crewlet.company.model_names import thinks_by_default
 from crewlet.company.sections.endpoint import ModelEndpoint
 
@@ -102,15 +103,19 @@ def _items(message: Json) -> Iterator[Json]:
 class _Assembly:
     """The last event has the whole response. Some gateways leave its `output` empty."""
 
-    def __init__(self) -> None:
+    def __init__(self, listener: Listener) -> None:
+        self._listener = listener
         self._response: Json = {}
         self._items: list[Json] = []
+        self._begun: dict[object, Json] = {}
         self._pieces: list[str] = []
         self.is_complete = False
 
     def add(self, event: Json) -> None:
         kind = event.get("type", "error" if event.get("error") else "")
-        if kind == "response.output_item.done":
+        if kind == "response.output_item.added":
+            self._begun[event.get("output_index")] = event.get("item") or {}
+        elif kind == "response.output_item.done":
             self._items.append(event["item"])
         elif kind in ("response.completed", "response.incomplete", "response.failed"):
             self._response = event["response"]
@@ -120,6 +125,11 @@ class _Assembly:
             self.is_complete = True
         elif isinstance(piece := event.get("delta"), str):
             self._pieces.append(piece)
+            item = self._begun.get(event.get("output_index"), {})
+            if kind == "response.function_call_arguments.delta":
+                self._listener.arguments(item, item.get("name", ""), piece)
+            elif kind == "response.output_text.delta" and item.get("phase") != "commentary":
+                self._listener.text(piece)
 
     def whole(self) -> Json:
         if not self.is_complete:
@@ -127,8 +137,8 @@ class _Assembly:
         return self._response | {"output": self._response.get("output") or self._items}
 
 
-def assembly() -> _Assembly:
-    return _Assembly()
+def assembly(listener: Listener) -> _Assembly:
+    return _Assembly(listener)
 
 
 def read_completion(found: Json, settings: Collection[str] = ()) -> Completion | ModelError:

@@ -5,6 +5,7 @@ Unknown keys are ignored, because vendors add their own.
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any, Final
@@ -16,7 +17,7 @@ from crewlet.agents.models.errors import cut, error_inside
 from crewlet.agents.models.markup import calls_in, without_reasoning
 from crewlet.agents.models.reply import Call, Json, ModelError, ModelReply, Usage, count_at, decoded
 from crewlet.agents.models.schemas import fitted
-from crewlet.agents.models.streams import extend
+from crewlet.agents.models.streams import Listener, extend
 from crewlet.company.model_names import family_of
 from crewlet.company.sections.endpoint import ModelEndpoint
 
@@ -161,7 +162,8 @@ def blocks_of(message: Json, calls: Sequence[Json], is_call: Callable[[Json], bo
 
 
 class _Assembly:
-    def __init__(self) -> None:
+    def __init__(self, listener: Listener) -> None:
+        self._listener = listener
         self._rest: Json = {}
         self._choice: Json = {}
         self._message: Json = {}
@@ -179,6 +181,10 @@ class _Assembly:
             self.is_complete |= bool(ended)
             delta = choice.get("delta") or choice.get("message") or {}
             _merge(self._message, without(delta, "tool_calls", "reasoning_details"))
+            if delta.get("reasoning_content") or delta.get("reasoning"):
+                self._listener.thought()
+            if isinstance(content := delta.get("content"), str | list):
+                self._listener.text(_text(content))
             for call in delta.get("tool_calls") or ():
                 self._add_call(call)
             for detail in delta.get("reasoning_details") or ():
@@ -192,7 +198,11 @@ class _Assembly:
             call = self._by_index[piece.get("index")] = {"function": {}}
             self._calls.append(call)
         _merge(call, without(piece, "function", "index"))
-        _merge(call["function"], piece.get("function") or {})
+        function = piece.get("function") or {}
+        _merge(call["function"], function)
+        if arguments := function.get("arguments"):
+            as_json = arguments if isinstance(arguments, str) else json.dumps(arguments)
+            self._listener.arguments(call, call["function"].get("name", ""), as_json)
 
     def _add_detail(self, piece: Json) -> None:
         last = self._details[-1] if self._details else {}
@@ -217,8 +227,8 @@ def _merge(target: Json, delta: Json) -> None:
             target[key] = value
 
 
-def assembly() -> _Assembly:
-    return _Assembly()
+def assembly(listener: Listener) -> _Assembly:
+    return _Assembly(listener)
 
 
 def read_completion(found: Json, settings: Collection[str] = ()) -> Completion | ModelError:

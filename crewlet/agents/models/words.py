@@ -1,0 +1,200 @@
+"""Picks from a model's streamed answer the words that the readers of the turn's draft may see.
+
+They see the text of `reply`, and prose. They see no thinking and no other call, also if the model
+writes these as text. An outsider sees prose only if the request has no tools, because prose may be
+the model's note to itself before a call.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection
+from typing import Final
+
+from crewlet.agents.models.markup import THINKING_CLOSE, THINKING_OPEN, begins_call
+from crewlet.agents.models.reply import REPLY_TOOL
+from crewlet.agents.models.streams import Listener
+from crewlet.turns.contract.turn import Turn
+from crewlet.turns.outsiders import serves_outsider
+
+_OPENS_THINKING_ITSELF: Final = re.compile(r"\br1\b|qwq|think", re.IGNORECASE)
+"""Models whose chat template has the opening tag, so that their answer begins inside it."""
+
+_TEXT_START: Final = re.compile(r'\s*\{\s*"text"\s*:\s*"')
+_MAX_START: Final = 100
+_WHOLE_CHARACTERS: Final = re.compile(r'(?:[^"\\]+|\\["\\/bfnrt]|\\u[0-9a-fA-F]{4})*')
+_LONGEST_ESCAPE: Final = 6
+
+
+class Audience:
+    """The readers of one turn's draft. They follow the answer that has begun last."""
+
+    def __init__(self, turn: Turn) -> None:
+        self.turn = turn
+        self.speaker: object = None
+
+
+class Words(Listener):
+    """Listens to one answer. Its first word replaces the draft.
+
+    `names` are the tools that the model might call as text. `untagged` has the models that have
+    closed a thinking block without opening it; this adds to it."""
+
+    def __init__(
+        self,
+        audience: Audience,
+        model: str,
+        untagged: set[str],
+        *,
+        has_tools: bool,
+        names: Collection[str] = (),
+    ) -> None:
+        self._audience = audience
+        self._model = model
+        self._untagged = untagged
+        self._shows_prose = not (has_tools and serves_outsider(audience.turn))
+        self._prose = _Prose(names, model in untagged or bool(_OPENS_THINKING_ITSELF.search(model)))
+        self._reply: _ReplyText | None = None
+        self._has_spoken = False
+
+    def text(self, piece: str) -> None:
+        if not self._shows_prose:
+            return
+        shown = self._prose.feed(piece)
+        if self._prose.was_thinking:
+            self._prose.was_thinking = False
+            self._untagged.add(self._model)
+            self._withdraw()
+        self._say(shown)
+
+    def thought(self) -> None:
+        self._prose.expect_no_thinking()
+
+    def arguments(self, call: object, name: str, piece: str) -> None:
+        if name != REPLY_TOOL:
+            return
+        if self._reply is None or self._reply.call is not call:
+            self._reply = _ReplyText(call)
+            self._shows_prose = False
+            self._has_spoken = False
+        self._say(self._reply.feed(piece))
+
+    def _say(self, text: str) -> None:
+        audience = self._audience
+        if self._has_spoken:
+            if text and audience.speaker is self:
+                audience.turn.write(text)
+        elif text := text.lstrip():
+            self._has_spoken = True
+            audience.speaker = self
+            audience.turn.write(text, replace=True)
+
+    def _withdraw(self) -> None:
+        if self._has_spoken and self._audience.speaker is self:
+            self._audience.turn.write("", replace=True)
+        self._has_spoken = False
+
+
+class _Prose:
+    """Passes a text on, without a leading thinking block and up to a line that begins a call.
+
+    `was_thinking` is set if the text so far has turned out to be thinking."""
+
+    def __init__(self, names: Collection[str], is_thinking: bool) -> None:
+        self.was_thinking = False
+        self._names = names
+        self._is_thinking = is_thinking
+        self._held = ""
+        self._is_new = True
+        self._has_shown = False
+        self._may_close = True
+        self._is_at_line_start = True
+        self._has_ended = False
+
+    def expect_no_thinking(self) -> None:
+        """The server sends the thinking apart from the text."""
+        if self._is_new:
+            self._is_thinking = False
+
+    def feed(self, piece: str) -> str:
+        if self._has_ended or not piece:
+            return ""
+        self._is_new = False
+        if not (self._is_thinking or self._is_at_line_start or "\n" in piece):
+            return piece
+        self._held += piece
+        shown: list[str] = []
+        while self._held and self._step(shown):
+            pass
+        return "".join(shown)
+
+    def _step(self, shown: list[str]) -> bool:
+        """Decide about the start of the held text. False if that needs more text."""
+        if self._is_thinking:
+            return self._skip_thinking()
+        if self._is_at_line_start:
+            return self._judge_line(shown)
+        line, end, self._held = self._held.partition("\n")
+        shown.append(line + end)
+        self._is_at_line_start = bool(end)
+        return True
+
+    def _skip_thinking(self) -> bool:
+        _, closed, rest = self._held.partition(THINKING_CLOSE)
+        self._held = rest if closed else self._held[-len(THINKING_CLOSE) :]
+        self._is_thinking = not closed
+        self._may_close = False
+        return bool(closed)
+
+    def _judge_line(self, shown: list[str]) -> bool:
+        start = self._held.lstrip()
+        shown.append(self._held.removesuffix(start))
+        self._held = start
+        closing = f"{THINKING_CLOSE}\n"
+        if not self._has_shown and start.startswith(THINKING_OPEN):
+            self._is_thinking = True
+            return True
+        if self._may_close and start.startswith(closing):
+            self.was_thinking = True
+            self._is_thinking = True
+            self._has_shown = False
+            shown.clear()
+            return True
+        if THINKING_OPEN.startswith(start) or closing.startswith(start):
+            return False
+        is_call = begins_call(start, self._names)
+        if is_call is None:
+            return False
+        self._has_ended = is_call
+        self._has_shown = True
+        self._is_at_line_start = False
+        return not is_call
+
+
+class _ReplyText:
+    """Decodes the value of `text` from the JSON arguments of one call, as they arrive."""
+
+    def __init__(self, call: object) -> None:
+        self.call = call
+        self._raw = ""
+        self._is_in_text = False
+        self._has_ended = False
+
+    def feed(self, piece: str) -> str:
+        if self._has_ended:
+            return ""
+        raw = self._raw + piece
+        if not self._is_in_text:
+            if (start := _TEXT_START.match(raw)) is None:
+                self._raw = raw
+                self._has_ended = len(raw) > _MAX_START
+                return ""
+            self._is_in_text = True
+            self._raw = ""
+            raw = raw[start.end() :]
+        if "\\" not in raw and '"' not in raw:
+            return raw
+        self._raw = _WHOLE_CHARACTERS.sub("", raw, count=1)
+        self._has_ended = self._raw.startswith('"') or len(self._raw) >= _LONGEST_ESCAPE
+        return str(json.loads(f'"{raw.removesuffix(self._raw)}"', strict=False))
