@@ -51,8 +51,8 @@ SCHEDULES: Final = (
         words="schedule ls",
         about="List the schedules with their next times and last answers.",
         more="Times are in the schedule's time zone. OUTCOME is the result at LAST: fired "
-        "(`crewlet events` has a record per seat), no_mailbox if a target had no inbox (NOTE has "
-        "the seat and the remedy), or skipped_catchup if no scheduler ran in time. SINCE is the "
+        "(`crewlet events` has a record per seat), or no_mailbox if a target had no inbox (NOTE "
+        "has the seat and the remedy). SINCE is the "
         "schedule's last change; it does not fire for earlier times. Below the table is "
         "the outcome and the answer of each seat's last turn.",
         columns=columns_of("scope name cron zone target next last outcome since note", free="note"),

@@ -11,6 +11,7 @@ from tests.schedule.schedule_bench import in_a_world
 from tests.schedule.test_scheduler import NINE, at
 
 LABEL = "2026-06-02T09:00+00:00"
+NEXT = "2026-06-03T09:00+00:00"
 
 
 def cut_off_inbox(worker):
@@ -25,11 +26,14 @@ def cut_off_inbox(worker):
 
 
 @pytest.mark.parametrize(
-    ("dies", "labels", "outcome"),
-    [(at(8, 59, 40), [], "skipped_catchup"), (at(9, 0, 20), [LABEL], "fired")],
+    ("dies", "labels", "outcomes"),
+    [
+        (at(8, 59, 40), [NEXT], {"skipped_catchup": 1, "fired": 1}),
+        (at(9, 0, 20), [LABEL, NEXT], {"fired": 2}),
+    ],
     ids=["unclaimed", "claimed"],
 )
-def test_hours_later_only_a_claimed_time_is_sent_even_if_that_fails_first(dies, labels, outcome):
+def test_an_older_time_is_sent_only_if_it_was_claimed(dies, labels, outcomes):
     async def play(world):
         worker = world.worker("a")
         for end in (dies, at(9, 1)):
@@ -37,10 +41,10 @@ def test_hours_later_only_a_claimed_time_is_sent_even_if_that_fails_first(dies, 
             cut_off_inbox(worker)
             await world.until(end)
             worker.kill()
-            worker.clock.off = timedelta(hours=3)
+            worker.clock.off = timedelta(hours=27)
         await worker.begin()
         await world.until(at(9, 2))
-        assert (await world.labels(), await world.outcomes()) == (labels, {outcome: 1})
+        assert (await world.labels(), await world.outcomes()) == (labels, outcomes)
 
     in_a_world(NINE, at(8, 59, 33), play)
 

@@ -20,7 +20,8 @@ async def test_a_try_with_a_refused_key_does_not_count_as_begun(start, model):
     async def fire_at(hour):
         fire = Fire(*acme.company.schedules, datetime(2024, 2, 29, hour, tzinfo=UTC))
         now = datetime.now(UTC)
-        claim = Claim(key=key_of(fire, "dev"), label=fire.label, target="dev", at=now, node="n")
+        key = key_of(fire, "dev")
+        claim = Claim(key=key, label=fire.label, target="dev", at=now, due=now, node="n")
         await acme.node.queue.publish(topics.inbox("dev"), events.task(fire, claim))
 
     async def answered():

@@ -13,15 +13,12 @@ from hypothesis import strategies as st
 from crewlet.company.cron import instants
 from crewlet.company.schedule_entry import Schedule
 from crewlet.features.schedule.fires import (
-    LONGEST_WINDOW,
     MOST_MISSED,
-    SHORTEST_WINDOW,
     ActiveEntry,
     Agenda,
     Fire,
     agenda,
     next_fire,
-    window,
 )
 
 pytestmark = pytest.mark.quick
@@ -63,26 +60,6 @@ def test_a_fire_is_due_at_the_first_check_from_its_instant_on() -> None:
     assert not check(daily, at("9:00"), at("9:00:10"))
 
 
-@pytest.mark.parametrize(
-    ("cron", "seconds"),
-    [
-        ("0 9 * * *", 7200),
-        ("0 */2 * * *", 3600),
-        ("*/30 * * * *", 900),
-        ("*/5 * * * *", 150),
-        ("* * * * *", 120),
-        ("0 9 1 1 *", 7200),
-    ],
-)
-def test_the_window_is_half_the_period_within_bounds(cron: str, seconds: int) -> None:
-    fire = next_fire(entry(cron), at("8:59"))
-    assert fire is not None and window(fire) == timedelta(seconds=seconds)
-    late = check(fire.entry, fire.at - timedelta(seconds=1), fire.at + window(fire))
-    assert late.due[-1:] == (fire,) or fire in late.missed[0].fires
-    gone = check(fire.entry, fire.at - timedelta(seconds=1), fire.at + timedelta(seconds=7201))
-    assert fire not in gone.due and fire in gone.missed[0].fires
-
-
 @pytest.mark.field("C41")
 def test_each_entry_catches_up_at_most_one_fire_after_a_gap() -> None:
     found = agenda(
@@ -111,7 +88,7 @@ def test_missed_fires_are_counted_up_to_a_limit() -> None:
     found = check(entry("* * * * *"), at("9:00", 1), at("9:00", 1) + timedelta(days=20))
     [missed] = found.missed
     assert missed.more and len(found.due) == 1
-    assert MOST_MISSED <= len(missed.fires) <= MOST_MISSED + LONGEST_WINDOW.seconds // 60 + 1
+    assert len(missed.fires) == MOST_MISSED and found.due[0].at == at("9:00", 21)
 
 
 def test_jitter_is_the_same_each_time_and_moves_the_fire_not_its_label() -> None:
@@ -166,9 +143,9 @@ def test_every_instant_is_fired_or_missed_once_and_none_before_its_entry(
         now = looked + timedelta(seconds=gap)
         found = check(one, looked, now, since)
         assert len(found.due) <= 1 and len(found.missed) <= 1
+        assert found.due or not found.missed
         for fire in found.due:
-            assert SHORTEST_WINDOW <= window(fire) <= LONGEST_WINDOW
-            assert fire.due <= now <= fire.due + window(fire)
+            assert fire.due <= now < next_fire(one, fire.due).due
         for missed in found.missed:
             assert not missed.more
             reported += missed.fires

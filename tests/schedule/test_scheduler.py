@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from crewlet import topics
-from crewlet.broker.coordination.store import FIRES, SCHEDULES
+from crewlet.broker.coordination.store import SCHEDULES
 from crewlet.events.bodies import ScheduledTask
-from crewlet.features.schedule.fires import LONGEST_WINDOW
+from crewlet.features.schedule.claims import FIRE_CLAIMS
 from crewlet.features.schedule.scheduler import PEEK_S, TICK_S
 from crewlet.features.schedule.state import ScheduleStateStore
 from tests.schedule.schedule_bench import Worker, World, in_a_world
@@ -129,7 +129,7 @@ class Failing:
 
 @pytest.mark.certifies(122)
 @pytest.mark.parametrize("after", [False, True])
-@pytest.mark.parametrize("step", range(1, 13))
+@pytest.mark.parametrize("step", range(1, 14))
 @pytest.mark.quick
 def test_a_node_killed_at_any_step_loses_and_duplicates_nothing(step: int, after: bool) -> None:
     """The steps are the writes of one check with two targets."""
@@ -147,7 +147,7 @@ def test_a_node_killed_at_any_step_loses_and_duplicates_nothing(step: int, after
             labels = await world.labels(handle)
             assert labels.count("2026-06-02T09:00+00:00") == 1, handle
         assert await world.outcomes() == {"fired": 3}
-        rows = await second.client.store.list(FIRES)
+        rows = await second.client.store.list(FIRE_CLAIMS)
         assert len(rows) == 3 and all(b'"done":true' in row.value for row in rows)
 
     in_a_world(UNIT, at(8, 59, 31), play)
@@ -175,7 +175,7 @@ def test_a_scheduler_without_its_lease_skips_its_check_and_loses_nothing() -> No
         await world.until(at(8, 59, 50))
         worker.lose()
         await world.until(at(9, 1))
-        assert not await worker.client.store.list(FIRES)
+        assert not await worker.client.store.list(FIRE_CLAIMS)
         worker.kill()
         await worker.begin()
         await world.until(at(9, 2))
@@ -254,14 +254,6 @@ async def remembered(worker: Worker) -> dict[str, tuple[str, tuple[str, ...]]]:
     assert state is not None
     known = {entry.name: state.entries[entry.id] for entry in worker.world.company.schedules}
     return {name: (one.outcome, one.without) for name, one in known.items()}
-
-
-@pytest.mark.field("C22")
-@pytest.mark.quick
-def test_a_claim_outlasts_the_longest_catch_up_window() -> None:
-    """Claims last two days and a fire may be two hours late. Older instants never fire."""
-    assert FIRES.age_s == 2 * 24 * 3600
-    assert timedelta(seconds=FIRES.age_s) >= 12 * LONGEST_WINDOW
 
 
 @pytest.mark.field("C22")

@@ -30,7 +30,8 @@ def new(**changes):
 
 def waiting(entry, active, hours=0):
     fire = Fire(entry, NINE + timedelta(hours=hours))
-    claim = Claim(key=key_of(fire, "dev"), label=fire.label, target="dev", at=fire.at, node="n")
+    key = key_of(fire, "dev")
+    claim = Claim(key=key, label=fire.label, target="dev", at=fire.at, due=fire.at, node="n")
     return waiting_fire(events.task(fire, claim), active)
 
 

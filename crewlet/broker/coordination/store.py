@@ -102,7 +102,7 @@ SCHEDULES: Final = Bucket("schedules")
 """The scheduler's state: since when each schedule is active, and the time of the last check."""
 
 FIRES: Final = Bucket("fires", age_s=2 * 24 * 3600.0)
-"""Claimed fires of schedules, and notices to people. Rows outlast a catch-up (2 h) and a night."""
+"""Notices to people. Rows outlast a night."""
 
 RATES: Final = Bucket("rates", age_s=60.0)
 """Each seat's notification count in the one-second rate window, and the decision for each

@@ -45,9 +45,8 @@ class ReplyOutbox:
         self,
         channels: ChannelStore,
         closing: ChannelCloser,
-        company: Callable[[], Company] | None = None,
+        company: Callable[[], Company],
     ) -> None:
-        """Without `company`, an inquiry's answer lacks the node's line about the work."""
         self._company = company
         self._channels = channels
         self._closing = closing
@@ -66,8 +65,6 @@ class ReplyOutbox:
 
     def _text_of(self, result: Result, finished: CompletedTurn, channel: Channel) -> str:
         if result.outcome == FINISHED:
-            if self._company is None:
-                return result.answer
             return reply_text(self._company(), channel.asker, result.answer, result.work)
         if finished.result is not None and finished.result.outcome == result.outcome:
             return finished.answer  # it says who stopped the turn, or why it was given up

@@ -119,6 +119,8 @@ class Scheduler:
     async def _check(self, company: Company, now: datetime, lease: SeatLease) -> _LastCheck:
         self._require_lease(lease)
         entries = company.schedules
+        if self._last is None:
+            await self._claims.load()
         known = self._last.state if self._last else await self._states.read()
         state = (known or ScheduleState(looked=now)).taken_up(entries, now)
         if state.entries != _entries(known):
@@ -132,6 +134,7 @@ class Scheduler:
         state = state.after(found, now, {id: each.without for id, each in fired.items()})
         if found:
             await self._save(state, lease)
+        await self._claims.let_expire(state.looked)
         return _LastCheck(company, state, found.coming)
 
     async def _save(self, state: ScheduleState, lease: SeatLease) -> None:

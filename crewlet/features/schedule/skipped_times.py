@@ -1,7 +1,7 @@
 """Tells a model which times its task replaces, so that "sum up the last hour" loses no hour.
 
 A skipped task passes its time, and those that it got, to the next: `HANDLE.skipped.DIGEST`.
-The time of the first of these skips has a row of its own, because released nodes read a plain list.
+The time of the first of these skips has a row of its own.
 """
 
 from __future__ import annotations
@@ -23,16 +23,14 @@ LISTED: Final = 24
 """Of more times, a model reads the first and the last."""
 
 
-async def pass_on(
-    store: Store, fire: WaitingFire, later: WaitingFire, began: datetime | None = None
-) -> None:
+async def pass_on(store: Store, fire: WaitingFire, later: WaitingFire, began: datetime) -> None:
     """`began` is the time of the first skip. Raises StoreUnavailable. It is safe to repeat."""
     own = _key(fire.task.handle, fire.event.id)
     following = _key(later.task.handle, later.event.id)
     labels = {fire.task.label, *await _read(store, own), *await _read(store, following)}
     first, *rest = sorted(labels, key=time_of)
-    if known := [at for at in (began, await first_skip(store, later)) if at]:
-        await store.put(CONVERSATIONS, _first_skip_key(later), msgspec.json.encode(min(known)))
+    began = min(began, await first_skip(store, later) or began)
+    await store.put(CONVERSATIONS, _first_skip_key(later), msgspec.json.encode(began))
     await store.put(CONVERSATIONS, following, msgspec.json.encode([first, *rest[-LISTED:]]))
 
 

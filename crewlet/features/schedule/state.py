@@ -7,7 +7,7 @@ something. An empty check is not saved, because repeating it is harmless.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Final
 
 import msgspec
@@ -16,10 +16,10 @@ from msgspec import Struct, field, structs
 from crewlet.broker.coordination.store import SCHEDULES, Store
 from crewlet.company.schedule_entry import Schedule
 from crewlet.errors import StoreUnavailable
-from crewlet.events.bodies import FIRED, NO_MAILBOX, SKIPPED_CATCHUP
-from crewlet.features.schedule.fires import SHORTEST_WINDOW, ActiveEntry, Agenda
+from crewlet.events.bodies import FIRED, NO_MAILBOX
+from crewlet.features.schedule.fires import ActiveEntry, Agenda
 
-SKEW: Final = SHORTEST_WINDOW
+SKEW: Final = timedelta(minutes=2)
 """The allowed clock difference between nodes. A stored time further in the future came from a clock
 that has since been set back."""
 
@@ -61,10 +61,6 @@ class ScheduleState(Struct, frozen=True, kw_only=True):
     ) -> ScheduleState:
         """The state after `found` is handled. `without` lists seats without an inbox, by entry."""
         entries = dict(self.entries)
-        for missed in found.missed:
-            id = missed.entry.id
-            last = missed.fires[-1].label
-            entries[id] = EntryState(since=entries[id].since, last=last, outcome=SKIPPED_CATCHUP)
         for fire in found.due:
             id = fire.entry.id
             whose = without.get(fire.entry.id, ())

@@ -6,6 +6,8 @@ from datetime import UTC, datetime
 from itertools import count
 from typing import Any
 
+from msgspec.structs import replace
+
 from actors.fleet.lease import SeatLease
 from crewlet.features.schedule import claims, guard
 from crewlet.features.schedule import fires as pure
@@ -64,7 +66,7 @@ def a_claim_counts_as_a_fire(patch: Patches) -> None:
     async def taken_is_done(mine: Claims, fire: Fire, target: str, now: datetime) -> Claim:
         claim = await take(mine, fire, target, now)
         ours = claim.at == now and claim.node == mine._node_id
-        return claim if ours else Claim(key="", label="", target="", at=now, node="", done=True)
+        return claim if ours else replace(claim, done=True)
 
     patch.set(Claims, "take", taken_is_done)
 
