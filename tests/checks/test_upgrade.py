@@ -1,4 +1,4 @@
-"""Merges that a real node of 078e6b54 has left open, and a seat that moves between versions."""
+"""Merges that a real node of 078e6b54 has left open, and a seat that moves during one."""
 
 import contextlib
 
@@ -31,6 +31,8 @@ def assert_merged_once(shop, key):
     shop.wait(lambda: any("Merged into" in text for text in shop.comments(key)))
     assert shop.git("dev", f"git rev-list --count --merges --grep '{key}:' main") == "1"
     assert sum("Merged into" in text for text in shop.comments(key)) == 1
+    (shown,) = shop.call("workspace.branches", key=key)
+    assert (shown["state"], shown["check"]["verdict"]) == ("merged", "merged")
 
 
 @pytest.mark.certifies(950, 951)
@@ -66,12 +68,12 @@ def test_each_open_merge_lands_once_after_the_upgrade(old):
 
 
 @contextlib.contextmanager
-def fleet(folder, code, workspace):
-    """The node `a` runs `code` and has the seat. `b` runs today's code."""
+def fleet(folder, workspace):
+    """The node `a` has the seat."""
     with contextlib.ExitStack() as stack:
         url = stack.enter_context(nats_server(folder / "server"))
         stream = f"stream: {{type: nats, url: '{url}'}}\n"
-        shop = stack.enter_context(running({"dev": workspace}, stream + "node: {id: a}", code))
+        shop = stack.enter_context(running({"dev": workspace}, stream + "node: {id: a}"))
         text = (shop.folder / "company.yaml").read_text()
         shop.other = stack.enter_context(site.running(text, stream + "node: {id: b}"))
         (shop.other.data.parent / "dev").symlink_to(shop.folder / "dev")
@@ -87,9 +89,8 @@ def move(shop, node):
 
 
 @pytest.mark.certifies(848, 950)
-@pytest.mark.parametrize("is_old", [False, True], ids=["today's", "078e6b54"])
-def test_a_hand_off_during_the_last_check_gives_one_merge(old, is_old, tmp_path):
-    with fleet(tmp_path, old if is_old else None, ASK) as shop:
+def test_a_hand_off_during_the_last_check_gives_one_merge(tmp_path):
+    with fleet(tmp_path, ASK) as shop:
         key = offered(shop, "a")
         move(shop, "b")
         with shop.holding():
@@ -104,18 +105,16 @@ def test_a_hand_off_during_the_last_check_gives_one_merge(old, is_old, tmp_path)
 
 
 @pytest.mark.certifies(845)
-@pytest.mark.parametrize(("first", "then"), ["ab", "ba"])
-def test_auto_lands_nothing_that_a_person_refused_on_the_other_version(old, first, then, tmp_path):
-    with fleet(tmp_path, old, ASK | {"merge": "auto"}) as shop:
-        move(shop, first)
+def test_auto_lands_nothing_that_a_person_refused_before_the_upgrade(old):
+    with running({"dev": ASK | {"merge": "auto"}}, code=old) as shop:
         key = offered(shop, "a", *work("echo again > a.txt"), state="review")
         shop.say(key, "no")
         shop.wait(lambda: "said no" in "".join(shop.comments(key)))
-        move(shop, then)
+        shop.use(None)
+        shop.restart()
         shop.write("work.comment", key=key, text="Try again")
         shop.wait(lambda: shop.waiting(key))
         assert not shop.has("dev", "a.txt")
-        move(shop, first)
         shop.say(key, "yes")
         assert_merged_once(shop, key)
 

@@ -17,7 +17,6 @@ from crewlet.broker.coordination.store import LEASES, Conflict, lease_key
 from crewlet.errors import StoreUnavailable
 from crewlet.features.checks.bases import Base, Bases
 from crewlet.features.checks.effects import carry_out
-from crewlet.features.checks.item_work import save_work
 from crewlet.features.checks.machine import rules
 from crewlet.features.checks.machine.inputs import Input, Moved, Stale
 from crewlet.features.checks.machine.row import NEVER, Landing, new_landing
@@ -117,9 +116,6 @@ class Keeper:
             return old
         new = stamped(new, self.host.clock.now())
         revision = await self._write(stored, new, revision)
-        if (new.work, new.keys) != (old.work, old.keys):
-            for key in new.keys:  # for nodes of 0.3.1
-                await save_work(self.host.store, key, replace(new.work, state=new.state))
         if new.effects:
             new, _ = await self._settle(new, revision)
         if new.state == "approved":

@@ -1,10 +1,12 @@
 """Builds rows from the records of 0.3.1: an item's `=work` row and the request to merge.
 
-In a mixed fleet such a node may also have had the seat since a row was written.
+In a fleet of several releases, such a node may also have had the seat since a row was written.
+A record goes once its branch has a row: it would else undo each later change of that row.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import datetime
 from typing import Final
 
@@ -12,14 +14,14 @@ from msgspec.structs import replace
 
 from crewlet.agents.origins import log_of_event, saved_origin
 from crewlet.events.bodies import WorkItem
-from crewlet.features.checks.item_work import read_work
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.inputs import Adopted, Stale
-from crewlet.features.checks.machine.row import Item, Landing, Source, State
+from crewlet.features.checks.machine.row import NEVER, Item, Landing, Source, State
 from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.upgrade_work import forget_work, is_newer, read_work
 from crewlet.features.tracker.lookup import read_item
 from crewlet.sources.native import TRACKER
 from crewlet.turns.runs.publication import Publication
@@ -40,8 +42,8 @@ async def row_of_branch(keeper: Keeper, branch: str, key: str, repo: str) -> Lan
     async with keeper.alone(blank) as apply:
         row = await apply(None)
         work = await _recorded(keeper, branch, key)
-        if work is None or not work.is_newer_than(row.work):
-            return row
+        if work is None or not is_newer(work, row.work):
+            return await _without_records(keeper, row, (key,))
         state = _STATES.get(work.verdict, "pushed")
         adopted = replace(
             blank,
@@ -57,7 +59,7 @@ async def row_of_branch(keeper: Keeper, branch: str, key: str, repo: str) -> Lan
             requests=row.requests,
             mender="person",
         )
-        return await apply(Adopted(adopted))
+        return await _without_records(keeper, await apply(Adopted(adopted)), (key,))
 
 
 async def row_of_request(keeper: Keeper, run: Run, asked: Publication) -> Landing:
@@ -70,8 +72,10 @@ async def row_of_request(keeper: Keeper, run: Run, asked: Publication) -> Landin
         raise Stale("the seat has another repository now")
     async with keeper.alone(blank) as apply:
         row = await apply(None)
-        if asked.landing or run.run_id in (row.request, row.answered):
+        if asked.landing:
             return row
+        if run.run_id in (row.request, row.answered):  # a kill may have followed the adoption
+            return await _without_records(keeper, row, asked.items)
         if row.state == "merged" and row.head == asked.commit:
             return row
         adopted = replace(
@@ -89,7 +93,14 @@ async def row_of_request(keeper: Keeper, run: Run, asked: Publication) -> Landin
             request=run.run_id,
             requests=asked.earlier + 1,
         )
-        return await apply(Adopted(adopted))
+        return await _without_records(keeper, await apply(Adopted(adopted)), asked.items)
+
+
+async def _without_records(keeper: Keeper, row: Landing, keys: Iterable[str]) -> Landing:
+    if row.changed_at != NEVER:
+        for key in filter(None, keys):
+            await forget_work(keeper.host.store, key, row.branch)
+    return row
 
 
 def _last_read(keeper: Keeper, run: Run) -> datetime:

@@ -41,12 +41,6 @@ class Work(Struct, frozen=True, kw_only=True):
     answer: str = ""
     reason: str = ""
 
-    def is_newer_than(self, known: Work | None) -> bool:
-        """Whether a node of 0.3.1, which writes no `state`, has recorded something else."""
-        if self.state:
-            return False
-        return known is None or (known.head, known.verdict) != (self.head, self.verdict)
-
     @property
     def verdict(self) -> str:
         return "" if self.check is None else self.check.verdict

@@ -53,7 +53,7 @@ class Finding(Struct, frozen=True, kw_only=True):
 
     @property
     def reported(self) -> Outcome:
-        """The verdict for readers. A row keeps `passed`, because 0.3.1 must decode it."""
+        """The verdict for readers. In a row, a skipped check has `passed`."""
         return NOT_CHECKED if self.skipped and self.verdict == "passed" else self.verdict
 
     def held_by(self, obstacle: str) -> Finding:
@@ -79,7 +79,7 @@ class CheckNote(Struct, kw_only=True, omit_defaults=True):
     `sent_back` counts its failures, `found` is the last, and `conflicts` has the base's commits
     with which it had one. It was `reminded` to claim again.
 
-    `needs_person` outlasts the turn, for nodes of 0.3.1. They drop `has_row` when they write.
+    `needs_person` outlasts the turn. It counts until the conversation `has_row`.
     """
 
     start: int = 0

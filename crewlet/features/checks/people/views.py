@@ -1,4 +1,4 @@
-"""An item's work as readers get it, from its rows or from the records of an earlier version."""
+"""An item's work as readers get it, from its rows or from records that no row has adopted."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.item_work import read_work
 from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.store import LandingStore
+from crewlet.features.checks.upgrade_work import is_newer, read_work
 from crewlet.features.feature import Host
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ async def work_of(host: Host, item: Detail) -> list[Work]:
     earlier = (one.old for one in reversed(item.history) if one.field == "key" and one.old)
     for key in (item.key, *earlier):
         for work in await read_work(host.store, key):
-            if work.is_newer_than(found.get(work.branch)):
+            if is_newer(work, found.get(work.branch)):
                 is_mergeable = work.verdict == "passed" and item.state == "review"
                 found[work.branch] = _with_choices(host, work, is_mergeable=is_mergeable)
     return [work for work in found.values() if work.files or work.unpushed or work.check]

@@ -13,11 +13,11 @@ from crewlet.agents.log_store import digest_of
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks.git.trial import workspaces_of
-from crewlet.features.checks.item_work import read_work
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import inputs
 from crewlet.features.checks.machine.row import Landing, new_landing
 from crewlet.features.checks.repositories import is_same_repo
+from crewlet.features.checks.upgrade_work import read_work
 from crewlet.features.tracker.results import Detail
 from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.turn import Turn
@@ -56,7 +56,7 @@ class Ownership:
         return row.branch
 
     async def _rows(self) -> list[Landing]:
-        """Also those that an earlier release has recorded."""
+        """Also those for records that no row has adopted."""
         rows = await self._keeper.store.of_item(self._item.id)
         for work in await read_work(self._keeper.host.store, self._item.key):
             spec = self._keeper.host.company().workspaces.get(work.seat, self._spec)
@@ -118,7 +118,7 @@ class Ownership:
         return row is not None and bool(row.made_for or row.items)
 
     def _has_worked_on(self, branch: str) -> bool:
-        """Under an earlier release, which wrote no row before a turn."""
+        """A branch from before the rows has none, although a turn has used it."""
         turns = (one for one in self._item.turns if one.seat == self._seat)
         if any(one.tokens or one.outcome == "ack" for one in turns):
             return True
