@@ -1,6 +1,7 @@
 """A schedule's newest missed time fires once, however late."""
 
 import asyncio
+import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -109,7 +110,7 @@ class ShiftedClock:
         self._shift = now - datetime.now(UTC)
 
     def monotonic(self):
-        return asyncio.get_running_loop().time()
+        return time.monotonic()
 
     def now(self):
         return datetime.now(UTC) + self._shift
@@ -135,5 +136,5 @@ def test_on_a_real_server_the_task_runs_and_the_report_counts_the_older_times(tm
             while (await Operated(node).one("report"))["missed_fires"] != 2:
                 await asyncio.sleep(0.05)
 
-    asyncio.run(asyncio.wait_for(play(), 120))
+    asyncio.run(asyncio.wait_for(play(), 20))
     assert labels.empty()
