@@ -53,7 +53,7 @@ def test_commands_and_checks_reach_no_file_key_or_server(
     assert [name for name in files if "changed" in (root / name).read_text()] == []
 
 
-@pytest.mark.certifies(366)
+@pytest.mark.certifies(360, 366)
 def test_without_a_sandbox_no_command_runs_and_the_inbox_says_why(acme, folder, monkeypatch):
     def holds():
         return [one for one in acme.call("report")[0]["needs_you"] if one["kind"] == "held"]

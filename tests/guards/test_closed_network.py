@@ -86,7 +86,7 @@ def test_a_limit_is_enforced_or_holds_the_seat(command, keys):
         command(keys)
 
 
-@pytest.mark.certifies(365)
+@pytest.mark.certifies(2650)
 def test_without_keys_a_command_gets_half_of_the_memory_and_4096_processes(command, tmp_path):
     words = command("repo: app")
     settings = words[words.index(str(tmp_path.resolve() / "relay.py")) + 1]

@@ -128,7 +128,8 @@ def test_a_server_in_a_checkout_is_in_the_seats_sandbox(tmp_path):
     keys = tiny(Path(), per="conversation")
     script = f'git log --format=%s >seen; ls {data} >>seen; touch {repo}/escaped; exec "$@"'
     keys["command"] = ["sh", "-c", script, "sh", *keys["command"]]
-    company = company_text({"t": keys}, ["dev"], workspace={"repo": str(repo)})
+    workspace = {"repo": str(repo), "read": [str(Path(__file__).parent)]}
+    company = company_text({"t": keys}, ["dev"], workspace=workspace)
 
     async def main():
         async with running(company, calling(("t__about", {})), data=data) as operated:

@@ -202,7 +202,7 @@ def test_with_read_a_command_sees_only_what_is_listed(tmp_path, origin, monkeypa
 @needs_bwrap
 @pytest.mark.certifies(365)
 @pytest.mark.parametrize(("home", "repo"), [(".", "seed"), ("seed", ".")])
-def test_of_your_own_checkout_a_command_sees_only_git_tools_and_what_is_listed(
+def test_of_your_own_checkout_a_command_sees_only_tools_and_what_is_listed(
     tmp_path, origin, home, repo, monkeypatch
 ) -> None:
     own = tmp_path / "seed"
@@ -214,7 +214,7 @@ def test_of_your_own_checkout_a_command_sees_only_git_tools_and_what_is_listed(
         "echo 'echo linted' > lint/run; chmod +x lint/run; ln -s ../lint/run .bin/lint",
     )
     monkeypatch.setenv("PATH", f"{own}/.venv/bin:{own}/node_modules/.bin", prepend=":")
-    script = "git fetch -q && git push -q origin HEAD:refs/heads/new && echo pushed"
+    script = "git fetch -q && git push -q origin HEAD:refs/heads/crewlet/dev/new && echo pushed"
     script += "; lint; python -c 'import sys; print(sys.prefix)'"
     script += f"; cd {own}; cat .env.local README rows 2>&-"
     said = Turns(tmp_path / home, script, repo=repo, read=[f"{repo}/rows"]).said
@@ -234,9 +234,9 @@ def test_of_your_own_checkout_a_command_sees_only_git_tools_and_what_is_listed(
 )
 def test_git_finds_the_data_of_your_checkout_wherever_it_is(tmp_path, origin, layout) -> None:
     sh(tmp_path, f"{layout}; echo key > own/.env.local; echo key > seed/.env.local")
-    script = "git fetch -q && git push -q origin HEAD:refs/heads/new && echo pushed"
+    script = "git fetch -q && git push -q origin HEAD:refs/heads/crewlet/dev/new && echo pushed"
     script += f"; cat {tmp_path}/*/.env.local 2>&-"
-    assert Turns(tmp_path, script, repo="own", read=[]).said.split() == ["pushed"]
+    assert Turns(tmp_path, script, repo="own").said.split() == ["pushed"]
 
 
 @needs_bwrap
@@ -282,7 +282,7 @@ def test_a_turn_is_told_if_setup_fails_on_its_own_commits(tmp_path, origin) -> N
     [
         ({"setup": "echo no compiler; false\ntrue"}, "no compiler"),
         ({"setup": "git ls-remote https://a.invalid 2>&-", "network": []}, "a.invalid was refused"),
-        ({"read": ["missing"]}, "paths that exist"),
+        ({"read": ["missing"]}, "files that exist"),
         ({"wrapper": ["no-such-engine", "{path}:{mode}"]}, "install it"),
         ({"wrapper": ["false", "{path}:{mode}"]}, "check `workspace.wrapper`"),
         ({"wrapper": ["true", "{path}:{mode}"], "read": ["."]}, "narrower path"),

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.real
 
 def relayed(*argv: str) -> subprocess.CompletedProcess[str]:
     python = [sys.executable, "-I", "-S", "-X", "importtime"]
-    words = [*python, relay.__file__, "0,1,0,0,,/a,b", *argv]
+    words = [*python, relay.__file__, "0,0,0,,/a,b", *argv]
     return subprocess.run(words, capture_output=True, text=True)
 
 

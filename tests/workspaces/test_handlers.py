@@ -54,7 +54,7 @@ roles: [{{name: Dev}}]
 @needs_bwrap
 @pytest.mark.certifies(357)
 def test_a_sandboxed_command_can_commit_and_push_and_write_nothing_else(tmp_path, origin) -> None:
-    answer, row = answer_of(tmp_path, "sandbox: required")
+    answer, row = answer_of(tmp_path, "read: [.]")
     assert answer.split() == ["writable", *["protected"] * 4, "hidden"]
     assert sh(origin, f"git show {row['branch']}:fix") == "x"
     assert (row["state"], row["unpushed"]) == ("unpushed", "1 changed file")

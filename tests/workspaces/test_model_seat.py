@@ -13,7 +13,6 @@ import psutil
 import pytest
 
 from crewlet import Node
-from crewlet.agents.workspaces import sandbox
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import ApiSettings, NodeSettings, check_text, parse_company
 from crewlet.company.secret import Secret
@@ -193,20 +192,6 @@ def test_a_push_runs_nothing_that_a_command_wrote_and_goes_nowhere_else(tmp_path
     Seat(tmp_path, ("run", {"command": trap}), ("push", {"message": "x"})).work()
     assert pushed(origin, ".gitattributes") == "* filter=f"
     assert not ran.exists() and sh(tmp_path / "other.git", "git branch") == ""
-
-
-@pytest.mark.real
-@pytest.mark.certifies(360)
-def test_without_a_sandbox_a_model_edits_and_pushes_but_runs_nothing(tmp_path, origin, monkeypatch):
-    monkeypatch.setattr(sandbox, "_problem", lambda bwrap: "bwrap does not work here")
-    seat = Seat(
-        tmp_path,
-        ("run", {"command": f"touch {tmp_path}/ran"}),
-        ("edit", {"path": "docs/new.md", "old": None, "new": "text"}),
-        ("push", {"message": "Add a page"}),
-    )
-    assert "no tool 'workspace_run'" in seat.work()[0] and not (tmp_path / "ran").exists()
-    assert pushed(origin, "docs/new.md") == "text" and "no sandbox" in seat.told
 
 
 @pytest.mark.parametrize(

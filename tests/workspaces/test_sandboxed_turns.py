@@ -49,8 +49,8 @@ def test_the_sandbox_hides_the_data_of_all_nodes(tmp_path, monkeypatch) -> None:
         password_file=str(deep / "password"),
         url="nats://crew:password-1@127.0.0.1",
     )
-    script = f'cat {" ".join(private)} public/x 2>&-; echo "$BROKER"'
-    dev = role("Dev", script, workspace={"sandbox": "required"})
+    script = f'cd {tmp_path}; cat {" ".join(private)} public/x 2>&-; echo "$BROKER"'
+    dev = role("Dev", script, workspace={"read": ["."]})
 
     async def main() -> str:
         answers, settings = asyncio.Queue(), NodeSettings(stream=stream)
@@ -67,7 +67,7 @@ def test_the_sandbox_hides_the_data_of_all_nodes(tmp_path, monkeypatch) -> None:
 def test_no_node_serves_a_sandboxed_turn(tmp_path) -> None:
     """The other node's data folder contains the company's, so the sandbox cannot hide it."""
     pause = f"env -i {CREWLET} seat pause dev --data {tmp_path} 2>&1; true"
-    dev = role("Dev", pause, workspace={"sandbox": "required"})
+    dev = role("Dev", pause, workspace={"read": ["."]})
 
     async def main() -> tuple[str, object]:
         answers = asyncio.Queue()

@@ -10,9 +10,10 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from crewlet.agents import session, turn_workspace, write_rules
+from crewlet.agents import session, write_rules
 from crewlet.agents.gateway import closed_sandbox
 from crewlet.agents.processes import environment
+from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.server import config
 from crewlet.company import templates
 from crewlet.company.sections import approvals
@@ -135,11 +136,13 @@ def the_last_taker_wins(patch: Patches) -> None:
 
 @TIER.fault(f"{REACH}[False]", lines=(365, 1651))
 def an_empty_read_shows_all_files(patch: Patches) -> None:
-    """`read: []` counts as no `read`, so the home folder is not covered."""
+    """Without `read`, the home folder is shown."""
     closed = closed_sandbox.closed
 
     def opened(argv, turn, spec, files, variables, connects):
-        return closed(argv, turn, replace(spec, read=spec.read or None), files, variables, connects)
+        return closed(
+            argv, turn, replace(spec, read=spec.read or ("~",)), files, variables, connects
+        )
 
     patch.set(closed_sandbox, "closed", opened)
 
@@ -153,7 +156,8 @@ def a_home_below_programs_is_shown(patch: Patches) -> None:
 @TIER.fault(f"{REACH}[False]", lines=(365, 1651))
 def a_persons_whole_checkout_is_shown(patch: Patches) -> None:
     """A command reads the keys in the ignored files of `repo`."""
-    patch.set(turn_workspace, "_git_data", lambda repositories: repositories)
+    readable = Workspaces._readable
+    patch.set(Workspaces, "_readable", lambda self, url: (*readable(self, url), Path(url)))
 
 
 @TIER.fault(f"{REACH}[False]", lines=(1651,))
@@ -165,4 +169,4 @@ def a_command_inherits_unknown_variables(patch: Patches) -> None:
 @TIER.fault(f"{RESTARTS}the_file_that_a_release_wrote_keeps_its_guards", lines=(1651,))
 def a_closed_sandbox_needs_another_key(patch: Patches) -> None:
     """A released file, which has no `sandbox: required`, loses that guard."""
-    patch.set(WorkspaceSpec, "mode", property(lambda self: self.sandbox))
+    patch.set(WorkspaceSpec, "is_closed", property(lambda self: False))

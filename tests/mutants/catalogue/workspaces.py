@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import functools
 
-from crewlet.agents import runaway, secrets
+from crewlet.agents import runaway, secrets, turn_workspace
 from crewlet.agents.gateway import closed_sandbox, git, turn_gateway
 from crewlet.agents.workspaces import checkout, locks, written_files
 from crewlet.company import hosts
+from crewlet.features.checks.turn import checked_turn
 from crewlet.features.coding import feature, files
 from crewlet.node import seat_handlers
 from crewlet.node.verbs import callers
@@ -43,11 +44,13 @@ def links_are_followed_out_of_the_checkout(patch: Patches) -> None:
 
 
 @TIER.fault(
-    f"{MODEL}::test_without_a_sandbox_a_model_edits_and_pushes_but_runs_nothing", lines=(360,)
+    "tests/defaults/test_sandbox.py::test_without_a_sandbox_no_command_runs_and_the_inbox_says_why",
+    lines=(360,),
 )
 def a_model_runs_commands_unconfined(patch: Patches) -> None:
     """On a machine without bwrap, a model gets a shell as the node's user."""
-    patch.set(feature, "may_run", lambda spec: True)
+    patch.set(turn_workspace, "has_sandbox", lambda spec: False)
+    patch.set(checked_turn, "has_sandbox", lambda spec: False)
 
 
 @TIER.fault(
@@ -93,7 +96,7 @@ def read_only_adds_paths(patch: Patches) -> None:
 
     @functools.wraps(confined)
     def showing_all(*args, **options):
-        return confined(*args, **options | {"closed": None})
+        return confined(*args, **options | {"readable": [*options["readable"], *options["closed"]]})
 
     patch.set(closed_sandbox, "confined", showing_all)
 

@@ -1,0 +1,44 @@
+"""A stored revision opens with a value that a file can no longer have."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from crewlet.company import parse_company
+from crewlet.node.revisions.revision import Revision, decoded, digest_of, encoded
+
+STORED = """\
+name: Käse
+mission: "Keep `sandbox: auto` in this text"
+handler: {program: claude}
+workspace: {repo: "git@git.example:app", sandbox: off}
+roles:
+  - name: Dev
+    workspace:
+      sandbox: &mode auto  # auto
+units:
+  - name: Web
+    children:
+      - name: Shop
+        roles:
+          - {name: QA, workspace: {"sandbox": 'auto'}}
+          - {name: Ops, workspace: {sandbox: *mode}}
+          - {name: Docs}
+"""
+
+
+@pytest.mark.certifies(2653)
+@pytest.mark.parametrize("line_end", ["\n", "\r\n"])
+def test_a_revision_with_sandbox_auto_opens_under_the_default(line_end):
+    text = STORED.replace("\n", line_end)
+    at = datetime(2026, 1, 1, tzinfo=UTC)
+    stored = Revision(number=1, company="Käse", digest="d", by="ada", at=at, source_text=text)
+    revision = decoded(encoded(stored))
+
+    company = parse_company(revision.source_text)
+    modes = {handle: spec.sandbox for handle, spec in company.workspaces.items()}
+    assert modes == {"dev": "required", "qa": "required", "ops": "required", "docs": "off"}
+    assert revision.source_text == text.replace("mode auto", "mode required").replace(
+        "'auto'", "'required'"
+    )
+    assert revision.digest == digest_of(revision.source_text)
