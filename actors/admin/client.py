@@ -9,7 +9,7 @@ import os
 import select
 import socket
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import AsyncGenerator, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
@@ -27,6 +27,8 @@ SILENCE_S: Final = 60.0
 
 LOOK_S: Final = 1.0
 """After this much silence, the client checks whether the node's process is stopped."""
+
+_DIED: Final = "the node died before its answer was complete"
 
 
 class NotRunning(Exception):
@@ -81,6 +83,20 @@ class AdminClient:
             reply = await _exchange(connection, request, within_s)
         *lines, _unterminated = reply.split(b"\n")
         return [json.loads(row) for row in _rows(iter(lines))]
+
+    async def afollow(
+        self, verb: str, args: Mapping[str, object], *, within_s: float = math.inf
+    ) -> AsyncGenerator[Any, None]:
+        """`call` for asynchronous code: yield the rows as they arrive."""
+        request = frames.encode_request(verb, args)
+        with self._connect() as connection:
+            connection.setblocking(False)
+            async with contextlib.aclosing(_alines(connection, request, within_s)) as lines:
+                async for line in lines:
+                    if (row := next(_rows(iter([line])), None)) is None:
+                        return
+                    yield json.loads(row)
+        raise NoAnswer(_DIED)
 
     def call_raw(
         self,
@@ -179,6 +195,34 @@ async def _exchange(connection: socket.socket, request: bytes, within_s: float) 
     return bytes(reply)
 
 
+async def _alines(
+    connection: socket.socket, request: bytes, within_s: float
+) -> AsyncGenerator[bytes, None]:
+    """Send the request, and yield the lines of the reply until the connection closes."""
+    import asyncio
+
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + within_s
+    pending = b""
+    try:
+        with contextlib.suppress(ConnectionError):  # as in `call_raw`
+            async with asyncio.timeout(min(SILENCE_S, within_s)):
+                await loop.sock_sendall(connection, request)
+        while len(pending) <= frames.MAX_FRAME_BYTES:
+            async with asyncio.timeout_at(min(loop.time() + SILENCE_S, deadline)):
+                data = await loop.sock_recv(connection, 1 << 18)
+            if not data:
+                return
+            *complete, pending = (pending + data).split(b"\n")
+            for line in complete:
+                yield line
+        raise NoAnswer(f"a line of more than {frames.MAX_FRAME_BYTES} bytes")
+    except ConnectionError:
+        return
+    except TimeoutError:
+        _check_silence(connection, math.inf, min(SILENCE_S, within_s))
+
+
 def _rows(lines: Iterator[bytes]) -> Iterator[bytes]:
     for line in lines:
         try:
@@ -191,7 +235,7 @@ def _rows(lines: Iterator[bytes]) -> Iterator[bytes]:
             return
         if frame.row is not UNSET:
             yield bytes(frame.row)
-    raise NoAnswer("the node died before its answer was complete")
+    raise NoAnswer(_DIED)
 
 
 def _connect_error(error: OSError) -> str:

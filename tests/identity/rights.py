@@ -31,6 +31,7 @@ VERBS = [
     ("operator", False, "seat.episodes seat.prompt seat.tell send skill.draft skill.promote"),
     ("operator", False, "company.diff company.file secret.ls turn.stop turn.transcript"),
     ("operator", False, "task.cancel workspace.branches workspace.decide workspace.diff"),
+    ("operator", False, "answer.stream task.stream"),
     ("admin", False, "backup company.edit invite secret.set"),
     ("admin", False, "iam.add iam.end_all iam.rm iam.set iam.trail"),
     (None, True, "alarms.local artifact.read ask consumer.ls drain events history.search"),

@@ -66,7 +66,7 @@ class Sockets:
         self._open += 1
         try:
             await socket.accept()
-            await _until(self._stream(socket, query), end())
+            await until(self._stream(socket, query), end())
         finally:
             self._open -= 1
         with suppress(RuntimeError, OSError, WebSocketDisconnect):  # closed already, or stalled
@@ -74,9 +74,9 @@ class Sockets:
                 await socket.close(code, reason)
 
 
-async def _until(work: Awaitable[None], end: Awaitable[None]) -> None:
-    """Wait for the first of the two to finish, and cancel the other."""
-    tasks = (asyncio.ensure_future(work), asyncio.ensure_future(end))
+async def until(*waits: Awaitable[object]) -> None:
+    """Wait for the first of them to finish, and cancel the others."""
+    tasks = [asyncio.ensure_future(wait) for wait in waits]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:

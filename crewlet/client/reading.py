@@ -1,0 +1,75 @@
+"""Reads the stream of a task, and goes on from its cursor at any node if a connection ends."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import msgspec
+
+from crewlet.client.call import GRACE_S, Ask, Steps, Target, Tries, check_named
+from crewlet.client.transport import Cause, Miss
+from crewlet.errors import CrewletError, TaskTimeout
+from crewlet.task_arguments import checked_cursor, seconds
+from crewlet.task_status import Piece
+from crewlet.wording import stream_timeout
+
+
+class Reading(Tries):
+    """One call of `stream`. It does no I/O. Raises NodeRefused for a wrong argument."""
+
+    def __init__(
+        self,
+        targets: Sequence[Target],
+        handle: str,
+        id: str,
+        after: str,
+        timeout_s: float,
+        now: Callable[[], float] = time.monotonic,
+    ) -> None:
+        super().__init__(targets, id, seconds("timeout_s", timeout_s), now)
+        check_named(handle, id)
+        self._handle = handle
+        self._cursor = checked_cursor(after)
+        self._target: Target | None = None
+        """The node of the current try, until that has missed."""
+        self._has_tried = False
+
+    def next_try(self) -> Steps[Ask]:
+        """Return the next connection to make. Raises if the time has ended."""
+        if self._target is not None and self._left_s() > 0:
+            self._missed(self._target, Miss(Cause.FAILING, "the node is stopping"))
+        if self._has_tried and self._left_s() <= 0:
+            raise self._with_id(self._timeout())
+        self._has_tried = True
+        self._target = yield from self._next_target()
+        if self._target is None:
+            raise self._with_id(self._timeout())
+        # The node's own limit is the whole call's, also if no node has replied yet.
+        left_s = max(self._began + self._limit_s - self._now(), 0.001)
+        args = {"handle": self._handle, "id": self._id, "after": self._cursor, "timeout_s": left_s}
+        return Ask(self._target.transport, "task.stream", args, left_s + GRACE_S)
+
+    def take(self, row: Any) -> Piece | None:
+        """Take a row of the current try, or the Miss that ends it."""
+        if (target := self._target) is None:
+            return None
+        try:
+            piece = row if isinstance(row, Miss | None) else msgspec.convert(row, Piece)
+        except msgspec.ValidationError as error:
+            piece = Miss(Cause.UNFIT, f"not a reply of a node: {error}")
+        if isinstance(piece, Miss):
+            self._target = None
+            self._missed(target, piece)
+            return None
+        self._replied(target)
+        if piece is not None:
+            self._cursor = piece.cursor
+        return piece
+
+    def _timeout(self) -> CrewletError:
+        if not self._knows_a_node():
+            return self._unreachable()
+        parts = (stream_timeout(self._handle, self._id, self._limit_s), self._troubles())
+        return TaskTimeout("; ".join(filter(None, parts)))
