@@ -133,11 +133,9 @@ def test_lfs_files_come_from_your_checkout_and_go_there(tmp_path, own):
 @needs_bwrap
 @pytest.mark.real
 @pytest.mark.certifies(2651)
-def test_a_submodule_of_your_checkout_works(tmp_path, own):
-    sh(
-        own,
-        "git -c protocol.file.allow=always submodule -q add ../origin.git lib; git commit -qm l",
-    )
+def test_a_submodule_of_your_checkout_works(tmp_path, origin):
+    add = f"git -c protocol.file.allow=always submodule -q add {origin} lib"
+    sh(tmp_path / "seed", f"{AUTHOR}; {add}; git commit -qm Library")
     script = "git submodule -q update --init && cat lib/README && git -C lib log --format=%s"
     script += " && git fetch -q && git status --short && echo clean"
     assert Turns(tmp_path, script, repo="seed").said.split() == ["hello", "first", "clean"]
