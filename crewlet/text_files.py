@@ -3,28 +3,33 @@
 from __future__ import annotations
 
 import codecs
-from contextlib import suppress
 from typing import Final
 
-_MARKS: Final = (
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
+OR_NAME_IT: Final = "or name its encoding, as in `--encoding cp1252` or `--encoding utf-16`"
+"""The further remedy of a command that has that option."""
 
 
-def has_byte_order_mark(data: bytes) -> bool:
-    return any(data.startswith(mark) for mark, _ in _MARKS)
+class NotText(ValueError):
+    """The message has the cause and the remedy. The caller adds the file's name.
+
+    `line` and `column` count from 1, in bytes."""
+
+    def __init__(self, message: str, data: bytes, offset: int) -> None:
+        super().__init__(message)
+        self.line = data.count(b"\n", 0, offset) + 1
+        self.column = offset - data.rfind(b"\n", 0, offset)
 
 
-def decoded(data: bytes, fallback: str = "utf-8", errors: str = "strict") -> str:
-    """Follow a byte order mark, else take UTF-8, else `fallback`. Raises UnicodeDecodeError."""
-    for mark, encoding in _MARKS:
-        if data.startswith(mark):
-            return data.decode(encoding, errors)
-    with suppress(UnicodeDecodeError):
-        if "\x00" not in (text := data.decode()):  # UTF-16 without a mark can be valid UTF-8
-            return text
-    return data.decode(fallback, errors)
+def decoded(data: bytes, encoding: str = "UTF-8") -> str:
+    """Return the text without its byte order mark. Raises NotText."""
+    try:
+        text = data.decode(encoding)
+    except UnicodeDecodeError as error:
+        cause = f"the file is not valid {encoding.upper()} (byte {error.start + 1})"
+        if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+            cause += ", and has the mark of UTF-16"
+        raise NotText(f"{cause}; save it as UTF-8", data, error.start) from None
+    if "\0" in text:  # UTF-16 without a mark can be valid UTF-8
+        cause = "the file has a NUL character, as binary files and UTF-16 do"
+        raise NotText(f"{cause}; save it as UTF-8", data, data.find(0))
+    return text.removeprefix("\ufeff")

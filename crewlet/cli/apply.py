@@ -19,6 +19,7 @@ from crewlet.cli.options import COMPANY_FILE, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.table import cell, pairs
 from crewlet.cli.terminal import visible
+from crewlet.text_files import NotText, decoded
 
 EPILOG: Final = """\b
 Examples:
@@ -74,13 +75,11 @@ def apply(file: Path, dry_run: bool, wait: bool, within_s: float, data: Path, ou
 
 def _read(file: Path) -> str:
     try:
-        if str(file) == "-":
-            return sys.stdin.buffer.read().decode("utf-8-sig")
-        return file.read_text(encoding="utf-8-sig")
+        return decoded(sys.stdin.buffer.read() if str(file) == "-" else file.read_bytes())
     except OSError as error:
         raise Failed(f"{file} can't be read: {error.strerror or error}", USAGE) from None
-    except ValueError:
-        raise Failed(f"{file} is not valid UTF-8", USAGE) from None
+    except NotText as error:
+        raise Failed(f"{file}:{error.line}: {error}", USAGE) from None
 
 
 def _wait_for_nodes(data: Path, number: int, within_s: float) -> Nodes:

@@ -18,7 +18,7 @@ from crewlet.cli import stdout as sink
 from crewlet.cli.artifact import confirm_deletion
 from crewlet.cli.exits import FAILED, REFUSED, USAGE, Failed
 from crewlet.cli.groups import OrderedGroup
-from crewlet.cli.options import examples
+from crewlet.cli.options import encoding_option, examples
 from crewlet.cli.output import Output, encode, note
 from crewlet.cli.page_options import given
 from crewlet.cli.state import Json, StateCall, read_options, write_options
@@ -185,7 +185,7 @@ def drop(call: StateCall, out: Output, store: str, yes: bool) -> None:
 @click.option("--header-line", type=click.IntRange(1), metavar="N", help="The header's line.")
 @click.option("--decimal", type=click.Choice(".,"), help="The decimal mark.")
 @click.option("--dates", type=click.Choice(("dmy", "mdy")), help="How to read 01/02/2027.")
-@click.option("--encoding", metavar="NAME", help="Such as cp1250 or shift_jis.")
+@encoding_option
 @click.option("-n", "--dry-run", is_flag=True, help="Print the rows as read; write nothing.")
 @write_options
 def import_file(
@@ -193,7 +193,7 @@ def import_file(
 ) -> None:
     """Add or update rows from a CSV or JSON lines file.
 
-    The encoding, the delimiter and the types of new columns are recognised. The whole file is
+    The delimiter and the types of new columns are recognised. The whole file is
     checked before the first row is written. `-` is standard input."""
     stores = {one["store"]: one for one in call.read("data.ls")["stores"]}
     present = stores.get(store.lower(), {"columns": {}, "row_count": 0})
@@ -234,7 +234,7 @@ def _sheet(file: BinaryIO, present: Json, options: Json) -> Sheet:
     try:
         return read_sheet(file.read(MAX_FILE_BYTES + 1), Options(known=known, **options))
     except Rejected as error:
-        raise Failed(f"{error}\nnothing was imported", USAGE) from None
+        raise Failed(f"{file.name}: {error}\nnothing was imported", USAGE) from None
 
 
 def _write_rows(call: StateCall, store: str, sheet: Sheet) -> Json:

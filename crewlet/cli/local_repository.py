@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Final
 
 from crewlet.agents.workspaces.git import bare_options
-from crewlet.text_files import decoded
 
 MAX_FILE_BYTES: Final = 256 * 1024
 
@@ -42,7 +41,7 @@ class CommittedFiles(Mapping[str, str]):
         argv = ["git", "-C", str(self._repo), *words]
         with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as git:
             assert git.stdout is not None
-            return decoded(git.stdout.read(MAX_FILE_BYTES), errors="replace")
+            return git.stdout.read(MAX_FILE_BYTES).decode("utf-8-sig", "replace")
 
 
 def base_of(repo: Path) -> str:

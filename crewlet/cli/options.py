@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import re
 from collections.abc import Callable
 from pathlib import Path
@@ -89,3 +90,20 @@ def examples(*lines: str, notes: str = "") -> str:
     """The epilog of a command. click does not wrap a paragraph that begins with `\\b`."""
     listed = "".join(f"  crewlet {line}\n" for line in lines)
     return f"\b\nExamples:\n{listed}" + (notes and f"\b\n{notes}\n")
+
+
+def _encoding(context: click.Context, option: click.Parameter, name: str) -> str:
+    try:
+        "a".encode(name)
+        return codecs.lookup(name).name
+    except (LookupError, ValueError):
+        raise click.BadParameter(f"{name!r} is not an encoding; try cp1252") from None
+
+
+encoding_option = click.option(
+    "--encoding",
+    default="utf-8",
+    metavar="NAME",
+    callback=_encoding,
+    help="The encoding of each file, such as cp1252 or utf-16.",
+)

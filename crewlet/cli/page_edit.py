@@ -18,7 +18,7 @@ from crewlet.cli.exits import FAILED, INTERRUPTED, REFUSED, USAGE, Failed
 from crewlet.cli.output import Output
 from crewlet.cli.page_options import examples, given, note_option, page_argument, print_written
 from crewlet.cli.state import Json, StateCall, write_options
-from crewlet.text_files import decoded
+from crewlet.text_files import NotText, decoded
 
 MERGES: Final = 3
 """How often `edit` merges with changes that others saved meanwhile."""
@@ -35,9 +35,8 @@ file_option = click.option(
 def _text_of(data: bytes, name: str) -> str:
     try:
         return decoded(data)
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise Failed(f"{name}:{line}: this is not UTF-8 text", USAGE) from None
+    except NotText as error:
+        raise Failed(f"{name}:{error.line}: {error}", USAGE) from None
 
 
 class _Draft:

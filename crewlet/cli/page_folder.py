@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import sys
 import time
 from collections import Counter
@@ -14,7 +13,7 @@ from typing import Any, Final
 import click
 
 from crewlet.cli.exits import FAILED, OK, PARTIAL, REFUSED, Failed
-from crewlet.cli.options import remote_options
+from crewlet.cli.options import encoding_option, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.page_options import examples
 from crewlet.cli.state import Json, StateCall
@@ -102,23 +101,6 @@ def _finish(
     if shown or out.format != "table":
         out.rows(map(encode, shown), COLUMNS)
     return code
-
-
-def _encoding(context: click.Context, option: click.Parameter, name: str) -> str:
-    try:
-        "a".encode(name)
-        return codecs.lookup(name).name
-    except (LookupError, ValueError):
-        raise click.BadParameter(f"{name!r} is not an encoding; try cp1252") from None
-
-
-encoding_option = click.option(
-    "--encoding",
-    default="utf-8",
-    metavar="NAME",
-    callback=_encoding,
-    help="The encoding of the files that are not UTF-8, such as cp1252.",
-)
 
 
 @click.command("import", epilog=examples("import . --space eng --dry-run", "import ."))

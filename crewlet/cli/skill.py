@@ -13,10 +13,10 @@ import click
 from crewlet import disk
 from crewlet.cli.exits import FAILED, OK, PARTIAL, REFUSED, USAGE, Failed
 from crewlet.cli.node_client import ask
-from crewlet.cli.options import examples, remote_options
+from crewlet.cli.options import encoding_option, examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.page import print_text
-from crewlet.cli.page_folder import Terminal, encoding_option
+from crewlet.cli.page_folder import Terminal
 from crewlet.cli.remote_command import DONE, RemoteCommand, given_only, group
 from crewlet.cli.state import Json
 from crewlet.cli.table import Column, Row, columns_of

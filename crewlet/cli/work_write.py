@@ -16,7 +16,7 @@ from crewlet.cli.state import Callback, Json, StateCall, write_options
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible
 from crewlet.cli.web import link_to
-from crewlet.text_files import decoded
+from crewlet.text_files import NotText, decoded
 
 # Repeated from the tracker, which the command line does not import; a test keeps them equal.
 STATES: Final = ("todo", "doing", "review", "done", "dropped")
@@ -127,8 +127,8 @@ def _text(text: str | None, file: str | None) -> str | None:
         return decoded(data)
     except OSError as error:
         raise click.UsageError(f"cannot read {file}: {error.strerror}") from None
-    except UnicodeDecodeError as error:
-        raise click.UsageError(f"the text is not UTF-8 (byte {error.start})") from None
+    except NotText as error:
+        raise click.UsageError(f"{file}:{error.line}: {error}") from None
 
 
 @click.command(

@@ -19,7 +19,14 @@ from crewlet.company.reader import SectionReader, SectionValues
 from crewlet.company.references import Reference, references
 from crewlet.company.sections.directory import Directory
 from crewlet.company.sections.seats import build_units, place_roles
-from crewlet.company.yaml import LIBYAML_ABOVE, Table, blame_odd_spaces, read_source, read_yaml
+from crewlet.company.yaml import (
+    LIBYAML_ABOVE,
+    Table,
+    blame_odd_spaces,
+    parse_yaml,
+    read_source,
+    text_of,
+)
 
 
 class CompanyFile(Struct, frozen=True):
@@ -81,9 +88,9 @@ def check_text(
     return read_company(text, Report(name), env).report.problems
 
 
-def _parse(text: str | bytes, report: Report, env: Mapping[str, str]) -> CompanyFile:
-    table = read_yaml(text, report)
-    if table is None:
+def _parse(source: str | bytes, report: Report, env: Mapping[str, str]) -> CompanyFile:
+    text = text_of(source, report)
+    if text is None or (table := parse_yaml(text, report)) is None:
         return CompanyFile(None, report)
     if _is_node_file(table):
         way = "give it with `--node`, as in `crewlet up COMPANY.yaml --node NODE.yaml`"
@@ -93,8 +100,7 @@ def _parse(text: str | bytes, report: Report, env: Mapping[str, str]) -> Company
         table, "company"
     )
     directory = Directory(report)
-    kept = text if isinstance(text, str) else text.decode("utf-8-sig", "replace")
-    company = structs.replace(_build(record, directory), source_text=kept.removeprefix("\ufeff"))
+    company = structs.replace(_build(record, directory), source_text=text)
     return CompanyFile(company, report, references(record, directory))
 
 

@@ -7,7 +7,6 @@ and size are limited while it grows. Aliases are shared, but what they add is li
 
 from __future__ import annotations
 
-import codecs
 import re
 from collections.abc import Iterator
 from contextlib import suppress
@@ -22,6 +21,7 @@ from yaml.events import CollectionStartEvent, NodeEvent
 
 from crewlet.company import typos
 from crewlet.company.problems import Mark, Report, shown
+from crewlet.text_files import NotText, decoded
 
 MAX_BYTES: Final = 7 * 1024 * 1024
 """A revision stores the file as one JSON string in a message of at most 8 MiB. Line breaks, quotes
@@ -107,10 +107,13 @@ def read_source(path: Path, report: Report) -> bytes | None:
 
 def read_yaml(source: str | bytes, report: Report, *, may_be_empty: bool = False) -> Table | None:
     """Return the file's top-level mapping. If there is none, report why and return None."""
-    text = _decoded(source, report)
-    if text is None:
-        return None
-    source = text
+    text = text_of(source, report)
+    return None if text is None else parse_yaml(text, report, may_be_empty=may_be_empty)
+
+
+def parse_yaml(source: str, report: Report, *, may_be_empty: bool = False) -> Table | None:
+    """Like `read_yaml`, for a result of `text_of`."""
+    text = source
     try:
         try:
             return _Builder(text, source, report).document(may_be_empty)
@@ -149,33 +152,29 @@ def blame_odd_spaces(source: str | bytes, report: Report) -> None:
 
     They change the structure, so the other errors would mislead.
     """
-    text = _decoded(source, Report(report.file)) if report else None
+    text = text_of(source, Report(report.file)) if report else None
     if text and (found := typos.odd_spaces(text)):
         report.clear()
         for mark, message in found:
             report.add(mark, "", message)
 
 
-def _decoded(source: str | bytes, report: Report) -> str | None:
+def text_of(source: str | bytes, report: Report) -> str | None:
+    """Return the text of a file. If it has none or is too long, report why and return None."""
     raw = source.encode("utf-8", "surrogatepass") if isinstance(source, str) else source
     if len(raw) > MAX_BYTES:
         report.add(Mark(), "", f"the file has {len(raw):,} bytes; at most {MAX_BYTES:,} are read")
         return None
-    if raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        report.add(Mark(1, 1), "", "the file is not valid UTF-8; save it as UTF-8, not as UTF-16")
-        return None
     try:
-        text = raw.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = raw.count(b"\n", 0, error.start) + 1
-        column = error.start - (raw.rfind(b"\n", 0, error.start) + 1) + 1
-        report.add(Mark(line, column), "", "the file is not valid UTF-8; save it as UTF-8")
+        text = decoded(raw)
+    except NotText as error:
+        report.add(Mark(error.line, error.column), "", str(error))
         return None
     if (stored := len(msgspec.json.encode(text)) - len('""')) > MAX_BYTES:
         message = f"the file takes {stored:,} bytes when stored; at most {MAX_BYTES:,} are allowed"
         report.add(Mark(), "", message)
         return None
-    return text.removeprefix("\ufeff")
+    return text
 
 
 def _tabs_as_spaces(text: str) -> str:

@@ -47,8 +47,8 @@ def test_a_model_sees_a_picture() -> None:
 @pytest.mark.parametrize(
     ("data", "note", "field", "expected"),
     [
-        ("Größe".encode("utf-16"), "attachment", "text", "Größe"),
-        ("Größe".encode("cp1252"), "attachment", "text", "Größe"),
+        ("Größe".encode("utf-16"), "attachment", "not_shown", "no text in UTF-8"),
+        ("Größe".encode("cp1252"), "attachment", "notice", "not valid UTF-8"),
         (b"line\n" * 1000, "attachment", "more", "`offset`: 4000"),
         (b"PK\3\4\0\0", "attachment", "not_shown", "not PNG"),
         (PICTURE + bytes(3 * 2**20), "attachment", "not_shown", "over 3 MiB"),
@@ -71,11 +71,10 @@ def test_any_other_file_is_text_or_says_why_it_is_not_shown(data, note, field, e
     [
         ("Größe".encode() + b"\xff", "Größe\ufffd", "not valid"),
         ("日本語".encode()[:-1], "日本\ufffd", "not valid"),
-        ("size".encode("utf-16")[:-1], "siz\ufffd", "not valid"),
         ("disk: 容量が足りません".encode("shift_jis"), "disk: ", "ask for it in UTF-8"),
         ("disk: 没有足够的空间".encode("gbk"), "disk: ", "ask for it in UTF-8"),
     ],
-    ids=["bad byte", "cut utf-8", "cut utf-16", "shift-jis", "gbk"],
+    ids=["bad byte", "cut utf-8", "shift-jis", "gbk"],
 )
 def test_a_doubtful_text_has_a_notice(data, text, notice) -> None:
     async def test(team) -> None:

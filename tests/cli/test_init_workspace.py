@@ -69,10 +69,10 @@ def test_the_base_is_the_main_branch_and_the_commands_come_from_it(crewlet, firs
     assert ("cargo" in spec.check) == (base == "experiment")
 
 
-def test_a_manifest_in_utf_16_is_read(crewlet):
+def test_a_manifest_in_utf_16_is_named(crewlet):
     commit({"manage.py": "", "test_a.py": "", "requirements.txt": "pytest"}, encoding="utf-16")
-    crewlet(*INIT)
-    assert company().workspaces["dev"].check == "python -m pytest"
+    _, out, err = crewlet(*INIT)
+    assert "requirements.txt, which cannot be read: it has a NUL character" in out + err
 
 
 @pytest.mark.certifies(1020)

@@ -36,7 +36,6 @@ def test_it_fills_only_variables_that_are_not_set(tmp_path):
     [
         b"A=x$y",
         b"\xef\xbb\xbfA=x$y\r\n",
-        "A=x$y\r\n".encode("utf-16"),
         b"# keys\r\rexport A = 'x$y'  # mine\r",
         b'A=old\nA="x$y"\n',
     ],
@@ -44,6 +43,14 @@ def test_it_fills_only_variables_that_are_not_set(tmp_path):
 def test_it_is_read_as_editors_and_shells_write_it(tmp_path, data):
     (tmp_path / ".env").write_bytes(data)
     assert env_file.read(tmp_path) == {"A": "x$y"}
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le"])
+def test_a_file_in_another_encoding_is_named_and_not_written(tmp_path, encoding):
+    (tmp_path / ".env").write_text("A=x", encoding)
+    with pytest.raises(ConfigError, match=r"\.env:1: .*UTF-16.*save it as UTF-8"):
+        env_file.write(tmp_path, "B", "y")
+    assert (tmp_path / ".env").read_text(encoding) == "A=x"
 
 
 @pytest.mark.parametrize("line", ["sk-secret", "B: sk-secret", "set B=sk-secret", "B=“sk-secret”"])

@@ -67,7 +67,7 @@ def warnings(text, secret="word"):
         (DEV + "handler: ./work.sh\n", "4:10", "`handler: {command: ./work.sh}`"),
         (DEV + "handler: work:answer\n", "4:10", "`handler: {python: work:answer}`"),
         ("name: Acme\nroles: [dev]\n", "2:9", "`- {name: Developer}`"),
-        (DEV.encode("utf-16"), "1:1", "not as UTF-16"),
+        (DEV.encode("utf-16"), "1:1", "the mark of UTF-16"),
     ],
 )
 def test_a_typing_mistake_is_reported_at_its_place_with_the_fix(text, place, cause):

@@ -79,7 +79,7 @@ def test_a_folder_gives_its_markdown_and_names_what_it_skips(tmp_path):
     for path in ("forms.md", "references/api.md", "scripts/run.py", ".git/x.md"):
         (tmp_path / "set/a" / path).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "set/a" / path).write_text("Text.")
-    (tmp_path / "set/a/skill.md").write_bytes(skill("a").replace("\n", "\r\n").encode("utf-16"))
+    (tmp_path / "set/a/skill.md").write_bytes(skill("a").replace("\n", "\r\n").encode("utf-8-sig"))
     (tmp_path / "private.md").write_text("Not a part of it.")
     (tmp_path / "set/a/link.md").symlink_to(tmp_path / "private.md")
     (found,) = skills_in(tmp_path)

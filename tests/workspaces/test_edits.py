@@ -10,8 +10,7 @@ from crewlet.features.skills.tool_rules import matches
 pytestmark = pytest.mark.certifies(821)
 
 WORDS = st.lists(st.sampled_from(["Größe", "a.*", "\t", "\x0c", "\\n", "5 €"]), max_size=3)
-FORMS = [("", "utf-8"), ("", "cp1252")]
-FORMS += [("\ufeff", name) for name in ("utf-8", "utf-16-le", "utf-16-be", "utf-32-le")]
+FORMS = [("", "utf-8"), ("\ufeff", "utf-8")]
 
 
 @given(
@@ -39,6 +38,25 @@ def test_an_edit_of_the_text_as_read_gives_the_file_that_an_editor_would_save(
     assert (root / "f").read_bytes() == saved(lines[:first] + added + lines[after:])
 
 
+@given(st.binary(), st.binary())
+def test_an_edit_keeps_all_other_bytes_of_any_file(tmp_path_factory, before, after):
+    root = tmp_path_factory.getbasetemp()
+    (root / "f").write_bytes(data := before + b"<the old text>" + after)
+    try:
+        files.edit(root, "f", "<the old text>", "new")
+    except files.Refusal:
+        assert (root / "f").read_bytes() == data
+    else:
+        assert (root / "f").read_bytes() == before + b"new" + after
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32-le"])
+def test_utf_16_is_refused_by_name(tmp_path, encoding):
+    (tmp_path / "f").write_text("\ufeffx=1", encoding)
+    with pytest.raises(files.Refusal, match="f is UTF-16"):
+        files.edit(tmp_path, "f", "x=1", "x=2")
+
+
 def test_unchanged_lines_keep_their_mixed_ends(tmp_path):
     (tmp_path / "f").write_bytes(b"a\r\nb\nc\r\nd\n")
     files.edit(tmp_path, "f", "a\nb\nc\nd", "A\nb\nc\nD")
@@ -48,10 +66,10 @@ def test_unchanged_lines_keep_their_mixed_ends(tmp_path):
 @pytest.mark.parametrize(
     ("start", "new", "named"),
     [
-        ("Menü".encode("cp1252"), "Ж", "Windows-1252"),
-        ("Привет".encode("cp1251"), "ä", "unknown encoding"),
-        ("こんにちは".encode("shift_jis"), "は", "unknown encoding"),
-        ("ü ".encode() + b"\xfc", "ü", "unknown encoding"),
+        ("Menü".encode("cp1252"), "ü", "not UTF-8"),
+        ("Привет".encode("cp1251"), "ä", "not UTF-8"),
+        ("こんにちは".encode("shift_jis"), "は", "not UTF-8"),
+        ("ü ".encode() + b"\xfc", "ü", "not UTF-8"),
     ],
 )
 def test_a_letter_that_the_file_cannot_hold_is_refused(tmp_path, start, new, named):

@@ -69,4 +69,5 @@ def test_a_partial_clone_is_named_with_a_command_that_helps(tmp_path, origin, ki
 def test_instructions_are_decoded_like_other_files(origin, encoding):
     (origin.parent / "AGENTS.md").write_bytes("\ufeffPrüfe alles.\r\n".encode(encoding))
     person(origin, "cp ../AGENTS.md .; git add .; git commit -qm Add; git push -q")
-    assert asyncio.run(BareClone(origin).text("trunk", "AGENTS.md")) == "Prüfe alles."
+    text = asyncio.run(BareClone(origin).text("trunk", "AGENTS.md"))
+    assert text == "Prüfe alles." if encoding == "utf-8" else "must be saved as UTF-8" in text

@@ -17,7 +17,6 @@ from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git, run_git
 from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.salvage import has_empty_object, salvage
 from crewlet.agents.workspaces.tree import quoted, remove_tree
-from crewlet.text_files import decoded
 
 HEADS: Final = "refs/heads/"
 TAGS: Final = "refs/tags/"
@@ -171,8 +170,11 @@ class BareClone:
         wanted = os.fsencode(f"{HEADS}{branch}:{name}\n")
         show = ("cat-file", "--batch=%(objecttype)", "--follow-symlinks")
         kind, _, data = (await run_git(self.path, *show, stdin=wanted)).stdout.partition(b"\n")
-        content = data.removesuffix(b"\n")  # git adds it
-        return decoded(content, errors="replace").rstrip() if kind == b"blob" else ""
+        if kind != b"blob":
+            return ""
+        if b"\0" in data:
+            return f"[{name} is not shown: it is binary or UTF-16, and must be saved as UTF-8]"
+        return data.decode("utf-8-sig", "replace").rstrip()
 
     async def _create(self, url: str, env: Mapping[str, str]) -> None:
         """`git clone` takes over the repository's hash format. HEAD appears last."""

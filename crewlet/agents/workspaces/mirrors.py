@@ -23,7 +23,6 @@ from msgspec import Struct
 from crewlet import redaction
 from crewlet.company.hosts import REGISTRIES, Hosts
 from crewlet.company.secret import Secret
-from crewlet.text_files import decoded
 
 MAX_FILE_BYTES: Final = 256 * 1024
 
@@ -205,5 +204,5 @@ def _path(name: str) -> Path:
 
 def _read(name: str) -> str:
     with suppress(OSError), _path(name).open("rb") as file:
-        return "\n".join(decoded(file.read(MAX_FILE_BYTES), errors="replace").splitlines())
+        return "\n".join(file.read(MAX_FILE_BYTES).decode("utf-8-sig", "replace").splitlines())
     return ""

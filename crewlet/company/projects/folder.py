@@ -54,7 +54,11 @@ class Folder:
         return found if isinstance(found, dict) else {}
 
     def error_in(self, name: str) -> str:
-        """Return why a TOML or JSON file cannot be read, or ''."""
+        """Return why a file cannot be read, or ''."""
+        if "\0" in self.text(name):
+            return "it has a NUL character, as UTF-16 does; save it as UTF-8"
+        if not name.endswith((".toml", ".json")):
+            return ""
         try:
             self._parse(name)
         except (ValueError, RecursionError) as error:

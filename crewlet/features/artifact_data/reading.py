@@ -18,7 +18,7 @@ from crewlet.features.artifact_data.columns import ID, KINDS, Cell, Columns, Kin
 from crewlet.features.artifact_data.csv_grid import BLANK, bad_file, read_grid
 from crewlet.features.artifact_data.spelling import DAY_ORDERS, MARKS, DayOrder, Mark
 from crewlet.storage.statelog.domain import Rejected
-from crewlet.text_files import decoded
+from crewlet.text_files import OR_NAME_IT, NotText, decoded
 
 T = TypeVar("T")
 
@@ -48,7 +48,7 @@ class Options(Struct, frozen=True, kw_only=True):
     header_line: int = 0
     decimal: Mark | None = None
     dates: DayOrder | None = None
-    encoding: str = ""
+    encoding: str = "utf-8"
 
 
 class SheetRow(Struct):
@@ -74,7 +74,7 @@ class Sheet(Struct):
 def read_sheet(data: bytes, options: Options) -> Sheet:
     """Raises Rejected with the line and the remedy."""
     sheet = Sheet()
-    text = _text_of(data, options.encoding, sheet.notes)
+    text = _text_of(data, options.encoding)
     if _JSON.match(text):
         _read_json(text, options, sheet)
     else:
@@ -126,24 +126,15 @@ def _key_of(names: list[str], options: Options, sheet: Sheet) -> int | None:
     return names.index(name)
 
 
-def _text_of(data: bytes, encoding: str, notes: list[str]) -> str:
+def _text_of(data: bytes, encoding: str) -> str:
     if data.startswith(_NOT_TEXT):
         raise Rejected("bad_file", "this is a workbook or an archive; save the sheet as CSV")
     if len(data) > MAX_FILE_BYTES:
         raise Rejected("too_large", f"a file to import has at most {MAX_FILE_BYTES >> 20} MiB")
-    even = data[0:400:2].count(0)
-    odd = data[1:400:2].count(0)
-    fallback = "cp1252"
-    if max(even, odd) > len(data[:400]) // 8:  # UTF-16 without a mark
-        fallback = "utf-16-le" if odd > even else "utf-16-be"
     try:
-        text = data.decode(encoding) if encoding else decoded(data, fallback)
-    except (UnicodeDecodeError, LookupError) as error:
-        why = f"the text cannot be decoded ({error}); name its encoding with --encoding"
-        raise Rejected("bad_file", why) from None
-    if not encoding and fallback == "cp1252" and not data.isascii() and len(text) == len(data):
-        notes.append("read as Windows-1252; if letters are wrong, import again with --encoding")
-    text = text.lstrip("\ufeff")
+        text = decoded(data, encoding)
+    except NotText as error:
+        raise bad_file(error.line, f"{error}, {OR_NAME_IT}") from None
     fenced = _FENCED.fullmatch(text.rstrip()) if text.startswith("```") else None
     return text if fenced is None else fenced[1]
 

@@ -25,7 +25,6 @@ from crewlet.features.domains.parts import Access
 from crewlet.features.tracker.arguments import Purge
 from crewlet.features.tracker.attachments import UNSHARED, Purging
 from crewlet.storage.statelog.domain import Rejected
-from crewlet.text_files import decoded, has_byte_order_mark
 from crewlet.turns.contract.tool import Image
 
 MAX_PICTURE_BYTES: Final = 3 * MIB
@@ -34,9 +33,9 @@ MAX_PICTURE_BYTES: Final = 3 * MIB
 PIECE_CHARS: Final = 4000
 
 ALONE: Final = "give its id as `attachment` to see it"
-_IF_GARBLED: Final = "if the text looks garbled, ask for it in UTF-8"
-DAMAGED: Final = f"some bytes are not valid text, and are shown as \ufffd; {_IF_GARBLED}"
-GUESSED: Final = f"the file is not UTF-8, and was read as Windows-1252; {_IF_GARBLED}"
+DAMAGED: Final = (
+    "some bytes are not valid UTF-8, and are shown as \ufffd; if they matter, ask for it in UTF-8"
+)
 
 
 async def purge(access: Access, item: Purge) -> None:
@@ -87,26 +86,13 @@ async def _file(access: Access, id: str) -> tuple[str, bytes]:
 
 def _piece(data: bytes, offset: int) -> dict[str, Any]:
     """Return a piece of a text file; nothing for any other file."""
-    text, doubt = _text_of(data)
+    text = data.decode("utf-8-sig", "replace")
     if "\0" in text or text.startswith("%PDF-"):
         return {}
     end = offset + PIECE_CHARS
     more = {"more": f"give its id as `attachment`, and `offset`: {end}"} if end < len(text) else {}
-    notice = {"notice": doubt} if doubt else {}
+    notice = {"notice": DAMAGED} if "\ufffd" in text else {}
     return {**notice, "text": text[offset:end], **more}
-
-
-def _text_of(data: bytes) -> tuple[str, str]:
-    """Return the most likely text, and what its reader must know if that is a guess."""
-    with suppress(UnicodeDecodeError):
-        return decoded(data), ""
-    text = decoded(data, errors="replace")
-    bad = text.count("\ufffd")
-    good = len(text) - len(text.encode("ascii", "ignore")) - bad
-    # Other encodings seldom form a character of UTF-8 by chance.
-    if good >= bad or has_byte_order_mark(data):
-        return text, DAMAGED
-    return data.decode("cp1252", "replace"), GUESSED  # as from a spreadsheet on Windows
 
 
 def _picture(data: bytes, room: int) -> Image:
@@ -114,4 +100,7 @@ def _picture(data: bytes, room: int) -> Image:
         raise ValueError(f"it is no text and has over {MAX_PICTURE_BYTES // MIB} MiB")
     if len(data) > room:
         raise ValueError(ALONE)
-    return image_of(data)
+    try:
+        return image_of(data)
+    except ValueError as error:
+        raise ValueError(f"it is no text in UTF-8, and {error}") from None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import codecs
 import hashlib
 import secrets
 from collections.abc import Callable, Mapping, Sequence
@@ -21,12 +22,17 @@ from crewlet.features.domains.parts import Access
 from crewlet.redaction import redacted_for_storage
 from crewlet.storage.statelog.answers import Written
 from crewlet.storage.statelog.domain import Rejected
-from crewlet.text_files import decoded
 
 T = TypeVar("T")
 
 ON_THE_LOOP_BYTES: Final = 256 * 1024
 """More is hashed in a thread, so that turns and leases do not wait for it."""
+
+_WIDE: Final = {
+    (codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE): "utf-32",
+    (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE): "utf-16",
+}
+"""A browser shows such a file as text, so a secret in it would leak too."""
 
 
 async def digest_of(path: str, data: bytes) -> str:
@@ -119,8 +125,9 @@ def _sha256(data: bytes) -> str:
 
 
 def _has_secret(data: bytes) -> bool:
+    wide = (name for marks, name in _WIDE.items() if data.startswith(marks))
     try:
-        text = decoded(data, "latin-1")
+        text = data.decode(next(wide, "utf-8"))
     except UnicodeDecodeError:
         text = data.decode("latin-1")
     return redacted_for_storage(text) != text

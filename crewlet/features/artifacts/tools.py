@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from typing import Any, Final
 
 from msgspec import structs
@@ -28,7 +27,7 @@ from crewlet.features.domains.parts import Access, DomainTool
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
-from crewlet.text_files import decoded
+from crewlet.text_files import NotText, decoded
 
 PIECE_CHARS: Final = 8000
 """The text in one answer. Even as JSON escapes it leaves room for the list of files."""
@@ -67,10 +66,11 @@ async def _get(access: Access, args: ReadFile) -> Answer[Any]:
 
 def _piece(data: bytes, offset: int) -> dict[str, Any]:
     end = offset + PIECE_CHARS
-    with suppress(UnicodeDecodeError):
-        if "\0" not in (text := decoded(data)):
-            return {"text": text[offset:end], "next_offset": end if end < len(text) else None}
-    return {"not_shown": "the file is not text in UTF-8"}
+    try:
+        text = decoded(data)
+    except NotText as error:
+        return {"not_shown": str(error)}
+    return {"text": text[offset:end], "next_offset": end if end < len(text) else None}
 
 
 async def _publish(access: Access, args: ArtifactPublish) -> Written:

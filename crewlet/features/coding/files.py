@@ -5,6 +5,7 @@ The node does this itself, so it works without a sandbox. No command of the turn
 
 from __future__ import annotations
 
+import codecs
 import os
 import stat
 import tempfile
@@ -13,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from crewlet.agents.masks import MASK_NOTICE
-from crewlet.features.coding.source_text import UTF_8, SourceText
+from crewlet.features.coding.source_text import SourceText
 from crewlet.redaction import HIDDEN, redacted_for_storage
 from crewlet.wording import counted
 
@@ -32,6 +33,10 @@ KEEP_SECRET: Final = (
 
 class Refusal(Exception):
     """The text tells the model what to do instead."""
+
+
+class WideText(Refusal):
+    """The file is text, but no UTF-8 pattern matches in it."""
 
 
 def inside(root: Path, name: str) -> Path:
@@ -130,10 +135,11 @@ def edit(root: Path, name: str, old: str, new: str) -> str:
     try:
         _write(inside(root, name), source.replaced(start, end, new))
     except UnicodeEncodeError as error:
-        raise Refusal(
-            f"{name} was not changed: {error.object[error.start]!r} cannot be written in "
-            f"{source.encoding or 'its unknown encoding'}. Use ASCII, or convert the file first."
-        ) from None
+        refused = f"{name} was not changed: {error.object[error.start]!r} cannot be written"
+        if source.is_utf_8:
+            raise Refusal(f"{refused} in UTF-8.") from None
+        how = "Use ASCII, or convert the file first."
+        raise Refusal(f"{refused}, because the file is not UTF-8. {how}") from None
     line = source.with_lf(source.text[:start]).count("\n") + 1
     return f"Edited {name} at line {line}:\n{_changed_lines(source, start, end, new)}"
 
@@ -152,10 +158,8 @@ def _changed_lines(source: SourceText, start: int, end: int, new: str) -> str:
 
 
 def _encoding_note(source: SourceText) -> str:
-    if source.encoding == UTF_8:
+    if source.is_utf_8:
         return ""
-    if source.encoding:
-        return f"\n[read as {source.encoding}, which edits keep]"
     return "\n[not UTF-8: ? stands for a byte of an unknown encoding; edit only the text around it]"
 
 
@@ -170,10 +174,13 @@ def source_of(root: Path, name: str) -> SourceText:
         raise Refusal(f"{name} is not a regular file; name a text file.")
     if found.st_size > MAX_FILE_BYTES:
         raise Refusal(f"{name} is larger than {MAX_FILE_BYTES} bytes; search it instead.")
-    if (source := SourceText.of(path.read_bytes())) is None:
+    data = path.read_bytes()
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        raise WideText(f"{name} is UTF-16 or UTF-32; only a command such as iconv can read it.")
+    if b"\0" in data[:8000]:
         size = counted(found.st_size, "byte")
         raise Refusal(f"{name} is a binary file of {size}; only a command can work on it.")
-    return source
+    return SourceText.of(data)
 
 
 def _write(path: Path, data: bytes) -> None:

@@ -12,9 +12,8 @@ from pathlib import Path
 from typing import Final
 
 from crewlet.features.coding import files
-from crewlet.features.coding.files import MAX_CHARS, Refusal
+from crewlet.features.coding.files import MAX_CHARS, Refusal, WideText
 from crewlet.features.coding.shell import Shell, output_of
-from crewlet.features.coding.source_text import UTF_8
 from crewlet.turns.contract.branch import listed
 
 SEARCH_S: Final = 30.0
@@ -91,9 +90,10 @@ class FileSearch:
         return " ".join(notes)
 
     def _has_other_encoding(self, name: str) -> bool:
-        with suppress(Refusal, OSError):
-            return files.source_of(self._root, name).encoding != UTF_8
-        return False
+        try:
+            return not files.source_of(self._root, name).is_utf_8
+        except (Refusal, OSError) as error:
+            return isinstance(error, WideText)
 
     async def _grep(self, script: str, *options: str) -> list[str]:
         ended = await self._shell.run(

@@ -1,52 +1,32 @@
-"""A file's text in its own encoding and line ends, and a replacement that keeps both. No I/O."""
+"""A file's text with its line ends, and a replacement that keeps all other bytes. No I/O."""
 
 from __future__ import annotations
 
 import codecs
 import re
-from contextlib import suppress
 from difflib import SequenceMatcher
 from typing import Final
 
 from msgspec import Struct
 
-UTF_8: Final = "UTF-8"
-WESTERN: Final = "Windows-1252"
-
-_MARKS: Final = {
-    codecs.BOM_UTF32_LE: "UTF-32-LE",
-    codecs.BOM_UTF32_BE: "UTF-32-BE",
-    codecs.BOM_UTF8: UTF_8,
-    codecs.BOM_UTF16_LE: "UTF-16-LE",
-    codecs.BOM_UTF16_BE: "UTF-16-BE",
-}
-_NOT_WESTERN: Final = re.compile(rb"[\x80-\xff]{3}|[\xc2-\xdf][\x80-\xbf]")
-"""Other scripts have long runs of such bytes, and damaged UTF-8 has valid pairs."""
+_ESCAPED_BYTE: Final = re.compile("[\udc80-\udcff]")
 
 
 class SourceText(Struct, frozen=True):
-    """`mark` is the byte order mark. If `encoding` is empty, it is unknown: the bytes that are not
-    UTF-8 are then surrogates in `text`, so that an edit keeps them."""
+    """`mark` is the byte order mark. Bytes that are not UTF-8 are surrogates in `text`, so that an
+    edit keeps them."""
 
     text: str
-    encoding: str = UTF_8
     mark: bytes = b""
 
     @classmethod
-    def of(cls, data: bytes) -> SourceText | None:
-        """Return None for a binary file."""
-        for mark, encoding in _MARKS.items():
-            if data.startswith(mark):
-                with suppress(UnicodeDecodeError):
-                    return cls(data.removeprefix(mark).decode(encoding), encoding, mark)
-        if b"\0" in data[:8000]:
-            return None
-        with suppress(UnicodeDecodeError):
-            return cls(data.decode())
-        if not _NOT_WESTERN.search(data):
-            with suppress(UnicodeDecodeError):
-                return cls(data.decode(WESTERN), WESTERN)
-        return cls(data.decode(errors="surrogateescape"), "")
+    def of(cls, data: bytes) -> SourceText:
+        mark = codecs.BOM_UTF8 if data.startswith(codecs.BOM_UTF8) else b""
+        return cls(data.decode("utf-8-sig", "surrogateescape"), mark)
+
+    @property
+    def is_utf_8(self) -> bool:
+        return not _ESCAPED_BYTE.search(self.text)
 
     def with_lf(self, text: str) -> str:
         """Models read and write LF. A lone CR ends a line only in a file that has no LF."""
@@ -62,8 +42,10 @@ class SourceText(Struct, frozen=True):
         return [found.span() for found in (first, second) if found]
 
     def replaced(self, start: int, end: int, new: str) -> bytes:
-        """Return the file with `new` in that place. Raises UnicodeEncodeError."""
-        new.encode(self.encoding or "ascii")
+        """Return the file with `new` in that place. Raises UnicodeEncodeError.
+
+        A file in another encoding takes only ASCII, or it would then have two encodings."""
+        new.encode("utf-8" if self.is_utf_8 else "ascii")
         line_end = self._line_end_at(start)
         before = _lines(self.text[start:end])
         wanted = _lines(self.with_lf(new))
@@ -73,7 +55,7 @@ class SourceText(Struct, frozen=True):
             for was, now, count in same.get_matching_blocks():  # these keep their own ends
                 after[now : now + count] = before[was : was + count]
         text = self.text[:start] + "".join(after) + self.text[end:]
-        return self.mark + text.encode(self.encoding or UTF_8, "surrogateescape")
+        return self.mark + text.encode("utf-8", "surrogateescape")
 
     def _line_end_at(self, position: int) -> str:
         at = self.text.find("\n", position)

@@ -22,7 +22,7 @@ from crewlet.features.artifacts.arguments import OfFile, ShowArtifact
 from crewlet.features.artifacts.hosting import Hosting
 from crewlet.features.domains.parts import Access
 from crewlet.storage.statelog.domain import Rejected
-from crewlet.text_files import decoded
+from crewlet.text_files import NotText, decoded
 from crewlet.web.api.refusals import failure_of, status_of
 from crewlet.web.artifacts.documents import markdown_page, share_page
 from crewlet.web.artifacts.sending import Sender, as_attachment
@@ -122,8 +122,8 @@ async def _presented(rules: str, framed: bool, path: str, data: bytes) -> Respon
     if not framed:
         headers |= as_attachment(path)
     elif kind == "text/markdown" and len(data) <= RENDERED_BYTES:
-        with suppress(UnicodeDecodeError):
-            page = await asyncio.to_thread(markdown_page, path, decoded(data, "cp1252"))
+        with suppress(NotText):  # it is then shown as plain text
+            page = await asyncio.to_thread(markdown_page, path, decoded(data))
             return HTMLResponse(page, headers=headers)
     if framed and kind.startswith("text/") and kind != "text/html":
         kind = "text/plain"

@@ -22,6 +22,7 @@ ROWS = [
     {"name": "Müller €", "zip": "01234", "price": 1234.5, "due": "2027-03-31", "ok": True},
     {"name": "B", "zip": "99999", "price": -2.0, "due": "2027-04-01", "ok": False},
 ]
+ENCODINGS = {"unicode text": "utf-16", "utf-16 without a mark": "utf-16-be", "german": "cp1252"}
 FORMS = {
     "plain": PLAIN.encode(),
     "bom": PLAIN.encode("utf-8-sig"),
@@ -50,12 +51,19 @@ def values(text, **options):
 
 @pytest.mark.parametrize("form", FORMS)
 def test_every_form_gives_the_same_rows(form):
-    assert values(FORMS[form]) == ROWS
+    assert values(FORMS[form], encoding=ENCODINGS.get(form, "utf-8")) == ROWS
+
+
+@pytest.mark.parametrize("form", ENCODINGS)
+def test_no_encoding_is_guessed(form):
+    with pytest.raises(Rejected, match=r"line \d: .*save it as UTF-8, or name .* `--encoding"):
+        values(FORMS[form])
 
 
 @pytest.mark.parametrize("name", ["semicolons-1252.csv", "tabs-utf16.csv"])
 def test_a_file_that_libreoffice_saved(name):
-    rows = values((Path(__file__).parent / "libreoffice" / name).read_bytes())
+    encoding = {"semicolons-1252.csv": "cp1252", "tabs-utf16.csv": "utf-16"}.get(name, "utf-8")
+    rows = values((Path(__file__).parent / "libreoffice" / name).read_bytes(), encoding=encoding)
     assert [list(row.values()) for row in rows] == [
         ["Müller GmbH", "Köln", "05067", 3, 1234.5, "2027-03-31", True],
         ["Doe, Jane", "New York", "10001", 12000, 0.25, "2027-04-01", False],
@@ -100,7 +108,7 @@ def test_what_can_be_read_in_two_ways_needs_an_option_or_another_column():
     ("data", "why"),
     [
         (b"", "no header"),
-        (b"name,b\nlong text\0,2\n", "line 2: .* without NUL"),
+        (b"name,b\nlong text\0,2\n", "line 2: the file has a NUL"),
         (b"PK\x03\x04", "save the sheet as CSV"),
         (b'a,b\n1,"x\n2,y\n', "line 2: a quote is not closed"),
         (b"a,b\n1,2\n3,4\n5,6,7\n", "line 4: it has 3 cells"),

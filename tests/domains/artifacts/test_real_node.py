@@ -131,7 +131,15 @@ def test_the_commands_move_a_large_file_and_a_sheet_both_ways(tmp_path):
         assert node.cli("artifact", "ls", "--trashed") == []
         op_id = new_op_id(datetime.now(UTC), Random(0))
         for _ in range(2):
-            node.cli("data", "import", "a", str(tmp_path / "a.csv"), "--op-id", op_id)
+            node.cli(
+                "data",
+                "import",
+                "a",
+                str(tmp_path / "a.csv"),
+                "--encoding=cp1252",
+                "--op-id",
+                op_id,
+            )
         rows = node.cli("data", "get", "a")
         assert len(rows) == 1200
         assert rows[7]["values"] == {"zip": "00007", "price": 7.5, "name": "=Müller 7"}

@@ -130,7 +130,7 @@ def test_subfolders_become_parents_and_other_front_matter_is_kept(wiki, folder):
 @pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
 def test_encodings_and_line_ends_give_the_same_page(encoding, newline):
     data = "\n--- \ntitle: Zürich \n---\ncafé\n".replace("\n", newline).encode(encoding)
-    parsed = page_file.parse(page_file.decode(data, "cp1252"))
+    parsed = page_file.parse(page_file.decode(data, encoding.removesuffix("-sig")))
     assert (parsed.fields, parsed.body) == ({"title": "Zürich"}, "café\n")
 
 

@@ -3,9 +3,11 @@
 import random
 import re
 
+import click
 import pytest
 
 from crewlet.cli import page_edit, work_write
+from crewlet.cli.exits import Failed
 from crewlet.features.pages import diff
 from crewlet.features.pages.edits import difference, merged
 from crewlet.web.api import sockets
@@ -54,10 +56,19 @@ def test_only_changes_in_different_places_are_merged():
     assert merged(base, base, "theirs") == "theirs"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_work_items_and_pages_read_the_same_files(tmp_path, encoding):
     (file := tmp_path / "text").write_bytes("café".encode(encoding))
     assert work_write._text(None, str(file)) == page_edit._text_of(file.read_bytes(), "") == "café"
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-be", "utf-32", "cp1252"])
+def test_work_items_and_pages_refuse_the_same_files(tmp_path, encoding):
+    (file := tmp_path / "a.md").write_bytes("café".encode(encoding))
+    with pytest.raises(click.UsageError, match=r"a\.md:1: .*; save it as UTF-8"):
+        work_write._text(None, str(file))
+    with pytest.raises(Failed, match=r"a\.md:1: .*; save it as UTF-8"):
+        page_edit._text_of(file.read_bytes(), "a.md")
 
 
 def test_the_socket_knows_an_answer_that_is_masked_already():

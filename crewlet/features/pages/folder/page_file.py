@@ -12,7 +12,7 @@ from typing import Final
 import yaml
 from msgspec import Struct
 
-from crewlet.text_files import decoded
+from crewlet.text_files import OR_NAME_IT, NotText, decoded
 
 ID: Final = "crewlet_id"
 KEYS: Final = ("title", ID, "owner", "review_by")
@@ -48,21 +48,14 @@ class PageFile(Struct, frozen=True):
 
 
 def decode(data: bytes, encoding: str = "utf-8") -> str:
-    """Return the text of a file; `encoding` is for one that is not UTF-8. Raises BadFile.
+    """Return the text of a file. Raises BadFile.
 
     Windows and old Mac line ends become line feeds, unless the first line with text ends in a bare
     line feed, as it does in each exported file."""
     try:
         text = decoded(data, encoding)
-    except UnicodeDecodeError as error:
-        raise BadFile(
-            data.count(b"\n", 0, error.start) + 1,
-            f"this is not {encoding} text; save it as UTF-8, or name its encoding, "
-            "such as --encoding cp1252",
-        ) from None
-    if "\x00" in text:
-        line = text.count("\n", 0, text.index("\x00")) + 1
-        raise BadFile(line, "a NUL character: this is not text, or needs --encoding utf-16-le")
+    except NotText as error:
+        raise BadFile(error.line, f"{error}, {OR_NAME_IT}") from None
     if "\r" in text.lstrip(" \t\n").partition("\n")[0]:
         return text.replace("\r\n", "\n").replace("\r", "\n")
     return text
