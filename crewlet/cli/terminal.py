@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import unicodedata
 from collections.abc import Mapping
 from typing import Final, TextIO
 
@@ -46,16 +45,12 @@ def visible_json(document: bytes) -> bytes:
 
 
 def width(text: str) -> int:
-    """Return the display width. Wide East Asian characters count 2, combining marks 0."""
-    if text.isascii():
+    """Return the number of columns that the text takes on a terminal."""
+    if text.isascii():  # most commands then need not import rich
         return len(text)
-    return sum(_columns(character) for character in text)
+    from rich.cells import cell_len
 
-
-def _columns(character: str) -> int:
-    if unicodedata.combining(character):
-        return 0
-    return 2 if unicodedata.east_asian_width(character) in "WF" else 1
+    return cell_len(text)
 
 
 def _escaped(match: re.Match[str]) -> str:
