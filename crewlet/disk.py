@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 from actors.syscalls import flush_file_system, flush_to_disk
+
+DRAFT: Final = ".crewlet-"
+"""How the name of a file begins that `replacing` writes. A kill can leave one behind."""
 
 MAX_SINGLE: Final = 200
 """Each flush waits for the drive, so more paths than these are flushed with their file system."""
@@ -58,3 +62,20 @@ def flush_everything(folder: Path) -> None:
         flush_file_system(descriptor)
     finally:
         os.close(descriptor)
+
+
+@contextmanager
+def replacing(path: Path, *, mode: int = 0o600, durable: bool = True) -> Iterator[BinaryIO]:
+    """Yield a new file, which takes the place of `path` in one step when the block ends.
+
+    After an error or a crash, `path` is as it was. A link at `path` is replaced, not followed.
+    The umask applies to `mode`. Without `durable`, a power cut can leave an empty file."""
+    draft = path.with_name(f"{DRAFT}{os.urandom(8).hex()}")
+    try:
+        with os.fdopen(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
+            yield file
+        flush([draft] if durable else [])
+        draft.replace(path)
+    finally:
+        draft.unlink(missing_ok=True)
+    flush([path.parent] if durable else [])

@@ -10,7 +10,6 @@ import os
 import re
 import ssl
 import sys
-import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -20,6 +19,8 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
 from urllib.parse import urlsplit
+
+from crewlet import disk
 
 _OF_LIBRARIES: Final = ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE")
 _OF_PROGRAMS: Final = (*_OF_LIBRARIES, "CURL_CA_BUNDLE", "GIT_SSL_CAINFO", "NODE_EXTRA_CA_CERTS")
@@ -240,9 +241,8 @@ def _merged_file(named: tuple[Path, ...]) -> Path | None:
         path = folder / f"crewlet-authorities-{digest}.pem"
         if not path.exists() or path.read_bytes() != content:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            with tempfile.TemporaryDirectory(dir=folder) as draft:
-                Path(draft, path.name).write_bytes(content)
-                Path(draft, path.name).replace(path)
+            with disk.replacing(path, mode=0o666, durable=False) as file:
+                file.write(content)
     except (OSError, RuntimeError):  # without a home folder, programs keep their own trust
         return None
     return path

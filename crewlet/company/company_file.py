@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import codecs
 import os
-import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-from actors.syscalls import flush_to_disk
 from crewlet import disk
 from crewlet.company.problems import Report
 from crewlet.company.yaml import read_source
@@ -45,18 +43,10 @@ def replace_text(path: Path, old: str, new: str) -> None:
     status = target.stat()
     with target.open("rb") as file:
         mark = codecs.BOM_UTF8 * (file.read(len(codecs.BOM_UTF8)) == codecs.BOM_UTF8)
-    descriptor, draft = tempfile.mkstemp(dir=target.parent, prefix=f".{target.name}.")
-    try:
-        with os.fdopen(descriptor, "wb") as out:
-            out.write(mark + new.encode())
-            out.flush()
-            with suppress(PermissionError):
-                os.fchown(descriptor, status.st_uid, status.st_gid)
-            os.fchmod(descriptor, status.st_mode & 0o7777)
-            flush_to_disk(descriptor)
+    with disk.replacing(target) as out:
+        out.write(mark + new.encode())
+        with suppress(PermissionError):
+            os.fchown(out.fileno(), status.st_uid, status.st_gid)
+        os.fchmod(out.fileno(), status.st_mode & 0o7777)
         if not has_text(target, old):
             raise OSError("it was edited in the meantime")
-        Path(draft).replace(target)
-    finally:
-        Path(draft).unlink(missing_ok=True)
-    disk.flush([target.parent])

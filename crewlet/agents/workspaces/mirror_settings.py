@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import os
-import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-from crewlet import network
+from crewlet import disk, network
 from crewlet.agents.workspaces.mirrors import UserMirrors
 
 
@@ -31,8 +29,5 @@ def use_mirrors(home: Path) -> dict[str, str]:
 
 def _replace(path: Path, content: bytes) -> None:
     """A turn may have left a link there, which this does not follow, or a folder, which stays."""
-    descriptor, draft = tempfile.mkstemp(dir=path.parent)
-    with os.fdopen(descriptor, "wb") as file:
+    with suppress(IsADirectoryError), disk.replacing(path, durable=False) as file:
         file.write(content)
-    with suppress(IsADirectoryError):
-        Path(draft).replace(path)

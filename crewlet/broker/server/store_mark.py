@@ -97,12 +97,8 @@ def write(folder: Path, mark: Mark) -> None:
     """Raises OSError."""
     if _read(folder) != mark:
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-        new = folder / f"{MARK}.new"
-        new.touch(mode=0o600)
-        new.write_bytes(msgspec.json.encode(mark))
-        disk.flush([new])
-        new.replace(folder / MARK)
-        disk.flush([folder])
+        with disk.replacing(folder / MARK) as file:
+            file.write(msgspec.json.encode(mark))
 
 
 def has_streams(folder: Path) -> bool:

@@ -8,11 +8,11 @@ from __future__ import annotations
 import codecs
 import os
 import stat
-import tempfile
 from difflib import unified_diff
 from pathlib import Path
 from typing import Final
 
+from crewlet import disk
 from crewlet.agents.masks import MASK_NOTICE
 from crewlet.features.coding.source_text import SourceText
 from crewlet.redaction import HIDDEN, redacted_for_storage
@@ -189,11 +189,6 @@ def _write(path: Path, data: bytes) -> None:
         raise Refusal(f"A file may have at most {MAX_FILE_BYTES} bytes; split it.")
     path.parent.mkdir(parents=True, exist_ok=True)
     mode = stat.S_IMODE(path.stat().st_mode) if path.exists() else 0o644
-    fd, partial = tempfile.mkstemp(dir=path.parent, prefix=".crewlet-")
-    try:
-        with os.fdopen(fd, "wb") as file:
-            file.write(data)
-            os.fchmod(fd, mode)
-        Path(partial).replace(path)
-    finally:
-        Path(partial).unlink(missing_ok=True)
+    with disk.replacing(path, durable=False) as file:
+        file.write(data)
+        os.fchmod(file.fileno(), mode)

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from pathlib import Path
 from typing import Protocol
 
-from actors.syscalls import flush_to_disk
+from crewlet import disk
 
 
 class Staging(Protocol):
@@ -56,15 +55,5 @@ class StagingFolder:
 
     def _write(self, id: str, body: bytes) -> None:
         self._folder.mkdir(mode=0o700, exist_ok=True)
-        draft = self._folder / "draft"
-        draft.touch(mode=0o600)
-        with draft.open("wb") as file:
+        with disk.replacing(self._folder / f"{id}.json") as file:
             file.write(body)
-            file.flush()
-            flush_to_disk(file.fileno())
-        draft.replace(self._folder / f"{id}.json")
-        folder = os.open(self._folder, os.O_RDONLY)
-        try:
-            flush_to_disk(folder)
-        finally:
-            os.close(folder)

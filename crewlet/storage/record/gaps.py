@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from crewlet import disk
 from crewlet.storage.record.rows import Gap, micros, moment
 from crewlet.storage.record.schema import MINUTE
 
@@ -113,12 +114,10 @@ class Gaps:
             state = _Saved(running, _earlier(self._due, self._refilling), self.all)
         if self._path is None or state == self._saved:
             return
-        draft = self._path.with_suffix(".new")
         with contextlib.suppress(OSError):
             self._path.parent.mkdir(mode=0o700, exist_ok=True)
-            draft.touch(mode=0o600)
-            draft.write_bytes(msgspec.json.encode(state))
-            draft.replace(self._path)
+            with disk.replacing(self._path, durable=False) as file:
+                file.write(msgspec.json.encode(state))
             self._saved = state
 
 

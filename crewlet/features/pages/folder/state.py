@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import secrets
 from collections.abc import Collection
 from pathlib import Path
 from typing import Final
@@ -101,11 +100,6 @@ def write_file(path: Path, data: bytes) -> None:
     if path.is_file() and path.read_bytes() == data:
         return
     path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_name(f".crewlet-{secrets.token_hex(8)}")
-    try:
-        temporary.write_bytes(data)
-        disk.flush([temporary])  # an import would take an emptied file for an edit
-        temporary.replace(path)
-        disk.flush([path.parent])
-    finally:
-        temporary.unlink(missing_ok=True)
+    # Durable, because an import would take an emptied file for an edit.
+    with disk.replacing(path, mode=0o666) as file:
+        file.write(data)

@@ -13,6 +13,7 @@ import apsw
 import msgspec
 from msgspec import Meta, Struct
 
+from crewlet import disk
 from crewlet.broker import snapshots
 from crewlet.broker.snapshots import StreamCopy
 from crewlet.errors import CrewletError, NodeRefused
@@ -167,7 +168,8 @@ def stage(folder: Path, manifest: Manifest, data: Path, progress: Callable[[int]
     """Leave the streams in a stopped node's data folder, for its next start."""
     staged = data / snapshots.STAGED
     for path in staged.glob("*"):
-        if path.suffix != ".stream" and path.name not in (snapshots.PLAN, "partial"):
+        is_ours = path.name == snapshots.PLAN or path.name.startswith(disk.DRAFT)
+        if path.suffix != ".stream" and not is_ours:
             raise NodeRefused(f"a restore empties {staged}; move {path.name} out of it first")
     shutil.rmtree(staged, ignore_errors=True)
     staged.mkdir(mode=0o700)
@@ -183,11 +185,8 @@ def stage(folder: Path, manifest: Manifest, data: Path, progress: Callable[[int]
             raise BadBackup(f"the backup of {one.day} changed while it was read")
     identities = tuple(one.identity for one in manifest.logs)
     plan = snapshots.Plan(created=manifest.created, streams=manifest.streams, logs=identities)
-    with files.create_private(partial := staged / "partial") as file:
+    with disk.replacing(staged / snapshots.PLAN) as file:
         file.write(msgspec.json.encode(plan))
-    files.sync(partial)
-    partial.rename(staged / snapshots.PLAN)
-    files.sync(staged)
 
 
 def check_replaceable(state: Path, domain: Domain) -> None:
