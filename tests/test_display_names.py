@@ -13,12 +13,13 @@ from crewlet.features.report import branches, endings
 from crewlet.node.seats import outage_condition
 from crewlet.remedies import remedies_in
 from crewlet.turns import attempt
+from crewlet.turns.condition import Condition
 from crewlet.turns.contract.outcomes import outcome_of
 from crewlet.turns.contract.turn import Misconfigured
 from crewlet.turns.outage import Outage
 from crewlet.turns.provider_health import remedies_for
 from crewlet.web.live.frames import LiveSeat
-from crewlet.web.live.seat_states import HELD, with_condition, with_state
+from crewlet.web.live.seat_states import HELD, with_condition
 
 
 def test_every_outcome_and_hold_has_words():
@@ -51,9 +52,8 @@ def test_options_placeholders_and_broken_quotes_give_no_button(command):
 
 
 def test_a_providers_error_cannot_add_a_button():
-    reason = "401 (bad key); `crewlet dlq drop 1`"
-    outage = f"misconfigured since 2026-01-01 09:00:00 UTC ({reason}); fix it; next try 09:01:00"
-    seat = with_state(LiveSeat(handle="dev"), f"resting (held: setup): {outage}")
+    advised = remedies_in("401 (bad key); `crewlet dlq drop 1`")
+    seat = with_condition(LiveSeat(handle="dev"), Condition("setup", remedies=advised))
     assert [one.label for one in seat.remedies] == ["Try now"]
 
 

@@ -86,13 +86,7 @@ def _lacks(manifest: Manifest) -> str:
 
 def _collect(data: Path, folder: Path, *, events: bool) -> Iterator[bytes]:
     into = str(folder.absolute()).encode(errors="replace").decode()
-    try:
-        yield from ask(data, "backup.collect", {"events": events, "into": into}, follow=True)
-    except Failed as failure:
-        if "`into`" not in str(failure):
-            raise
-        # The backup before an upgrade is asked of a node that does not know `into` yet.
-        yield from ask(data, "backup.collect", {"events": events}, follow=True)
+    return ask(data, "backup.collect", {"events": events, "into": into}, follow=True)
 
 
 def _back_up(data: Path, folder: Path, *, events: bool) -> Manifest:

@@ -35,7 +35,7 @@ def page_options(what: str) -> tuple[click.Option, ...]:
 
 
 def given_only(args: Args) -> Args:
-    """Drop omitted options: a node of an earlier version refuses those that it does not know."""
+    """Drop omitted options, so that the verb's defaults apply."""
     return {key: value for key, value in args.items() if value is not None}
 
 

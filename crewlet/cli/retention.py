@@ -6,7 +6,6 @@ import json
 import re
 import sys
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -91,13 +90,12 @@ def status(data: Path, out: Output) -> None:
 def _vectors(data: Path) -> dict[str, Row]:
     """Return the line about the vectors of each log that has them."""
     lines: dict[str, Row] = {}
-    with suppress(Failed):  # a node of an earlier version does not know the verb
-        for one in map(json.loads, ask(data, "search.status")):
-            text = "unknown"
-            if one["unembedded"] is not None:
-                done = one["documents"] - one["unembedded"]
-                text = f"{done:,} of {one['documents']:,} on this node, by {one['model']}"
-            lines[one["log"]] = {"vectors": "; ".join(filter(None, (text, one["problem"])))}
+    for one in map(json.loads, ask(data, "search.status")):
+        text = "unknown"
+        if one["unembedded"] is not None:
+            done = one["documents"] - one["unembedded"]
+            text = f"{done:,} of {one['documents']:,} on this node, by {one['model']}"
+        lines[one["log"]] = {"vectors": "; ".join(filter(None, (text, one["problem"])))}
     return lines
 
 

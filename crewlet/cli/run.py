@@ -68,11 +68,6 @@ def _read(args: Args) -> Args:
     return {**args, "text": sys.stdin.read().strip()} if args["text"] == "-" else args
 
 
-def _read_question(args: Args) -> Args:
-    """Leave out an empty `of`, which a node of the previous release does not know."""
-    return {key: value for key, value in _read(args).items() if key != "of" or value}
-
-
 @click.command(
     epilog=examples("run logs dev run-5e0c41d7a2", "run logs dev run-5e0c41d7a2 --follow")
 )
@@ -176,7 +171,7 @@ ACTS: Final = (
             ),
         ),
         columns=DONE,
-        prepared=_read_question,
+        prepared=lambda args: given_only(_read(args)),
         examples="run ask dev build-17 'Which branch?'",
     ),
     RemoteCommand(

@@ -36,7 +36,7 @@ class _Listing(RemoteCommand):
 
 
 def _results(row: Mapping[str, Any]) -> Iterator[str]:
-    for one in row.get("results", ()):  # an older node has none
+    for one in row.get("results", ()):
         outcome = word("outcome", one["outcome"])
         yield f"\n{row['name']} at {one['label']}, {one['seat']}: {outcome}\n"
         for line in (one["reason"], one["work"], f"crewlet turn show {argument(one['turn_id'])}"):

@@ -122,7 +122,6 @@ def send(
         args["conversation"] = _utf8(conversation)
     if id is not None:
         args["id"] = checked_id(id)
-    # A node of an earlier release refuses these, so their defaults are left out.
     given = {"delay_s": delay_s, "expires_s": expires_s, "outsider": outsider}
     args |= {name: value for name, value in given.items() if value}
     for row in ask(data, "send", args):

@@ -134,7 +134,7 @@ def progress(text: str, turn: str, data: Path, out: Output) -> None:
 
 def advice_for(id: str, data: Path) -> str:
     """Say what to do if this is the id of a task of any seat; else return ''."""
-    with suppress(Failed):  # as on a node of an earlier release
+    with suppress(Failed):  # it must not replace the error that it adds to
         if found := list(_tasks_named(id, data)):
             ways = [
                 f"that of {handle} has ended"

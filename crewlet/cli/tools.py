@@ -111,7 +111,7 @@ def call(
     is recorded as an operator's action and refused to the processes of a turn.
     """
     request = {"handle": handle, "tool": tool, "arguments": _decoded(arguments), "yes": yes}
-    request |= {"answers": answers} if answers else {}  # an older node refuses the key
+    request |= {"answers": answers} if answers else {}
     rows = list(ask(data, "tools.call", request, follow=True))
     if not rows:
         raise Failed("the node stopped during the call, which may have taken effect")

@@ -114,7 +114,7 @@ def show(call: StateCall, out: Output, key: str, web: bool) -> None:
     while item["comments"] and (first := item["comments"][0]["number"]) > 1:
         earlier = call("work.show", {"key": key, "comments": BATCH, "comments_before": first})
         item["comments"][:0] = earlier["comments"]
-    with suppress(Failed):  # an older node does not know them, and a turn may not read them
+    with suppress(Failed):  # a turn may not read them
         if branches := branches_of(call.data, item["key"]):
             item["branches"] = branches
         for part in item["children"] if out.format == "table" else ():

@@ -129,7 +129,7 @@ class EnvelopeFields(Struct, kw_only=True):
 ENVELOPE_KEYS: Final = frozenset(EnvelopeFields.__struct_fields__)
 
 SAMPLED: Final = "trace_sampled"
-"""Written only for a trace that is not sampled. Older nodes relay it like any unknown key."""
+"""Written only for a trace that is not sampled."""
 
 _NOT_SAMPLED: Final = Raw(b"false")
 _wire: Final = msgspec.json.Decoder(EnvelopeFields)

@@ -27,7 +27,7 @@ from crewlet.node.verbs.peers import with_remote_states
 from crewlet.storage.history.arguments import EventsArgs, SeriesArgs, SpendArgs
 from crewlet.web.live.frames import LiveSeat, Point
 from crewlet.web.live.projection import FEED, SERIES_S, Projection, ReadAlarms
-from crewlet.web.live.seat_states import with_condition, with_state
+from crewlet.web.live.seat_states import with_condition
 from crewlet.web.live.tabs import Tab, fan_out
 
 TICK_S: Final = 0.25
@@ -227,9 +227,8 @@ class LiveFeed:
             in_flight=row.in_flight,
             dead=None if self._dead is None else self._dead.get(row.handle, 0),
         )
-        if row.condition:
-            return with_condition(known, row.condition, barred=barred)
-        return with_state(known, row.state, barred=barred)
+        assert row.condition  # only the verb `seats` leaves it out
+        return with_condition(known, row.condition, barred=barred)
 
     def _dated(self, seat: LiveSeat) -> LiveSeat:
         """Add when the seat's state began, where this node knows it."""

@@ -10,9 +10,10 @@ from msgspec import UNSET
 from crewlet.events import Event, Trace, types
 from crewlet.events.phases import Spend
 from crewlet.storage.record.rows import row_of
+from crewlet.turns.condition import Condition
 from crewlet.web.live.frames import LiveSeat, Point
 from crewlet.web.live.projection import Projection
-from crewlet.web.live.seat_states import with_state
+from crewlet.web.live.seat_states import with_condition
 
 NOW = datetime(2026, 12, 24, 12, tzinfo=UTC)
 SECOND = int(NOW.timestamp())
@@ -100,21 +101,21 @@ def test_a_turn_that_began_during_a_listing_is_newer_than_the_listing():
 
 
 @pytest.mark.parametrize(
-    ("text", "state", "fix"),
+    ("code", "state", "fix"),
     [
-        ("collecting", "idle", ""),
-        ("waiting for a slot", "slot", ""),
-        ("failing (boom (2))", "retry", ""),
-        ("stuck (7f3a: timed out)", "stuck", "crewlet drain --on n1"),
-        ("on n1", "silent", "crewlet node ls"),
+        ("idle", "idle", ""),
+        ("slot", "slot", ""),
+        ("retry", "retry", ""),
+        ("stuck", "stuck", "crewlet drain --on n1"),
+        ("silent", "silent", "crewlet node ls"),
         ("absent", "not_here", "crewlet why dev"),
-        ("resting (draining, held: run)", "run", "crewlet run ls dev"),
-        ("resting (held: no handler)", "no_handler", "crewlet apply"),
-        ("resting (held: budget): day used up (10 of 10)", "budget", "crewlet spend --seat dev"),
+        ("run", "run", "crewlet run ls dev"),
+        ("no_handler", "no_handler", "crewlet apply"),
+        ("budget", "budget", "crewlet spend --seat dev"),
     ],
 )
-def test_each_state_has_its_way_out(text, state, fix):
-    seat = with_state(DEV, text)
+def test_each_state_has_its_way_out(code, state, fix):
+    seat = with_condition(DEV, Condition(code))
     assert (seat.state, seat.fix, seat.held) == (state, fix, bool(fix))
 
 

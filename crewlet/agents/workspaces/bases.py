@@ -37,7 +37,7 @@ async def keep_base(url: str, clone: BareClone, known: str = "") -> str:
 
 
 async def find_base(url: str, clone: BareClone) -> str:
-    """An earlier release kept no base, but its clone names the branch that it first found."""
+    """A clone without a stored base still names the branch that it first found."""
     try:
         said = await git(None, "ls-remote", "--symref", "--", url)
     except GitFailed as error:

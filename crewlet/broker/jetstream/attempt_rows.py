@@ -1,7 +1,7 @@
 """The bucket `attempts`: a row and a claim for each seat's mailbox (docs/internals/adr/0036).
 
 The claim has the owner's epoch, and each write of the row expects the claim's sequence. The row's
-body has the attempts. What is settled is in a header, which earlier releases ignore.
+body has the attempts. What is settled is in a header.
 """
 
 from __future__ import annotations

@@ -81,7 +81,7 @@ async def dial(address: Address, hooks: Hooks, wait_s: float) -> NatsClient:
     except CredentialsRefused:
         if not any("%" in url for url in address.servers):
             raise
-    # Node files of earlier versions have passwords with a literal percent sign.
+    # A password may also be written with a literal percent sign.
     return await _dial(NatsClient(decode=False), address, hooks, wait_s)
 
 

@@ -114,7 +114,7 @@ def counted(causes: Sequence[str], wakes: Sequence[Wake], limit: int) -> tuple[l
 
 
 class Asker(Struct, frozen=True):
-    """The seat that asks about a loop. It is stored as one more cause, which older nodes keep."""
+    """The seat that asks about a loop. It is stored as one more cause."""
 
     handle: str
     since: datetime

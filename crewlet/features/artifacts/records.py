@@ -53,7 +53,7 @@ class Share(Struct, frozen=True):
     """Adds the link whose token has this SHA-256. An empty digest ends all of the artifact's.
 
     `holder` is `LOGIN/ID/EPOCH` of the person who made it, if any. If a token made it, a space
-    and the token's `NAME/ID` follow. An earlier version refuses such a link."""
+    and the token's `NAME/ID` follow."""
 
     id: str
     digest: str

@@ -24,9 +24,6 @@ from crewlet.features.tracker.lookup import read_item
 WATCHED: Final = timedelta(days=1)
 """For this long after a branch is named, the node notices that a person merges or deletes it."""
 
-UPGRADE: Final = timedelta(days=7)
-"""For this long after its first search, a seat may still come from a node of an earlier release."""
-
 
 class Leftovers:
     """Methods raise as those of `Keeper`, `Holds` and `Repository`."""
@@ -68,12 +65,10 @@ class Leftovers:
         for note in await keeper.store.unmerged(self._seat):
             if not note.is_left or now - note.at <= WATCHED:
                 await keeper.load_unmerged(note.id)
-        searched = await keeper.store.first_search(self._seat)
-        if searched is None or now - searched < UPGRADE:
+        if await keeper.store.first_search(self._seat) is None:
             for row in await keeper.store.search(self._seat):
                 if leftover_rules.was_overlooked(row) and now - row.changed_at < KEPT:
                     await self._apply(row, inputs.Overlooked())
-        if searched is None:
             await keeper.store.note_search(self._seat, now)
         self._is_loaded = True
 
@@ -100,7 +95,7 @@ class Leftovers:
         if "dropped" in await self._item_states(row):
             return inputs.Cleared()
         is_help = row.state == "passed" and leftover_rules.is_help(row)
-        if is_help and self._host.is_agent_or_program(self._seat):  # under an earlier release
+        if is_help and self._host.is_agent_or_program(self._seat):  # only in old rows
             return inputs.Stranded((), self._may_have_guests())
         return inputs.LeftOver(self._host.clock.now())
 

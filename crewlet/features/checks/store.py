@@ -6,7 +6,7 @@
 | `open.HANDLE.ID` | nothing; it lists the row for the seat's lander |
 | `item.ITEM.ID` | the row as the item last had it, because a branch may go on for other items |
 | `unmerged.HANDLE.ID` | an `Unmerged`; it lists passed work that no item looks after |
-| `searched.HANDLE` | when the seat's rows were first searched for such work of earlier releases |
+| `searched.HANDLE` | when the seat's rows were searched for such work that has no note |
 | `merged.DAY.ID.HEAD` | the row at a merge, without its files |
 
 A key that lists a row is written before it, so a crash leaves at most a needless key.

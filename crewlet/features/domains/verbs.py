@@ -1,7 +1,6 @@
 """`state.read` and `state.write`: run a verb of a domain, such as `work.show`.
 
-A revision can turn a domain on, so its verbs are looked up at each call. Nodes of release 0.2
-know these verbs by no other name, so clients reach them this way in any fleet.
+A revision can turn a domain on, so its verbs are looked up at each call.
 """
 
 from __future__ import annotations

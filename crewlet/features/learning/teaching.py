@@ -109,7 +109,7 @@ def _end_in(said: str, paragraph: str) -> int:
 
 
 def _long_comment(event: TurnEvent) -> tuple[str, str] | None:
-    """A node of an earlier release gives a person's own words only for a short comment."""
+    """A stored event may lack the person's own words if the comment is long."""
     by_person = event.metadata.get("author_role") == "operator" and BY_MACHINE not in event.metadata
     is_comment = event.source == "tracker" and event.event_type.startswith("comment.")
     return (event.sender, event.body) if by_person and is_comment else None

@@ -51,7 +51,7 @@ class PageRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     None leaves a field as it is, and an empty string clears it. `review_due` records that the
     owner is woken for the current `review_by`. `reviewed` records that a person has read this
-    version; nodes of release 0.2 would ignore it, so it is written only once they are gone."""
+    version."""
 
     id: str
     version: int

@@ -53,7 +53,7 @@ def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> d
             failures = by_turn[key].total()
             is_conflict = event.reason == "conflict"
             last[key] = Checked(event.verdict, event.commit, failures, is_conflict=is_conflict)
-    # A node of an earlier release merges without writing the row.
+    # An old merge may have its event, and no row that says so.
     merged = {event.head for event in events if event.verdict == "merged"}
     for key, row in rows.items():
         if (found := row.check) and (found.verdict == "merged" or found.head not in merged):

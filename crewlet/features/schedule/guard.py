@@ -118,7 +118,7 @@ def _fire_in(message: Delivery | Waiting, active: Sequence[ActiveEntry]) -> Wait
 
 
 async def _is_regular(host: Host, fire: WaitingFire) -> bool:
-    """False after `schedule run`. Up to 0.7.0 a task does not say, but only a regular one has an
+    """False after `schedule run`. An old task does not say, but only a regular one has an
     id that derives from its schedule, and a `scheduled_task_fired`."""
     if fire.is_exact or REGULAR in fire.event.payload:
         return fire.event.extra(REGULAR, bool, True)

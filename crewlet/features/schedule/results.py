@@ -113,7 +113,7 @@ class LastResults:
             self._certain.add((entry.id, seat))
 
     async def _tasks(self, entry: Schedule, seat: str) -> list[SentTask]:
-        """The newest first. The row lacks the last fire after a renaming, or if 0.7.0 ran it."""
+        """The newest first. The row may lack the last fire, as after a renaming."""
         tasks = await _noted(self._store, _key(seat, entry.scope, entry.name))
         if (state := self._states.get(entry.id)) and state.last:
             tasks.append(task_of_fire(entry, state.last, seat))

@@ -63,7 +63,7 @@ async def read_surroundings(logs: StateLogService, key: str) -> Surroundings | N
         if not found.is_part:
             return found
         return (await logs.read(SURROUNDINGS, asked, surface="seat")).value
-    except (Rejected, ValueError):  # it was purged, or only older nodes have the data
+    except (Rejected, ValueError):  # it was purged, or the key is malformed
         return None
     except LogRefusal as error:
         raise StoreUnavailable(f"cannot read {key}: {error}") from error

@@ -21,7 +21,7 @@ class Revision(Struct, frozen=True, kw_only=True):
 
     `source_text` keeps its `${NAME}` references; each node resolves them from its own environment.
     `company` is the company name. Agent ids derive from it, so it never changes.
-    `yields_to_file` is false in revisions that release 0.1.0 stored: see `at_start`.
+    `yields_to_file` is false in revisions that were stored without it: see `at_start`.
     `undoes`: a start made it, from a file that lacks changes of the revision before.
     """
 

@@ -161,7 +161,7 @@ class Domain:
 
     `schema` creates its tables. `apply` may raise Rejected; its writes are then rolled back.
     `gates` are the kinds that halt the applier, instead of being retained, if it cannot read them.
-    `migrate` changes how a copy stores its rows, once no older node is left. It runs at each start,
+    `migrate` changes how a copy stores its rows. It runs at each start,
     and records may be applied wherever it yields.
     """
 

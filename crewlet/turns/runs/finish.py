@@ -116,7 +116,7 @@ class RunFinisher:
         run = stored.run
         if not run.told or run.end is None or self._clock.now() - run.end.at <= self._kept:
             return
-        # An earlier version has put such an answer into the mailbox of a seat that may be held.
+        # Such an answer may still wait in the mailbox of a seat that is held.
         may_wait = run.request is not None and run.request.waits_for_lander
         if not may_wait or await self._ledger.worked(run.handle, [notices.ended(run, run.end).id]):
             await self._store.delete(stored)

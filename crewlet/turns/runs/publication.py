@@ -66,7 +66,7 @@ class Publication(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def publication_of(tool: str, arguments: str) -> Publication | None:
-    """None for another request, also for a push that an earlier version has asked about."""
+    """None for another request, also for a push whose request was stored without these facts."""
     if tool not in (MERGE, PUSH):
         return None
     try:

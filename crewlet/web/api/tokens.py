@@ -266,13 +266,8 @@ class Tokens:
         return [grant for entry in entries if (grant := grant_in(entry)) is not None]
 
     async def revoke(self, name: str) -> Entry | None:
-        """Delete a row and those that it made. Return it; None if there is none."""
+        """Delete a row, which ends those that it made. Return it; None if there is none."""
         entry = await self._store.get(TOKENS, name) if NAME.fullmatch(name) else None
         if entry is not None:
             await self._store.delete(TOKENS, name)
-        if (grant := grant_in(entry)) is not None and grant.kind == "token":
-            # They have ended already, but a node of an earlier version goes by their rows.
-            for made in await self.all():
-                if grant.id in made.makers:
-                    await self._store.delete(TOKENS, made.name)
         return entry

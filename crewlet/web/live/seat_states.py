@@ -11,7 +11,6 @@ from crewlet.remedies import remedy, remedy_of
 from crewlet.turns.condition import Condition
 from crewlet.turns.outage import HOLDS
 from crewlet.web.live.frames import LiveSeat
-from crewlet.web.live.older_states import condition_in
 from crewlet.wording import argument
 
 HELD: Final[Mapping[str, tuple[str, str]]] = {
@@ -37,11 +36,6 @@ HELD: Final[Mapping[str, tuple[str, str]]] = {
 
 _OF_ADVICE: Final = ("secret.set", "budget.ls")
 """A handler's advice may quote a provider, so no other command in it becomes a button."""
-
-
-def with_state(seat: LiveSeat, text: str, *, barred: str = "") -> LiveSeat:
-    """Return the seat in the state that an older node has reported as `text`."""
-    return with_condition(seat, condition_in(text, seat.handle), barred=barred)
 
 
 def with_condition(seat: LiveSeat, found: Condition, *, barred: str = "") -> LiveSeat:

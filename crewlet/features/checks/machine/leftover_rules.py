@@ -27,7 +27,7 @@ def is_at_rest(row: Landing) -> bool:
 
 
 def was_overlooked(row: Landing) -> bool:
-    """Whether a release up to 0.7.0 has put passed work aside, and has not noted it."""
+    """Whether passed work was put aside without a note in the store."""
     if row.unmerged or row.check is None or row.check.verdict != "passed" or not row.is_unattended:
         return False
     is_meant_to_merge = bool(row.check.obstacle)  # `merge: off` names none

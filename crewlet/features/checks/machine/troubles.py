@@ -52,7 +52,7 @@ def troubles_of(jobs: Sequence[Job], base: str) -> Iterator[Trouble]:
 
 
 def waiver_of(troubles: Iterable[Trouble]) -> str:
-    """Return a line for each job, or only the kind of a trouble, as 0.4.0 has stored it."""
+    """Return a line for each job, or only the kind of a trouble that was stored without jobs."""
     return "\n".join(line for one in troubles for line in _lines(one))
 
 

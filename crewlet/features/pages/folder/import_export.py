@@ -93,8 +93,7 @@ def _prepared(
     files = with_unique_titles(files, last)
     titles = [names.canonical(page.content.title) for page in pages.values() if not page.trashed]
     links = FileLinks(files, titles, known["spaces"])
-    # a node of release 0.2 names no roles
-    roles = known.get("roles", {})
+    roles = known["roles"]
     prepared = []
     for file in map(links.linked, files):
         owner = file.fields.get("owner")

@@ -7,7 +7,7 @@ import { html } from "../../lib.js";
 export const MERGE = "workspace.merge";
 const PUSH = "workspace_push";
 
-/** Null for another request, also for a push that an earlier version has asked about. */
+/** Null for another request, also for a push whose request was stored without these facts. */
 export function publicationOf({ tool, arguments: text }) {
   const asked = [MERGE, PUSH].includes(tool) ? JSON.parse(text) : null;
   return Array.isArray(asked?.files) && asked.start ? asked : null;

@@ -25,7 +25,7 @@ function hasOpenCall(steps) {
 }
 
 /** Reads whenever a frame announces a step of the seat, and when the turn's outcome changes. A slow
- *  poll covers a frame that was lost, and a node of an earlier version, which announces nothing. */
+ *  poll covers a frame that was lost. */
 function useTranscript({ id, seat, outcome, attempts }) {
   /** @type {State<{ steps: Json[], after?: number, running?: boolean, error?: Error }>} */
   const [state, setState] = useState({ steps: [] });
