@@ -240,13 +240,6 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
         """Return all secrets of the file, so that they can be withheld from handlers."""
         return list(self._secrets)
 
-    @property
-    def restricts_agents(self) -> bool:
-        """Whether the file has rules, such as budgets, that an agent must not be able to lift."""
-        return any(
-            one.restricts(getattr(self, name)) for name, one in FIELDS.items() if one.restricts
-        )
-
     def all_units(self) -> Iterator[Unit]:
         """Yield every unit, parents before their nested units."""
         for unit in self.units:

@@ -20,12 +20,11 @@ class Field(Struct, Generic[_T], frozen=True):
 
     `read` gets the top of the file and the `Directory` of its seats. `entries` splits the value
     into the named parts that the difference of two revisions lists; without it, only the field
-    is named. `restricts` says whether the value has a rule that agents must not lift.
+    is named.
     """
 
     read: Callable[[SectionValues, Any], _T]
     entries: Callable[[_T], Mapping[str, object]] | None = None
-    restricts: Callable[[_T], object] | None = None
 
 
 class CompanySection(Struct, frozen=True, kw_only=True):

@@ -73,7 +73,7 @@ def test_a_turns_process_can_neither_answer_nor_change_the_rules(monkeypatch) ->
         ("tools: {git: {command: [git-mcp], write: [merge], insiders: [merge]}}", True),
         ("memory: true, handler: {openai: {model: m, base_url: 'http://127.0.0.1/v1'}}", True),
         ("budget: {day: 5 USD}", False),
-        ("goal: Work as in the first release", False),
+        ("goal: Work", False),
     ],
 )
 def test_a_turn_cannot_gain_insiders_tools_by_sending_a_task(monkeypatch, keys, refused) -> None:
@@ -87,3 +87,14 @@ def test_a_turn_cannot_gain_insiders_tools_by_sending_a_task(monkeypatch, keys, 
 
     with child(start_new_session=True) as pid:
         play(test, f"name: O\nroles: [{{name: Dev, {keys}}}]")
+
+
+def test_a_turn_cannot_replace_a_company_that_has_no_rules(monkeypatch) -> None:
+    async def test(scene) -> None:
+        monkeypatch.setattr(operated, "ANN", Caller(1000, "ann", pid=pid))
+        for verb in ("apply", "revision.try"):
+            refusal = await operated.Operated(scene.node).refused(verb, text="name: X")
+            assert refusal.code == "people_only"
+
+    with child(start_new_session=True) as pid:
+        play(test, "name: O\nroles: [{name: Dev}]")

@@ -54,7 +54,7 @@ def test_init_writes_a_person_a_tracker_pages_a_budget_and_a_closed_sandbox(
     assert [(seat.handle, seat.is_agent) for seat in made.seats] == [
         *(("ada", False), ("lead", True), ("dev", True))
     ]
-    assert made.projects and made.spaces and made.restricts_agents
+    assert made.projects and made.spaces
     assert (made.workspaces["dev"].network, made.workspaces["dev"].read) == (("registries",), ())
     assert list(env_file.read(Path("acme")).values()) == [KEY]
     assert Path("acme/.env").stat().st_mode & 0o777 == 0o600

@@ -173,5 +173,5 @@ SECTION: Final = CompanySection(
         "role": {"approvers": approvers_key("the unit's or the company's")},
         **APPROVAL_SECTIONS,
     },
-    fields={"approvals": Field(read_approvals, _entries, restricts=lambda one: one.approvers)},
+    fields={"approvals": Field(read_approvals, _entries)},
 )

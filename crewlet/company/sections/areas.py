@@ -130,14 +130,14 @@ SECTION: Final = CompanySection(
     fields={
         "projects": Field(partial(read_areas, key="project"), labelled("project")),
         "spaces": Field(read_spaces, labelled("space")),
-        SKILL_SPACE: Field(read_skill_space, restricts=bool),
+        SKILL_SPACE: Field(read_skill_space),
     },
 )
 
 TOOLS_SECTION: Final = CompanySection(
     inherited=AREA_TOOL_KEYS,
     fields={
-        name: Field(partial(read_area_tools, key=key), labelled(f"{name} of"), restricts=bool)
+        name: Field(partial(read_area_tools, key=key), labelled(f"{name} of"))
         for key, name in _TOOL_KEYS.items()
     },
 )

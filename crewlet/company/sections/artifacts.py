@@ -39,6 +39,6 @@ SECTION: Final = CompanySection(
     inherited={"artifact_tools": TOOLS_KEY},
     fields={
         "artifacts": Field(_read_switch),
-        "artifact_tools": Field(_read_tools, labelled("artifact_tools of"), restricts=bool),
+        "artifact_tools": Field(_read_tools, labelled("artifact_tools of")),
     },
 )

@@ -121,5 +121,5 @@ def _entries(budgets: tuple[Budget, ...]) -> dict[str, object]:
 SECTION: Final = CompanySection(
     inherited={"budget": BUDGET_KEY},
     tables={"budget": BUDGET},
-    fields={"budgets": Field(read_budgets, _entries, restricts=bool)},
+    fields={"budgets": Field(read_budgets, _entries)},
 )

@@ -36,7 +36,7 @@ def _first_admin(top: SectionValues, directory: Directory) -> str:
 SECTION: Final = CompanySection(
     tables={"company": {"iam": _IAM, "first_admin": _FIRST_ADMIN}},
     fields={
-        "iam": Field(lambda top, _: top.flag("iam"), restricts=bool),
+        "iam": Field(lambda top, _: top.flag("iam")),
         "first_admin": Field(_first_admin),
     },
 )

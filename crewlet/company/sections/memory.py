@@ -35,5 +35,5 @@ def _entries(handles: frozenset[str]) -> Mapping[str, object]:
 
 SECTION: Final = CompanySection(
     inherited={"memory": MEMORY_KEY},
-    fields={"remembering": Field(read_memory, _entries, restricts=bool)},
+    fields={"remembering": Field(read_memory, _entries)},
 )

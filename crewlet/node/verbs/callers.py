@@ -22,14 +22,6 @@ from crewlet.company import Company
 TURN_VARIABLE: Final = "CREWLET_TURN_ID"
 
 
-def restricts_agents(company: Company) -> bool:
-    """Whether the company has rules that a turn could get round with `apply` or `webhook test`.
-
-    In any other company turns may use these verbs, as they could in release 0.1.0.
-    """
-    return company.restricts_agents
-
-
 def has_insiders_tools(company: Company) -> bool:
     """Whether a turn could gain tools with `send`, because a task counts as an insider's event."""
     servers = (server for seat in company.seats for server in seat.tools)
