@@ -1,0 +1,88 @@
+"""Runs an act with an `op_id` once, and gives each repeat the first answer, on any node.
+
+The writes of state logs need none of this: their logs know their operation ids."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from actors.admin import Refused
+from actors.ports import Clock
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Store
+from crewlet.errors import StoreUnavailable
+
+ACTS: Final = Bucket("acts", age_s=7 * 24 * 3600.0, log=OWNERSHIP)
+"""By the SHA-256 of the caller, the id and the arguments. It needs no further stream."""
+
+POLL_S: Final = 0.1
+
+NO_EFFECT: Final = (2, 3)
+"""The exit codes of refusals. After any other failure the act may have taken effect."""
+
+
+class Attempt(Struct, frozen=True):
+    """Without an `answer`, it runs until `ends` at the latest. An empty answer was a secret."""
+
+    ends: datetime
+    answer: str | None = None
+
+
+class Repeats:
+    def __init__(self, store: Store, clock: Clock) -> None:
+        self._store = store
+        self._clock = clock
+
+    async def once(
+        self, call: object, act: Callable[[], Awaitable[bytes]], *, within_s: float, secret: bool
+    ) -> bytes:
+        """`call` is any JSON that only a repeat shares. A `secret` answer is not stored.
+
+        Raises what `act` raises, Refused, and StoreUnavailable if the act has not run."""
+        key = hashlib.sha256(msgspec.json.encode(call, order="sorted")).hexdigest()
+        while True:
+            begun = Attempt(self._clock.now() + timedelta(seconds=within_s))
+            with suppress(Conflict):
+                await self._store.create(ACTS, key, msgspec.json.encode(begun))
+                break
+            if (answer := await self._answer_of(key)) is not None:
+                return answer
+        try:
+            answer = await act()
+        except Refused as refused:
+            await self._end(key, None if refused.failure.exit in NO_EFFECT else self._ended(None))
+            raise
+        await self._end(key, self._ended("" if secret else answer.decode()))
+        return answer
+
+    def _ended(self, answer: str | None) -> Attempt:
+        return Attempt(self._clock.now(), answer)
+
+    async def _end(self, key: str, attempt: Attempt | None) -> None:
+        with suppress(StoreUnavailable):  # a repeat is then told that the outcome is not known
+            if attempt is None:
+                await self._store.delete(ACTS, key)
+            else:
+                await self._store.put(ACTS, key, msgspec.json.encode(attempt))
+
+    async def _answer_of(self, key: str) -> bytes | None:
+        """Wait for the attempt that came first. None if it was refused."""
+        while (entry := await self._store.get(ACTS, key)) is not None:
+            attempt = msgspec.json.decode(entry.value, type=Attempt)
+            if attempt.answer:
+                return attempt.answer.encode()
+            if attempt.answer is not None:
+                why = "this was done already, and its secret cannot be shown again; make a new one"
+                raise Refused("already_done", why, exit=3)
+            if attempt.ends <= self._clock.now():
+                why = "the first attempt may have taken effect; check before you repeat it"
+                raise Refused("outcome_unknown", why, exit=3)
+            await asyncio.sleep(POLL_S)
+        return None
