@@ -151,7 +151,7 @@ def _check(level: Level, key: str, value: Data, *, hires: bool) -> None:
         raise Refused("locked", why, exit=3)
     if has_references(value):
         why = f"`{key}` has a ${{NAME}} reference; write $$ for a dollar sign, or {IN_THE_FILE}"
-        raise Refused("locked", why, exit=3)
+        raise Refused("locked", why, exit=3, details={"field": key})
     if HIDDEN in str(value) and redacted(old := str(values_of(level).get(key))) != old:
         raise Refused(
             "masked", f"`{key}` holds a secret that is shown as {HIDDEN}; {IN_THE_FILE}", exit=3

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import difflib
+import re
+from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial, reduce
 from pathlib import Path
@@ -14,16 +16,19 @@ from msgspec.structs import replace
 
 from actors.admin import Refused
 from crewlet.company import Company, company_file
+from crewlet.company.problems import FileRefused, Problem, shown
 from crewlet.errors import ConfigError
 from crewlet.features.feature import Revisions
 from crewlet.features.team.changes import IN_THE_FILE, Change, changed
-from crewlet.features.team.levels import Variables
+from crewlet.features.team.levels import NESTED, Variables
 from crewlet.features.team.rewrite import NotRewritten
 from crewlet.features.team.rules import violations
 from crewlet.wording import argument
 
 MOST_CHANGES: Final = 20
 LISTED: Final = 5
+
+_LEVELS: Final = re.compile(rf"(?:(?:{'|'.join(NESTED)})\[\d+\]\.?)*")
 
 
 class Edit(Struct, frozen=True, forbid_unknown_fields=True):
@@ -129,12 +134,33 @@ class Editor:
             # The rules come before the handlers are built, because that imports Python targets.
             new = await self._revisions.parse(text)
             _refuse(await asyncio.to_thread(violations, old, new, env))
+            if edit.changes:
+                _refuse_namesakes(old, new)
             return await self._revisions.check(text)
         except NotRewritten:
             why = f"this part of the file is written in a form that cannot be edited; {IN_THE_FILE}"
             raise Refused("not_editable", why, exit=3) from None
+        except FileRefused as error:
+            raise _refusal_of(error.problems) from None
         except ConfigError as error:
             raise Refused("bad_company", str(error), exit=2) from None
+
+
+def _refusal_of(problems: Sequence[Problem]) -> Refused:
+    """The caller has not seen the new text, so a problem is named by its key and not its line."""
+    keys = [_LEVELS.sub("", one.path, count=1) for one in problems]
+    pairs = zip(keys, problems, strict=True)
+    lines = [f"`{key}`: {one.message}" if key else one.message for key, one in pairs]
+    return Refused("bad_company", "\n".join(lines), exit=2, details={"field": keys[0]})
+
+
+def _refuse_namesakes(old: Company, new: Company) -> None:
+    """Pages show a seat by its name, so a person could not tell two such seats apart."""
+    before, after = (Counter(seat.name.casefold() for seat in one.seats) for one in (old, new))
+    for seat in new.seats:
+        if after[seat.name.casefold()] > max(1, before[seat.name.casefold()]):
+            why = f"another seat is called {shown(seat.name)}; choose another name"
+            raise Refused("bad_company", why, exit=2, details={"field": "name"})
 
 
 def _refuse(found: Sequence[str]) -> None:
