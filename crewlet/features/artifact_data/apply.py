@@ -45,6 +45,11 @@ def apply(tables: Tables, stored: Stored) -> Applied:
 
 def _write(tables: Tables, record: DataWrite, stored: Stored) -> Applied:
     store = _with_columns(tables, record)
+    if record.if_match not in (None, store.version):
+        why = f"{store.name} is at version {store.version}, not {record.if_match}: read it again"
+        if not record.if_match:
+            why = f"there is a table {store.name} already"
+        raise Rejected("version_mismatch", why, version=store.version)
     write = _Write(tables, store, stored)
     for number, op in enumerate(record.ops):
         try:

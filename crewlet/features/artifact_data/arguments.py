@@ -65,10 +65,13 @@ _ACTIONS: Final = ("set", "add", "append", "delete", "claim", "release")
 
 
 class DataWrite(OfStore, frozen=True, kw_only=True):
-    """`columns` creates the store, or adds columns. All of `ops` take effect, or none."""
+    """`columns` creates the store, or adds columns. All of `ops` take effect, or none.
+
+    With `if_match`, the store must be at that version; 0 means that it does not exist."""
 
     ops: Annotated[tuple[DataOp, ...], Meta(max_length=MAX_OPS)] = ()
     columns: Columns = field(default_factory=dict)
+    if_match: int | None = None
 
 
 class Selection(OfStore, frozen=True, kw_only=True):

@@ -63,12 +63,15 @@ class OneLesson(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class AddLesson(Struct, frozen=True, forbid_unknown_fields=True):
+    """With `version`, the lesson `key` must hold in that version."""
+
     handle: str
     text: str
     key: str = ""
     tool: str = ""
     skill: str = ""
     about: str = ""
+    version: Annotated[int, Meta(ge=0)] = 0
 
 
 class Reject(Struct, frozen=True, forbid_unknown_fields=True):
@@ -226,7 +229,13 @@ async def add(subject: Subject, args: AddLesson, caller: Caller) -> Rows:
     # The latest lesson of a person wins. Only a repeat of that one changes nothing.
     latest = max(active, key=lambda one: one.at, default=new)
     again = latest.source != "person" or not new.says_the_same(latest)
-    yield await _changed(subject, handle, key, lambda row: row.written(new, again=again), by)
+
+    def written(row: Lesson) -> Lesson:
+        if args.version not in (0, row.active and row.active.version):
+            raise Refused("conflict", f"the lesson {row.id} has changed; read it again")
+        return row.written(new, again=again)
+
+    yield await _changed(subject, handle, key, written, by)
 
 
 @VERBS.add("lesson.accept", Accept, target=_its_seat, about="Accept a proposed lesson", **_ACT)
