@@ -71,7 +71,8 @@ def traceback_of(error: BaseException) -> str:
     frames = error.__traceback__
     while frames and frames.tb_next and _is_own(_module_of(frames.tb_frame)):
         frames = frames.tb_next
-    return redacted("".join(traceback.format_exception(type(error), error, frames)).rstrip())
+    text = "".join(traceback.format_exception(type(error), error, frames)).rstrip()
+    return redacted(text, known_secrets(with_doubtful=True))
 
 
 class _LibraryRecords(logging.Handler):
@@ -126,7 +127,7 @@ def _cleaned(logger: object, method: str, event: EventDict) -> EventDict:
 
 def _without_secrets(logger: object, method: str, event: EventDict) -> EventDict:
     event = structlog.processors.format_exc_info(logger, method, event)
-    secrets = known_secrets()
+    secrets = known_secrets(with_doubtful=True)
     return {key: _without(secrets, value) for key, value in event.items()}
 
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 import os
 import re
 from collections import Counter
-from collections.abc import Iterable
-from typing import Final
+from collections.abc import Collection, Iterable
+from typing import Any, Final
 
 HIDDEN: Final = "***"
 
@@ -24,12 +24,20 @@ OWN_TOKEN: Final = re.compile(r"crewlet_([a-z0-9][a-z0-9_-]{0,62})_[0-9a-f]{64}"
 them by their shape."""
 
 _SECRET_NAME: Final = re.compile(r"(SECRET|TOKEN|PASSWORD|PASSWD|(^|_|API)KEY|TOKEN_BEDROCK)$")
+_BARE_KEY: Final = re.compile(r"(^|_)KEY$")
+_SECRET_KEY: Final = re.compile(r"(API|SECRET|ACCESS|PRIVATE|AUTH|MASTER|SIGNING|ENCRYPTION)_KEY$")
+_SETTINGS_PART: Final = re.compile(
+    r"[A-Za-z][a-z]{,13}([A-Z][a-z]{2,13}|At|By|Id|On){,3}\d{,5}|[A-Z]{1,14}|\d{1,10}|\w{,3}"
+)
+"""A part of a name or a path, such as `createdAt`, `2027` or `s3`."""
+
 _WORD: Final = re.compile(r"[A-Za-z][a-z]{,19}")
 
 KEPT_RENEWED: Final = 32
 """How many values of one renewed secret stay hidden. Older ones have expired."""
 
 _registered: set[str] = set()
+_used_names: set[str] = set()
 _renewed: dict[str, list[str]] = {}
 _changes: Counter[str] = Counter()
 
@@ -40,6 +48,12 @@ def register(secrets: Iterable[str]) -> None:
     That lasts for the life of the process, because a replaced key may still be valid.
     """
     _registered.update(secrets)
+    _changes["registered"] += 1
+
+
+def register_names(names: Iterable[str]) -> None:
+    """Note the variables that the company names. Their values need not look random."""
+    _used_names.update(names)
     _changes["registered"] += 1
 
 
@@ -61,15 +75,31 @@ def is_secret_name(name: str) -> bool:
     return _SECRET_NAME.search(name) is not None
 
 
+def is_secret(name: str, value: str) -> bool:
+    """Whether a variable holds a secret. A bare `_KEY` may be a setting, as SORT_KEY=created_at."""
+    if not is_secret_name(name):
+        return False
+    is_doubtful = _BARE_KEY.search(name) and not _SECRET_KEY.search(name)
+    return not is_doubtful or name in _used_names or _looks_random(value)
+
+
+def _looks_random(value: str) -> bool:
+    return not all(map(_SETTINGS_PART.fullmatch, re.split(r"[-_./:~#,\s]+", value)))
+
+
 def node_secrets() -> set[str]:
     """The secrets that the node itself uses: the registered ones and crewlet's own variables."""
     own = {os.environ.get(name, "") for name in os.environ if OWN_VARIABLE.fullmatch(name)}
     return (own | _registered) - {""}
 
 
-def known_secrets() -> list[str]:
-    """The registered values and those of variables named like a secret, longest first."""
-    named = {os.environ.get(name, "") for name in os.environ if _SECRET_NAME.search(name)}
+def known_secrets(*, with_doubtful: bool = False) -> list[str]:
+    """The registered values and those of variables that hold a secret, longest first.
+
+    A log loses nothing by a needless mask, so it also hides the `doubtful` value of any `_KEY`.
+    """
+    variables = ((name, os.environ.get(name, "")) for name in filter(is_secret_name, os.environ))
+    named = {value for name, value in variables if with_doubtful or is_secret(name, value)}
     found = {value.strip() for value in named | _registered}
     # If a shorter secret inside a longer one went first, the rest of the longer would show.
     return sorted((value for value in found if len(value) >= MIN_LENGTH), key=len, reverse=True)
@@ -93,3 +123,18 @@ def redacted_for_storage(text: str) -> str:
         return text
     known = known_secrets()
     return redacted(text, (one for one in known if one in _registered or not _WORD.fullmatch(one)))
+
+
+def redacted_data(data: Any, verbatim: Collection[str] = ()) -> Any:
+    """`redacted_for_storage` for each text in JSON values, but for the fields in `verbatim`."""
+    match data:
+        case str():
+            return redacted_for_storage(data)
+        case list():
+            return [redacted_data(one, verbatim) for one in data]
+        case dict():
+            return {
+                name: one if name in verbatim else redacted_data(one, verbatim)
+                for name, one in data.items()
+            }
+    return data

@@ -141,6 +141,7 @@ def _no_secrets_of_other_tests() -> Iterator[None]:
     before = set(redaction._registered)
     yield
     redaction._registered.intersection_update(before)
+    redaction._used_names.clear()
     logs._printed.clear()
 
 

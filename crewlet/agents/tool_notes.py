@@ -13,7 +13,7 @@ from typing import Final
 from crewlet.agents.write_rules import MAX_WRITES
 from crewlet.company import Company, env_file
 from crewlet.company.sections.tools import ToolServerSpec
-from crewlet.redaction import HIDDEN, MIN_LENGTH, is_secret_name
+from crewlet.redaction import HIDDEN, MIN_LENGTH, is_secret, is_secret_name
 
 _WORD: Final = r"[A-Za-z][a-z]{,19}"
 _WORDS: Final = re.compile(rf"(?:{_WORD}|[A-Z]{{1,12}})(?:[-_. ](?:{_WORD}|\d{{1,4}})){{,2}}")
@@ -43,7 +43,7 @@ def _of_variables(
     passed = {secret.variable for server in servers for secret in server.secrets}
     used = company.secrets()
     for name, value in sorted(variables.items()):
-        is_hidden = name in passed or is_secret_name(name)
+        is_hidden = name in passed or is_secret(name, value)
         if not is_hidden or len(value) < MIN_LENGTH:
             continue
         hidden = f"the value of {name} is shown as {HIDDEN} wherever it occurs"

@@ -13,7 +13,7 @@ import structlog
 from crewlet import redaction
 from crewlet.agents.build import build_handler, wrap
 from crewlet.agents.handlers.overdue import OverdueCalls
-from crewlet.agents.secrets import secrets_of, use_env_file
+from crewlet.agents.secrets import note_variables, secrets_of, use_env_file
 from crewlet.company import Company, HandlerSpec, Seat
 from crewlet.errors import ConfigError
 from crewlet.turns.contract.handler import Handler
@@ -42,6 +42,7 @@ class SeatHandlers:
         self._turns = turns
         self._overdue_calls = overdue_calls
         self._folder = folder
+        note_variables(company)
         self._secrets = use_env_file(company, folder) if folder else secrets_of(company, os.environ)
         redaction.register(self._secrets)
         self._agents = {seat.handle: seat for seat in company.agents()}

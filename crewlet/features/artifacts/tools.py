@@ -114,6 +114,7 @@ TOOLS: Final = (
         "The same key adds a version with only these files; another's key needs base_version.",
         args=ArtifactPublish,
         run=_publish,
+        verbatim=("files",),  # a file with a secret is refused
         offers={
             "title": "One line",
             "files": "All files, each with text or base64",

@@ -89,7 +89,8 @@ class DomainTool:
     `offers` has the arguments that the model loop shows, each with a short description; empty
     shows all. `area` is the argument that it also shows in a company with several areas.
     `clears` has the fields that the argument `clear` erases, each with the value that does so.
-    `item_argument` is set for a tool with which a turn hands in its own item; see `Tool`."""
+    `item_argument` is set for a tool with which a turn hands in its own item; see `Tool`.
+    `verbatim` has the fields, at any depth, in which a seat's secrets are not masked."""
 
     name: str
     description: str
@@ -100,6 +101,7 @@ class DomainTool:
     offers: Mapping[str, str] = field(default_factory=dict, hash=False)
     area: str = ""
     item_argument: str = ""
+    verbatim: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -24,6 +24,7 @@ from crewlet.features.domains.placeholders import CLEAR, EXACT, with_cleared, wi
 from crewlet.features.domains.register import Domains
 from crewlet.features.domains.replies import for_model, reply_of, tool_text, within_page
 from crewlet.features.domains.tool_schema import offer_of, schema_of
+from crewlet.redaction import redacted_data
 from crewlet.storage.statelog.answers import Surface, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SEAT, Author
@@ -53,6 +54,8 @@ class SeatTools:
         tool = next((tool for tool, *_ in self._allowed(by.seat) if tool.name == name), None)
         if tool is None or (tool.writes and not by.turn):
             return ToolResult(f"The tool {name[:80]} is no longer available.", failed=True)
+        if tool.writes:
+            arguments = redacted_data(dict(arguments), tool.verbatim)
         return await _call(tool, arguments, self._domains, by, "seat", turn)
 
     def _allowed(self, handle: str) -> list[tuple[DomainTool, str, bool]]:

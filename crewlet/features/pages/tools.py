@@ -199,6 +199,7 @@ TOOLS: Final = (
         description="Create or change a wiki page, never a file. Also takes: edits [{old, new}].",
         args=PageWrite,
         run=_write,
+        verbatim=("old",),  # it only finds the place
         writes=True,
         clears={"body": "", "parent": None, "owner": None, "review_by": None},
         offers={

@@ -24,6 +24,7 @@ from crewlet.events import Event, decode, encode, types
 from crewlet.events.bodies.runs import AnswerOutcome, AnswerRoute
 from crewlet.events.bodies.tasks import sent_at_of
 from crewlet.events.ids import derived_id, new_id
+from crewlet.redaction import redacted_for_storage
 from crewlet.turns.contract.outcomes import answered
 from crewlet.turns.ledger import Ledger
 from crewlet.turns.outsiders import OUTSIDER
@@ -330,7 +331,7 @@ class Runs:
         """
         now = self._clock.now()
         before = await self._store.get(handle, run_id)
-        question = RunNotice(new_id(), now, text)
+        question = RunNotice(new_id(), now, redacted_for_storage(text))
         run = replace(
             opened(handle, run_id, Suspended(origin=origin, at=now)),
             state=RunState.ASKING,
