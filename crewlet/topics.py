@@ -59,6 +59,11 @@ def is_subject(text: str) -> bool:
     return _SUBJECT.fullmatch(text) is not None and len(text.encode()) <= MAX_SUBJECT_BYTES
 
 
+def of_agent(handle: str) -> str:
+    """The pattern for all topics of a seat."""
+    return _agent(handle, "*")
+
+
 def inbox(handle: str) -> str:
     """The topic of a seat's work."""
     return _agent(handle, "inbox")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import sys
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -48,7 +49,7 @@ COLUMNS: Final = columns_of(
 _OWN_HOLD: Final = re.compile(r"^resting \(held: (setup|provider|budget|paused|run|no handler)\)")
 
 
-def _confirmed(args: Args) -> Args:
+def _confirmed(args: Args, what: str = "all messages") -> Args:
     """Require the handle a second time, from --yes or from a prompt on a terminal."""
     wanted = args["handle"]
     if args["yes"] is None:
@@ -57,7 +58,7 @@ def _confirmed(args: Args) -> Args:
             raise Failed(
                 f"deleting needs confirmation, and there is no terminal: {remedy}", REFUSED
             )
-        text = f"This deletes all messages of {wanted}. Type the handle to confirm"
+        text = f"This deletes {what} of {wanted}. Type the handle to confirm"
         args = {**args, "yes": click.prompt(text, err=True, default="", show_default=False)}
     if args["yes"] != wanted:
         raise Failed(f"the confirmation does not match {wanted}: nothing was done", USAGE)
@@ -213,21 +214,18 @@ ACTS: Final = (
         examples="seat move dev n2",
     ),
     RemoteCommand(
-        words="seat keep",
-        about="Postpone the deletion of a removed seat's messages.",
-        more="Without this, they are deleted 24 hours after the seat was removed from the company.",
+        words="seat retire",
+        about="Delete a removed seat with its messages, delayed tasks, runs and lessons.",
+        more="This cannot be undone; `crewlet why HANDLE` shows what the seat holds. Asks for the "
+        "handle again; in scripts, use --yes HANDLE. A removed seat that holds nothing retires by "
+        "itself after 24 hours.",
         params=(
             handle(),
-            click.Option(
-                ["--days"],
-                type=click.IntRange(1, 3650),
-                default=7,
-                show_default=True,
-                help="Keep them for this long from now.",
-            ),
+            click.Option(["--yes"], metavar="HANDLE", help="Confirm without a prompt."),
         ),
         columns=DONE,
-        examples="seat keep developer\nseat keep developer --days 30",
+        prepared=partial(_confirmed, what="all messages, delayed tasks, runs and lessons"),
+        examples="seat retire support\nseat retire support --yes support",
     ),
     RemoteCommand(
         words="seat delete",

@@ -12,7 +12,7 @@ from typing import Final
 import structlog
 from msgspec import Struct, field
 
-from actors.fleet.lease import NODE, SEAT, Lease
+from actors.fleet.lease import NODE, SEAT, WORKER, Lease
 from actors.fleet.spec import LEAVING, ROLES, facts_of, labels_of, member_of
 from actors.machines.lease_cache import LeaseCache, LeaseStatus
 from actors.machines.placement import Demand, why_not
@@ -223,6 +223,10 @@ class FleetService:
     def owner_of(self, handle: str) -> str | None:
         """Return the id of the seat's node; None if the seat has no known owner."""
         return self._cache.holder(SEAT + handle, self._now()) or None
+
+    def runner_of(self, singleton: str) -> str | None:
+        """Return the id of the singleton's node; None if it has no known one."""
+        return self._cache.holder(WORKER + singleton, self._now()) or None
 
     def barred(self, demand: Demand) -> Sequence[str]:
         """Explain for each live node why it does not meet `demand`; empty if any node does."""

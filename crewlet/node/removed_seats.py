@@ -1,71 +1,75 @@
-"""Finds the seats that were removed from the company and still have messages."""
+"""Finds the seats that were removed from the company, and what they still hold."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from datetime import datetime
-from typing import Final
-
-from msgspec import Struct
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Final, TypeAlias
 
 from crewlet import topics
-from crewlet.broker.port import CompanyBroker
 from crewlet.company import Company
-from crewlet.node.revisions.retirement import delete_at
+from crewlet.features.removed_seat import DELAYED_TASK, MESSAGE, RUN, RemovedSeat, way_out
+from crewlet.node.core import NodeCore
+from crewlet.node.revisions.retirement import SeatRecord, is_due
 from crewlet.node.revisions.roster import Roster
-from crewlet.wording import counted
+from crewlet.sources.native import TRACKER
+from crewlet.turns.runs.state_machine import Run, RunState
+from crewlet.turns.runs.store import RunStore
 
 NAMED: Final = 10
 """Maximum number of seats that a warning lists."""
 
-
-class RemovedSeat(Struct, frozen=True):
-    """`delete_at` is None until a sweep has found the seat absent."""
-
-    handle: str
-    waiting: int
-    in_flight: int
-    delete_at: datetime | None
-
-    @property
-    def kept(self) -> str:
-        if self.delete_at is None:
-            return "for 24 hours"
-        return f"until {self.delete_at:%Y-%m-%d %H:%M:%S} UTC"
+Holdings: TypeAlias = Callable[[str], Awaitable[Mapping[str, int]]]
 
 
-async def removed_seats(
-    company: Company, roster: Roster, broker: CompanyBroker
-) -> list[RemovedSeat]:
-    """Return them by handle. Raises StoreUnavailable or BrokerError."""
-    agents = {seat.handle for seat in company.agents()}
-    records = {
-        handle: known.record
-        for handle, known in (await roster.all()).items()
-        if handle not in agents and known is not None and known.record.state != "retired"
-    }
-    found = []
-    for state in await broker.list(topics.INBOXES) if records else ():
-        handle = topics.handle_of(state.mailbox.topic) or ""
-        if handle in records and state.waiting + state.in_flight:
-            until = delete_at(records[handle])
-            found.append(RemovedSeat(handle, state.waiting, state.in_flight, until))
-    return sorted(found, key=lambda seat: seat.handle)
+class RemovedSeats:
+    """Its methods raise StoreUnavailable or BrokerError. `of_features` gives `Parts.holdings`."""
+
+    def __init__(self, core: NodeCore, of_features: Callable[[], Sequence[Holdings]]) -> None:
+        self._core = core
+        self._of_features = of_features
+        self._roster = Roster(core.broker.store, core.clock)
+
+    async def all(self, company: Company) -> list[RemovedSeat]:
+        """Return the seats that `company` lacks and that hold something, by handle."""
+        others = await self._roster.others({seat.handle for seat in company.agents()})
+        seats = [await self.of(handle, record) for handle, record in sorted(others.items())]
+        return [seat for seat in seats if seat.holds]
+
+    async def of(self, handle: str, record: SeatRecord) -> RemovedSeat:
+        core = self._core
+        # The mailboxes come last, because a timer or a run that ends meanwhile leaves a message.
+        delayed = await core.timers.delayed(handle)
+        runs = [one.run for one in await RunStore(core.broker.store).list(handle)]
+        runs = [run for run in runs if not run.told]
+        boxes = await core.broker.list(topics.of_agent(handle))
+        mail = sum(box.waiting + box.in_flight for box in boxes)
+        holds = Counter({MESSAGE: mail, DELAYED_TASK: len(delayed), RUN: len(runs)})
+        for count in self._of_features():
+            holds.update(await count(handle))
+        inbox = [box for box in boxes if box.mailbox == topics.inbox_of(handle)]
+        is_about_items = holds.total() == sum(map(_asks_about_an_item, runs))
+        return RemovedSeat(
+            handle=handle,
+            since=record.absent_since,
+            holds=+holds,
+            waiting=sum(box.waiting for box in inbox),
+            in_flight=sum(box.in_flight for box in inbox),
+            needs_person=not is_about_items or is_due(record, core.clock.now()),
+        )
 
 
-def warning(seats: Sequence[RemovedSeat]) -> str:
-    """Say which messages will be deleted, and how to keep them. Empty if there are none."""
+def _asks_about_an_item(run: Run) -> bool:
+    is_of_item = run.origin.conversation_identity.startswith(f"{TRACKER}:")
+    return is_of_item and run.state is RunState.ASKING
+
+
+def warning(removed: Sequence[RemovedSeat]) -> str:
+    """Say what waits for a person, and the ways out. Empty if nothing does."""
+    seats = [seat for seat in removed if seat.needs_person]
     if not seats:
         return ""
-    named = [
-        f"{seat.handle} was removed with {counted(seat.waiting + seat.in_flight, 'message')}, "
-        f"kept {seat.kept}, then deleted"
-        for seat in seats[:NAMED]
-    ]
+    named = [seat.text for seat in seats[:NAMED]]
     if len(seats) > NAMED:
         named.append(f"`crewlet seats` lists {len(seats) - NAMED} more")
-    handle = seats[0].handle if len(seats) == 1 else "HANDLE"
-    return (
-        f"{'; '.join(named)}. A role with `handle: {handle}` receives the messages; "
-        f"`crewlet seat keep {handle}` postpones the deletion"
-    )
+    return "; ".join([*named, way_out(seats[0].handle if len(seats) == 1 else "HANDLE")])

@@ -1,4 +1,4 @@
-"""The singleton that retires removed seats: it deletes their mailboxes and messages.
+"""The singleton that retires removed seats: it deletes their mailboxes and what they hold.
 
 It changes nothing if the roster is unreadable or the node is behind the active revision. To retire
 a seat it acquires the seat lease, so that no node runs the seat, and marks the seat's record, so
@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from datetime import datetime, timedelta
+from contextlib import suppress
 from typing import Final
 
 import structlog
 from msgspec.structs import replace
 
+from actors.admin import Refused
 from actors.delivery import Mailbox
 from actors.fleet.lease import SEAT, Lease, LeaseStore, SeatLease
 from actors.fleet.local_seat import claimed_lease
@@ -26,6 +27,7 @@ from crewlet.errors import CrewletError
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import SeatRetired, SeatRetirementScheduled
 from crewlet.events.ids import derived_id
+from crewlet.features.removed_seat import MESSAGE, way_out
 from crewlet.node.core import NodeCore
 from crewlet.node.fleet import FleetService
 from crewlet.node.reconcile import RevisionReconciler
@@ -38,8 +40,7 @@ from crewlet.wording import counted
 SWEEP_S: Final = 900.0
 """Interval between sweeps: 15 minutes (tests/contract.md 152)."""
 
-REMINDER: Final = timedelta(hours=1)
-"""Each sweep in this time before a deletion of messages announces it again."""
+RETIREMENT: Final = "retirement"
 
 OWNER: Final = ":retirement"
 """Suffix of the owner in the lease of a seat that is being retired."""
@@ -49,30 +50,8 @@ BOXES: Final = (topics.inbox_of, topics.control_of, topics.reflect_of)
 log = structlog.get_logger(__name__)
 
 
-async def announce_deletion(core: NodeCore, handle: str, record: SeatRecord, mail: int) -> None:
-    """Record when a removed seat's mailboxes will be deleted. Warn if they have messages."""
-    at = retirement.delete_at(record)
-    if at is None:
-        return
-    summary = (
-        f"{handle} was removed: its mailboxes, with {counted(mail, 'message')}, are deleted at "
-        f"{at:%Y-%m-%d %H:%M:%S} UTC; `crewlet seat keep {handle}` postpones that"
-    )
-    if mail:
-        log.warning("seat_retirement_scheduled", seat=handle, mail=mail, at=at.isoformat())
-    body = SeatRetirementScheduled(agent_role=handle, delete_at=at, mail=mail, summary=summary)
-    kind = types.SEAT_RETIREMENT_SCHEDULED
-    now = core.clock.now()
-    await core.queue.record(Event.new(kind, at=now, trace=Trace.root(), body=body))
-
-
-def _is_due_soon(record: SeatRecord, now: datetime) -> bool:
-    at = retirement.delete_at(record)
-    return record.state == "absent" and at is not None and at - now <= REMINDER
-
-
 class Retirement:
-    """`run` is the singleton's task."""
+    """`run` is the singleton's task. It retires a seat that holds something only in `retire`."""
 
     def __init__(
         self,
@@ -92,14 +71,38 @@ class Retirement:
         self._runs = runs
         self._leases = leases
         self._cache = cache
+        self._removed = reconcile.removed
+        self._own_lease: SeatLease | None = None
+        self._one_at_a_time = asyncio.Lock()
 
     async def run(self, own_lease: SeatLease) -> None:
+        self._own_lease = own_lease
         while True:
             try:
-                await self.sweep(own_lease)
+                async with self._one_at_a_time:
+                    await self.sweep(own_lease)
             except (CrewletError, BrokerError) as error:
                 log.warning("retirement_postponed", error=str(error))
             await asyncio.sleep(SWEEP_S)
+
+    async def retire(self, handle: str) -> SeatRecord | None:
+        """Retire a removed seat with all that it holds, and return its record after the try.
+
+        Raises Refused unless this node runs the singleton, at the active revision."""
+        async with self._one_at_a_time:
+            own_lease = self._own_lease
+            if own_lease is None or not own_lease.may_start(self._core.clock.monotonic()):
+                why = "no node with the role `workers` retires seats at the moment; try again"
+                raise Refused("not_now", why, exit=1)
+            if await self._wanted() is None:
+                why = f"{self._core.node_id} is not at the active revision; see `crewlet node ls`"
+                raise Refused("not_now", why, exit=1)
+            known = await self._roster.of(handle)
+            if known is not None and known.record.state != "retired":
+                with suppress(Conflict):
+                    await self._retire(handle, known, own_lease, is_ordered=True)
+            known = await self._roster.of(handle)
+            return known and known.record
 
     async def sweep(self, own_lease: SeatLease) -> None:
         """Check once every seat that is in the roster, has a mailbox or is in the company."""
@@ -153,23 +156,40 @@ class Retirement:
                 await self._roster.write(handle, step, last)
                 if step.state == "absent":
                     log.info("seat_absent", seat=handle, mail=mail.get(handle, 0))
-                    await announce_deletion(self._core, handle, step, mail.get(handle, 0))
+                    await self._announce_removal(handle, step)
             elif isinstance(step, Retire) and last is not None:
-                await self._retire(handle, last, mail.get(handle, 0), own_lease)
-            elif record is not None and mail.get(handle) and _is_due_soon(record, now):
-                await announce_deletion(self._core, handle, record, mail[handle])
+                is_begun = last.record.state == "retiring"
+                if is_begun or not (await self._removed.of(handle, last.record)).holds:
+                    await self._retire(handle, last, own_lease, is_ordered=is_begun)
         except Conflict:
             return  # the seat is being registered: the next sweep checks it again
 
     # -- one seat -----------------------------------------------------------------------
 
-    async def _retire(self, handle: str, known: Known, mail: int, own_lease: SeatLease) -> None:
+    async def _announce_removal(self, handle: str, record: SeatRecord) -> None:
+        seat = await self._removed.of(handle, record)
+        at = retirement.due_at(record)
+        if seat.holds:
+            summary = f"{seat.text}; {way_out(handle)}"
+        else:
+            summary = f"{handle} was removed, and is retired at {at:%Y-%m-%d %H:%M:%S} UTC"
+        mail = seat.holds.get(MESSAGE, 0)
+        body = SeatRetirementScheduled(agent_role=handle, delete_at=at, mail=mail, summary=summary)
+        now = self._core.clock.now()
+        await self._core.queue.record(Event.new(body.TYPE, at=now, trace=Trace.root(), body=body))
+
+    async def _retire(
+        self, handle: str, known: Known, own_lease: SeatLease, *, is_ordered: bool
+    ) -> None:
         seat_lease = await self._acquire(handle, own_lease)
         if seat_lease is None:
             return
         try:
             async with asyncio.timeout(WORK_S):
-                await self._destroy(handle, known, mail, own_lease)
+                # Read under the seat's lease, when no turn can add anything.
+                holds = (await self._removed.of(handle, known.record)).holds
+                if is_ordered or not holds:
+                    await self._destroy(handle, known, holds.get(MESSAGE, 0), own_lease)
         except TimeoutError:
             log.warning("seat_not_retired_in_time", seat=handle)
         finally:

@@ -23,11 +23,11 @@ from crewlet.broker.port import CompanyBroker
 from crewlet.company import Contact, Seat
 from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import decode, types
+from crewlet.features.removed_seat import RemovedSeat
 from crewlet.node.core import NodeCore
 from crewlet.node.dead_letters import by_seat
 from crewlet.node.fleet import FleetService
-from crewlet.node.removed_seats import RemovedSeat, removed_seats
-from crewlet.node.revisions.roster import Roster
+from crewlet.node.removed_seats import RemovedSeats
 from crewlet.turns.condition import Condition, braked
 from crewlet.turns.outage import BUDGET, SETUP, Outage
 from crewlet.turns.provider_health import ProviderHealth
@@ -81,12 +81,14 @@ class SeatSources:
     reflecting_s: Callable[[str], float | None] = field(default=lambda handle: None)
 
 
-async def with_history(core: NodeCore, roster: Roster, rows: Sequence[SeatRow]) -> list[SeatRow]:
+async def with_history(
+    core: NodeCore, gone: RemovedSeats, rows: Sequence[SeatRow]
+) -> list[SeatRow]:
     """Add what the broker stores: removed seats, dead letters, earlier and unreflected turns.
 
     If the broker does not answer, the rows stay as they are."""
     try:
-        removed = await removed_seats(core.company, roster, core.broker)
+        removed = await gone.all(core.company)
         dead = await by_seat(core.broker)
         boxes = await core.broker.list(REFLECTS)
         unknown = any(row.kind == "agent" and row.last_turn is None for row in rows)
@@ -119,7 +121,7 @@ def _removed_row(seat: RemovedSeat) -> SeatRow:
         kind="removed",
         unit="",
         contact={},
-        state=f"removed (messages kept {seat.kept})",
+        state=f"removed (with {seat.held})",
         waiting=seat.waiting,
         in_flight=seat.in_flight,
     )

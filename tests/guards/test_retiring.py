@@ -6,6 +6,7 @@ The seat's absence is dated back. tests/node/test_retirement.py lives through th
 import asyncio
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import timedelta
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -15,6 +16,7 @@ from actors.fleet.local_seat import claimed_lease
 from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.coordination.store import SEATS
+from crewlet.events import Event
 from crewlet.node.retire import OWNER, Retirement
 from crewlet.node.revisions.retirement import absent, present
 from crewlet.node.revisions.revision import revision_of
@@ -26,7 +28,7 @@ pytestmark = pytest.mark.certifies(149, 150, 153)
 
 
 class Removed:
-    """The seat ops, which has left three messages. `lease` is that of the singleton."""
+    """The seat ops, which holds nothing. `lease` is that of the singleton."""
 
     def __init__(self, one, retirement, lease):
         self.one = one
@@ -78,7 +80,7 @@ def removed(monkeypatch):
             fleet = Fleet(stack, done, lease=SLOW)
             await fleet.add("n1")
             await fleet.owned("dev", "ops")
-            ops = Removed(await left_behind(fleet), *started)
+            ops = Removed(await left_behind(fleet, mail=0), *started)
             await ops.write(absent(ops.node.clock.now() - timedelta(hours=25)))
             yield ops
 
@@ -98,7 +100,7 @@ def once_before(owner, name, happen):
 
 
 @virtual
-async def test_the_deletion_is_announced_in_its_last_hour_and_recorded(removed):
+async def test_the_deletion_is_announced_once_and_recorded(removed):
     async with removed() as ops:
 
         async def warnings_after(new):
@@ -110,12 +112,12 @@ async def test_the_deletion_is_announced_in_its_last_hour_and_recorded(removed):
         now = ops.node.clock.now()
         assert await warnings_after(present(now)) == 1
         assert await warnings_after(absent(now - timedelta(hours=22))) == 0
-        assert await warnings_after(absent(now - timedelta(hours=23.5))) == 1
+        assert await warnings_after(absent(now - timedelta(hours=23.5))) == 0
         await ops.write(absent(now - timedelta(hours=24)))
         assert await ops.sweep() == ("retired", 0)
         assert await ops.sweep() == ("retired", 0)
         (retired,) = await ops.one.recorded("seat_retired")
-        assert retired.value("mail", int, 0) == 3
+        assert retired.value("mail", int, -1) == 0
         assert ops.node.fleet.owner_of("ops") is None
         assert len(await boxes(ops.one, "dev")) == 3
 
@@ -189,3 +191,12 @@ async def test_a_refused_lease_or_a_deletion_that_hangs_leaves_the_seat_to_a_lat
         once_before(ops.node.broker, "delete", asyncio.Future)
         assert await ops.sweep() == ("retiring", 3)
         assert await ops.sweep() == ("retired", 0)
+
+
+@virtual
+async def test_a_message_that_arrives_before_the_lease_is_acquired_keeps_the_seat(removed):
+    async with removed() as ops:
+        event = Event.new("task_assigned", at=ops.node.clock.now())
+        late = partial(ops.node.queue.publish, topics.inbox("ops"), event)
+        once_before(ops.node.parts.leases, "write", late)
+        assert await ops.sweep() == ("absent", 3)

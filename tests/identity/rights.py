@@ -37,12 +37,12 @@ VERBS = [
     (None, True, "alarms.local artifact.read ask consumer.ls drain events history.search"),
     (None, True, "inflight names node.label page.names retention.plan run.ask run.take"),
     (None, True, "revision.diff revision.ls revision.show seat.attach seat.delete seat.detach"),
-    (None, True, "seat.keep seat.quiesce seat.unquiesce seats.local stalls.seats"),
+    (None, True, "seat.quiesce seat.unquiesce seats.local stalls.seats"),
     (None, True, "state.read tell tools.ls tools.show top trace.off trace.on tree"),
     (None, True, "task.progress turn.position workspace.ls"),
     (None, False, "apply backup.collect dashboard revision.try seat.log skill.put"),
     (None, False, "retention.backed-up retention.re-anchor retention.set-capacity"),
-    (None, False, "retention.snapshot state.write webhook.test"),
+    (None, False, "retention.snapshot seat.retire state.write webhook.test"),
     (None, False, "tools.authorize tools.call tools.login tools.logout"),
 ]
 

@@ -77,10 +77,10 @@ def mark_retirement_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     """Set RETIRING while a seat is being retired, so that other store requests are not counted."""
     retire = Retirement._retire
 
-    async def marked(singleton: Retirement, *args: Any) -> None:
+    async def marked(singleton: Retirement, *args: Any, **named: Any) -> None:
         token = RETIRING.set(True)
         try:
-            await retire(singleton, *args)
+            await retire(singleton, *args, **named)
         finally:
             RETIRING.reset(token)
 
@@ -97,7 +97,7 @@ def test_a_seat_added_again_at_any_step_receives_its_messages(
 ) -> None:
     async def test(fleet: Fleet) -> None:
         one, two = fleet["n1"], fleet["n2"]
-        await left_behind(fleet)
+        await left_behind(fleet, mail=0)
         paused = [Paused(each, nth, seconds, after=after) for each in (one, two)]
         waits = [asyncio.ensure_future(each.begun.wait()) for each in paused]
         await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
@@ -122,7 +122,7 @@ def test_the_next_sweep_repairs_a_delayed_deletion() -> None:
     """The deletion arrives after the seat has its mailboxes again, and the broker executes it."""
 
     async def test(fleet: Fleet) -> None:
-        one = await left_behind(fleet)
+        one = await left_behind(fleet, mail=0)
         broker = one.node.broker
         assert isinstance(broker, MemoryClient)
         delete, late = broker.delete, []
@@ -160,7 +160,9 @@ def test_an_interrupted_retirement_records_one_event() -> None:
             return await update(bucket, key, value, revision)
 
         store.update = dies  # type: ignore[method-assign]
-        await asyncio.sleep(6 * SWEEP_S)
+        with pytest.raises(asyncio.CancelledError):
+            await one.node.parts.retirement.retire("ops")
+        await asyncio.sleep(2 * SWEEP_S)
         assert refused == ["ops"] and (await record(one, "ops")).state == "retired"
         seen = await one.recorded("seat_retired")
         assert len({event.id for event in seen}) == 1

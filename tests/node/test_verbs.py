@@ -134,7 +134,7 @@ GOOD: dict[str, dict[str, object]] = {
     "webhook.test": {"source": "dev", "text": "a secret thing"},
     "answer": {"event_id": "e1", "timeout_s": 1},
     "seats.local": {"handles": ["dev"]},
-    "seat.keep": {"handle": "dev"},
+    "seat.retire": {"handle": "dev", "yes": "dev"},
 }
 """One valid call of every verb. Free text contains "secret", which must never be recorded."""
 

@@ -17,7 +17,6 @@ from crewlet.company import check_text, parse_company
 from crewlet.errors import ConfigError
 from crewlet.events import types
 from crewlet.node import Node
-from crewlet.node.retire import SWEEP_S
 from crewlet.node.verbs.why_rules import Facts, reasons
 from crewlet.turn import Abandon, Turn
 from tests.node.operated import COMPANY, Operated, on_nodes
@@ -169,21 +168,17 @@ def test_a_start_reports_a_rename_and_the_old_text_undoes_it():
 
 
 @pytest.mark.field("A3")
-def test_a_deletion_is_announced_and_can_be_postponed():
+def test_a_removal_is_announced_once():
     async def test(fleet) -> None:
         one = await left_behind(fleet)
         assert "3 messages" in (await one.one("revision.try", text=WITHOUT))["warning"]
-        await asyncio.sleep(SWEEP_S)
-        (first,) = await one.recorded(types.SEAT_RETIREMENT_SCHEDULED)
-        assert first.value("mail", int, 0) == 3
-        assert (await one.refused("seat.keep", handle="dev")).code == "not_so"
-        await one.one("seat.keep", handle="ops", days=2)
-        await asyncio.sleep(2 * DAY_S - SWEEP_S)
-        assert len(await boxes(one, "ops")) == 3
-        assert len(await one.recorded(types.SEAT_RETIREMENT_SCHEDULED)) > 2, "a reminder"
-        await asyncio.sleep(3 * SWEEP_S)
+        await asyncio.sleep(2 * DAY_S)
+        (event,) = await one.recorded(types.SEAT_RETIREMENT_SCHEDULED)
+        assert event.value("mail", int, 0) == 3
+        assert (await seats(one))["ops"]["state"] == "removed (with 3 messages)"
+        await one.one("seat.retire", handle="ops", yes="ops")
         assert not await boxes(one, "ops") and "ops" not in await seats(one)
-        assert (await one.refused("seat.keep", handle="ops")).code == "too_late"
+        assert "it was retired with 3 messages" in (await one.one("why", handle="ops"))["text"]
 
     over_days(test)
 

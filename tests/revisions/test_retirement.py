@@ -14,9 +14,9 @@ from crewlet.node.revisions.retirement import (
     SeatRecord,
     absent,
     decoded,
-    delete_at,
+    due_at,
     encoded,
-    kept,
+    is_due,
     next_step,
     present,
     retired,
@@ -86,26 +86,8 @@ def test_no_history_retires_a_seat_that_was_there_within_a_day(history: list[tup
         assert record is not None and record.state == ("present" if wanted else "absent")
 
 
-@pytest.mark.parametrize(
-    ("record", "kept_hours", "due_hours"),
-    [
-        (present(NOW - GRACE), 72, 72),
-        (present(NOW - GRACE), 1, 24),
-        (absent(NOW - 4 * HOUR), 72, 72),
-        (absent(NOW - 4 * HOUR), 1, 20),
-        (SeatRecord(state="absent", since=NOW), 1, 24),
-        (kept(absent(NOW), until=NOW + 99 * HOUR, now=NOW), 48, 48),
-    ],
-)
-def test_a_kept_seat_is_retired_at_the_announced_time(record, kept_hours, due_hours):
-    record = kept(record, until=NOW + kept_hours * HOUR, now=NOW)
-    assert delete_at(record) == NOW + due_hours * HOUR
-    assert step(record, wanted=False, later=due_hours * HOUR - timedelta(seconds=1)) is None
-    assert step(record, wanted=False, later=due_hours * HOUR) == Retire()
-
-
 def test_a_retirement_keeps_its_count_and_the_time_of_the_removal():
     again = retiring(MARKED, by="n2", now=NOW + HOUR)
     assert (again.mail, again.absent_since) == (3, NOW - GRACE)
-    assert delete_at(again) == NOW
-    assert delete_at(present(NOW)) is None
+    assert due_at(again) == NOW
+    assert not is_due(present(NOW), NOW + 2 * GRACE)

@@ -122,7 +122,9 @@ class SeatResumed(Body, frozen=True, kw_only=True):
 
 @event_type("seat_retirement_scheduled", "lifecycle")
 class SeatRetirementScheduled(Body, frozen=True, kw_only=True):
-    """The mailboxes of a removed seat, with `mail` messages, will be deleted at `delete_at`."""
+    """A seat was removed, with `mail` messages.
+
+    It is retired at `delete_at` if it holds nothing, and otherwise only by a person."""
 
     agent_role: str
     delete_at: datetime

@@ -33,6 +33,12 @@ async def setup(host: Host) -> Parts:
         briefing=(opening.told,),
         hooks=TurnHooks(prepare=(in_turn.learn_from_people,)),
         todo=(partial(verbs.waiting, subject),),
+        holdings=(partial(_holdings, lessons),),
         retire=(partial(erase_memory, host.store),),
         provides=(lessons, opening, auxiliary, in_turn),
     )
+
+
+async def _holdings(lessons: Lessons, handle: str) -> dict[str, int]:
+    rows = await lessons.of_seat(handle)
+    return {"lesson": sum(1 for row in rows if row.active or row.proposal)}

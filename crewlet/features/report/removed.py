@@ -3,31 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
+from datetime import datetime
 
 from msgspec.structs import replace
 
 from crewlet.company import Company
+from crewlet.features.removed_seat import RUN, RemovedSeat, way_out
 from crewlet.features.report.results import Need
-from crewlet.features.todo import Todo
-from crewlet.wording import argument, counted
+from crewlet.wording import argument
 
 
-def of_requests(requests: Sequence[Todo]) -> Iterator[Need]:
-    """Yield one row for each seat that has left these requests."""
-    for handle in sorted({row.handle for row in requests}):
-        own = [row for row in requests if row.handle == handle]
-        fix = f"give an agent's role `handle: {handle}` before the seat is retired"
-        yield Need(
-            kind="alarm",
-            id=handle,
-            handle=handle,
-            conversation="",
-            since=min(row.since for row in own),
-            text=f"{handle} was removed with {counted(len(own), 'open request')}; {fix}",
-            command="crewlet run ls",
-            code="removed_seat",
-            fix=fix,
-        )
+def of_seats(seats: Sequence[RemovedSeat], now: datetime) -> Iterator[Need]:
+    """Yield one row for each seat. Its command only shows, because the other way out deletes."""
+    for seat in seats:
+        if seat.needs_person:
+            yield Need(
+                kind="alarm",
+                id=seat.handle,
+                handle=seat.handle,
+                conversation="",
+                since=seat.since or now,
+                text=f"{seat.text}; {way_out(seat.handle)}",
+                command="crewlet run ls" if RUN in seat.holds else f"crewlet why {seat.handle}",
+                code="removed_seat",
+                fix=way_out(seat.handle),
+            )
 
 
 def to_reassign(row: Need, company: Company, unmerged: Collection[str]) -> Need:

@@ -7,12 +7,13 @@ because the company file no longer names the seat.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from msgspec import Struct
 
 from actors.ports import Clock
+from crewlet.broker.coordination.archive import Archive
 from crewlet.broker.coordination.store import SEATS, Conflict, Entry, Store
 from crewlet.node.revisions.retirement import SeatRecord, decoded, encoded, present
 
@@ -45,6 +46,17 @@ class Roster:
     async def all(self) -> Mapping[str, Known | None]:
         """All records by handle; None for one that this version cannot read."""
         return {entry.key: _known(entry) for entry in await self._store.list(SEATS)}
+
+    async def others(self, handles: Collection[str]) -> dict[str, SeatRecord]:
+        """The readable records of all other seats that are not retired. It reads only those."""
+        store = self._store
+        if isinstance(store, Archive):
+            names = await store.names(SEATS, "")
+            found = {name: await self.of(name) for name in names if name not in handles}
+        else:
+            found = {name: one for name, one in (await self.all()).items() if name not in handles}
+        records = {name: known.record for name, known in found.items() if known}
+        return {name: record for name, record in records.items() if record.state != "retired"}
 
     async def of(self, handle: str) -> Known | None:
         """The seat's record, or None if it is absent or unreadable."""

@@ -13,10 +13,11 @@ from actors.ports import MailboxState
 from crewlet.broker.health import Trouble
 from crewlet.broker.port import DeadLetter, Waiting
 from crewlet.company.sections.handler import TURN_TIMEOUT_S
+from crewlet.features.removed_seat import RemovedSeat, way_out
 from crewlet.features.todo import Todo, command_of
 from crewlet.node.pauses import PAUSED, Pause
 from crewlet.node.reflections import DRAIN_S
-from crewlet.node.revisions.retirement import SeatRecord, delete_at
+from crewlet.node.revisions.retirement import SeatRecord, due_at
 from crewlet.node.seats import outage_text
 from crewlet.turns.context import OpenQuestion
 from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
@@ -423,8 +424,9 @@ def _idle(facts: Facts) -> Reason:
     return Reason("idle", f"{text}; `crewlet report` lists items that are blocked or stopped")
 
 
-def removed(handle: str, record: SeatRecord) -> Reason:
-    """Explain what happens to the messages of a seat that was removed from the company."""
+def removed(seat: RemovedSeat, record: SeatRecord) -> Reason:
+    """Explain what happens to a seat that was removed from the company."""
+    handle = seat.handle
     if record.state == "retired":
         mail = "1 message" if record.mail == 1 else f"{record.mail} messages"
         return Reason(
@@ -432,10 +434,8 @@ def removed(handle: str, record: SeatRecord) -> Reason:
             f"the company has no agent {handle}: it was retired with {mail} "
             f"at {record.since:%Y-%m-%d %H:%M:%S} UTC",
         )
-    if (at := delete_at(record)) is not None:
-        until = f"until {at:%Y-%m-%d %H:%M:%S} UTC, when its mailboxes are deleted"
-    else:
-        until = "for a day, until its mailboxes are deleted"
+    if seat.holds:
+        return Reason("removed", f"{seat.text}; {way_out(handle)}")
+    when = "in a day" if record.state == "present" else f"at {due_at(record):%Y-%m-%d %H:%M:%S} UTC"
     gone = f"the company has no agent {handle} any more"
-    hint = f"`crewlet apply` a file that has it, or postpone with `crewlet seat keep {handle}`"
-    return Reason("removed", f"{gone}; its messages are kept {until}: {hint}")
+    return Reason("removed", f"{gone}; it holds nothing, and is retired {when}")
