@@ -19,7 +19,7 @@ from tests.node.test_retirement import (  # noqa: F401
     record,
 )
 
-pytestmark = [pytest.mark.quick]
+pytestmark = [pytest.mark.quick, pytest.mark.certifies(2751)]
 
 
 async def handler(turn):

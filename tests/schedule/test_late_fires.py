@@ -15,7 +15,7 @@ from crewlet.features.schedule.state import ScheduleStateStore
 from tests.node.operated import Operated
 from tests.schedule.schedule_bench import in_a_world
 
-pytestmark = [pytest.mark.quick]
+pytestmark = [pytest.mark.quick, pytest.mark.certifies(2750)]
 
 COMPANY = """
 name: Company T
