@@ -1,4 +1,4 @@
-"""Reads the messages that wait behind a delivered one, without handing them out."""
+"""Reads the messages that wait in a mailbox, without handing them out."""
 
 from __future__ import annotations
 
@@ -17,20 +17,25 @@ class PeeksFurther(Protocol):
         """Like `peek`, for the messages after a position."""
 
 
-async def waiting_behind(
+def waiting_behind(
     broker: CompanyBroker, delivery: Delivery, most: int
 ) -> AsyncGenerator[Waiting, None]:
+    return waiting_in(broker, delivery.mailbox, most, delivery.position)
+
+
+async def waiting_in(
+    broker: CompanyBroker, mailbox: Mailbox, most: int, after: int = 0
+) -> AsyncGenerator[Waiting, None]:
     """Yield the oldest first. A broker without `peek_after` shows only what one `peek` has."""
-    position = delivery.position
     if not isinstance(broker, PeeksFurther):
-        for one in await broker.peek(delivery.mailbox, most):
-            if one.position > position:
+        for one in await broker.peek(mailbox, most):
+            if one.position > after:
                 yield one
         return
     count = 0
     # Pages start small, because each message costs a request and most searches end early.
-    while page := await broker.peek_after(delivery.mailbox, position, min(count + 1, most - count)):
+    while page := await broker.peek_after(mailbox, after, min(count + 1, most - count)):
         for one in page:
             yield one
         count += len(page)
-        position = page[-1].position
+        after = page[-1].position
