@@ -1,4 +1,4 @@
-"""The human seats whose person is disabled. Their accounts count as accounts without a role."""
+"""The human seats whose person is disabled, removed or a viewer. Their accounts have no role."""
 
 from __future__ import annotations
 

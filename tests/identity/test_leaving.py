@@ -13,6 +13,9 @@ from crewlet.company import parse_company
 from crewlet.events import Trace
 from crewlet.features.approvals.notify import NotifyHook
 from crewlet.features.forge.board import Board
+from crewlet.features.identity import domain
+from crewlet.features.identity.arguments import HeldSeats
+from crewlet.features.identity.leaving import disabled_seats
 from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.features.tracker.requesters import people_to_ask
 from crewlet.sources import sample_headers, samples
@@ -125,25 +128,37 @@ def test_a_node_that_never_knew_the_people_tries_the_delivery_again(monkeypatch)
     in_office(test, more=IAM)
 
 
-@pytest.mark.certifies(2042)
-@pytest.mark.parametrize(("verb", "change"), [("rm", {}), ("set", {"role": "viewer"})])
-def test_a_removed_person_or_a_viewer_approves_until_the_advice_is_followed(verb, change):
+@pytest.mark.certifies(2042, 2656)
+@pytest.mark.parametrize("is_disabled", [True, False])
+@pytest.mark.parametrize(
+    ("verb", "change"), [("rm", {}), ("set", {"role": "viewer"}), ("set", {"seat": None})]
+)
+def test_a_seat_that_has_lost_its_person_approves_nothing(verb, change, is_disabled, monkeypatch):
     async def test(office):
-        (warning,) = (await iam(office.first, verb, login="ada", **change))["warnings"]
         await office.say("bob", "@dev merge")
+        if is_disabled:
+            await disable(office.first, "ada")
+        (warning,) = (await iam(office.first, verb, login="ada", **change))["warnings"]
+        assert "No approver is left" in warning
+        for login in "abc":  # the trail drops its old entries
+            await iam(office.first, "add", login=login, role="viewer")
+        await office.say("ada", "approve")
+        assert not office.made
+
+        if verb == "set":
+            await iam(office.first, "rm", login="ada")
+        await iam(office.first, "add", login="ada", role="operator", seat="ada")
         await office.say("ada", "approve")
         assert len(office.made) == 1
-        if "`crewlet iam add ada --role viewer --seat ada`" in warning:
-            await iam(office.first, "add", login="ada", role="viewer", seat="ada")
-        assert "`crewlet iam set ada --disable`" in warning
-        await disable(office.first, "ada")
-        await office.say("bob", "@dev merge", issue=8)
-        await office.say("ada", "approve", issue=8)
-        assert len(office.made) == 1
-        (warning,) = (await iam(office.first, "set", login="ada", seat=None))["warnings"]
-        assert warning.startswith("The seat ada still")
 
-    in_office(test, more=IAM)
+    monkeypatch.setattr(domain, "MAX_TRAIL", 2)
+    in_office(test, more=IAM, nodes=("n1", "n2"))
+
+
+@pytest.mark.certifies(2656)
+def test_a_seat_that_never_had_a_person_keeps_its_rights():
+    company = parse_company("{name: A, roles: [{name: Kim, kind: human}, {name: Dev}]}")
+    assert not disabled_seats(HeldSeats(ever=["ada", "dev"], with_rights=[]), company)
 
 
 @pytest.mark.certifies(2040, 2041)

@@ -126,7 +126,11 @@ def test_the_rules_of_people(monkeypatch):
         first = await iam(two, "trail", limit=2)
         assert (first["entries"][0]["by"], first["entries"][0]["changes"]) == ("ann", {"seat": ""})
         rest = await iam(two, "trail", before=first["next"])
-        assert (len(rest["entries"]), rest["next"]) == (1, None)
+        _, *of_seats = rest["entries"]  # beyond the limit, the first entry of each seat stays
+        assert ([one["changes"]["seat"] for one in of_seats], rest["next"]) == (
+            ["bob", "ada"],
+            None,
+        )
 
     on_nodes(test, "n1", "n2", company=COMPANY)
 

@@ -89,6 +89,13 @@ class PeoplePage(Struct, frozen=True):
     next: str | None
 
 
+class HeldSeats(Struct, frozen=True):
+    """The seats that have ever had a person, and those of an active operator or admin."""
+
+    ever: list[str]
+    with_rights: list[str]
+
+
 class ListTrail(Arguments, frozen=True, kw_only=True):
     """`before` is the `next` of the previous page."""
 

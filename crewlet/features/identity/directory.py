@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from actors.admin import Caller, Refused
 from crewlet.company import Company
@@ -19,6 +19,9 @@ from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.refusals import LogRefusal
 from crewlet.storage.statelog.service import StateLogService
+
+if TYPE_CHECKING:
+    from crewlet.features.identity.arguments import HeldSeats
 
 CACHE_S: Final = 1.0
 STREAM: Final = "CREWLET_IAM_LOG"
@@ -52,11 +55,17 @@ class Directory:
         cache[by, value] = found.person
         return found.person
 
-    async def all(self, *, fresh: bool = False) -> list[Person]:
+    async def all(self) -> list[Person]:
         from crewlet.features.identity import verbs
 
         with _cannot_tell():
-            return await verbs.all_people(self._access("operator" if fresh else "rest", "identity"))
+            return await verbs.all_people(self._access("rest", "identity"))
+
+    async def held_seats(self, *, fresh: bool) -> HeldSeats:
+        from crewlet.features.identity import verbs
+
+        with _cannot_tell():
+            return await verbs.held_seats(self._access("operator" if fresh else "rest", "identity"))
 
     async def sign_in(self, visitor: Visitor) -> Person:
         from crewlet.features.identity import arguments, domain, rules

@@ -55,6 +55,7 @@ class DisabledWatch:
 
     async def _read(self, exact: bool) -> frozenset[str]:
         try:
-            return disabled_seats(await self._directory.all(fresh=exact), self._host.company())
+            held = await self._directory.held_seats(fresh=exact)
         except Refused as error:
             raise StoreUnavailable(error.failure.message) from None
+        return disabled_seats(held, self._host.company())

@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from crewlet.features.identity import arguments, rows, rules
 from crewlet.features.identity.rules import Effect
+from crewlet.features.operation import Nothing
 from crewlet.features.people import Person
 from crewlet.storage.statelog.domain import (
     Applied,
@@ -83,7 +84,7 @@ def _add_to_trail(tables: Tables, effect: Effect, stored: Stored) -> None:
     who = (stored.record.by.name, effect.login)
     values = (number, stored.at_us, effect.act, *who, changes, str(stored.position))
     tables.execute("INSERT INTO trail VALUES (?, ?, ?, ?, ?, ?, ?)", values)
-    tables.execute("DELETE FROM trail WHERE number <= ?", (number - MAX_TRAIL,))
+    rows.trim_trail(tables, number - MAX_TRAIL)
 
 
 def _result(tables: Tables, args: object) -> dict[str, Any]:
@@ -110,6 +111,7 @@ GET: Final = Question(
 LIST: Final = Question(
     NAME, "list", arguments.ListPeople, arguments.PeoplePage, _scope, rows.list_people
 )
+SEATS: Final = Question(NAME, "seats", Nothing, arguments.HeldSeats, _scope, rows.held_seats)
 TRAIL: Final = Question(
     NAME, "trail", arguments.ListTrail, arguments.TrailPage, _scope, rows.list_trail
 )
@@ -122,5 +124,5 @@ IDENTITY: Final = Domain(
     schema=rows.SCHEMA,
     apply=apply,
     commands=(ADD, CHANGE, REMOVE, END_ALL, ADOPT, SIGN_IN),
-    questions=(FIND, GET, LIST, TRAIL),
+    questions=(FIND, GET, LIST, SEATS, TRAIL),
 )

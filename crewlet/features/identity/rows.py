@@ -9,6 +9,7 @@ import msgspec
 from crewlet.features.identity.arguments import (
     Find,
     Found,
+    HeldSeats,
     ListPeople,
     ListTrail,
     OfPerson,
@@ -16,6 +17,7 @@ from crewlet.features.identity.arguments import (
     TrailEntry,
     TrailPage,
 )
+from crewlet.features.operation import Nothing
 from crewlet.features.people import Lookup, Person
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Rejected, Row, Tables
@@ -37,6 +39,7 @@ SCHEMA: Final = (
 
 _PEOPLE: Final = "SELECT id, login, role, seat, email, subject, state, epoch FROM person"
 _TRAIL: Final = "SELECT number, at, act, author, login, changes, position FROM trail"
+_SEAT: Final = "json_extract(changes, '$.seat')"
 
 
 def _person(row: Row) -> Person:
@@ -85,6 +88,22 @@ def list_people(tables: Tables, args: ListPeople) -> PeoplePage:
     found = tables.all(sql, (args.after, args.limit + 1))
     people = [_person(row) for row in found[: args.limit]]
     return PeoplePage(people, people[-1].login if len(found) > args.limit else None)
+
+
+def held_seats(tables: Tables, args: Nothing) -> HeldSeats:
+    """The trail keeps an entry for each seat that a person was given."""
+    given = f"SELECT {_SEAT} FROM trail WHERE instr(changes, '\"seat\"')"  # noqa: S608
+    ever = tables.all(f"SELECT seat FROM person UNION {given}")  # noqa: S608
+    active = tables.all("SELECT seat FROM person WHERE state = 'active' AND role != 'viewer'")
+    return HeldSeats(*([seat for (seat,) in found if seat] for found in (ever, active)))
+
+
+def trim_trail(tables: Tables, number: int) -> None:
+    """Delete this entry, unless it is the first that gives a person its seat."""
+    found = tables.one(f"SELECT {_SEAT} FROM trail WHERE number = ?", (number,))  # noqa: S608
+    earlier = f"SELECT 1 FROM trail WHERE number < ? AND {_SEAT} = ?"  # noqa: S608
+    if found and (not found[0] or tables.one(earlier, (number, found[0]))):
+        tables.execute("DELETE FROM trail WHERE number = ?", (number,))
 
 
 def list_trail(tables: Tables, args: ListTrail) -> TrailPage:

@@ -12,8 +12,15 @@ from msgspec.structs import replace
 from actors.admin import Caller
 from crewlet.features.domains.parts import Access, DomainParts, Run, read_verb
 from crewlet.features.identity import domain, leaving
-from crewlet.features.identity.arguments import AddPerson, Adopt, Find, ListPeople, PeoplePage
-from crewlet.features.operation import KNOWN, SHOWN, Operation
+from crewlet.features.identity.arguments import (
+    AddPerson,
+    Adopt,
+    Find,
+    HeldSeats,
+    ListPeople,
+    PeoplePage,
+)
+from crewlet.features.operation import KNOWN, SHOWN, Nothing, Operation
 from crewlet.features.people import Person, Role, is_admin
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Command, Question, Rejected
@@ -52,6 +59,10 @@ async def all_people(access: Access) -> list[Person]:
         people += page.people
         after = page.next
     return people
+
+
+async def held_seats(access: Access) -> HeldSeats:
+    return (await access.read(domain.SEATS, Nothing())).value
 
 
 def _check_seat(access: Access, handle: object) -> None:
@@ -100,7 +111,7 @@ async def _write_and_warn(access: Access, command: Command[Any], args: Any) -> W
     if before is None or written.outcome == "unknown":
         return written
     with suppress(LogRefusal):
-        if found := list(leaving.warnings(before, await all_people(exact), access.company)):
+        if found := list(leaving.warnings(before, await held_seats(exact), access.company)):
             return replace(written, result={**written.result, "warnings": found})
     return written
 
