@@ -230,11 +230,7 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
 
     def reviews_lessons(self, handle: str) -> bool:
         """Whether a lesson from an exposed turn of insiders waits for a person."""
-        stated = self.learning.get(handle, Learning()).review
-        if stated is not None:
-            return stated
-        has_forge = any(one.forge for one in self.workspaces.values())
-        return has_forge or self.integrations != Integrations()
+        return self.learning.get(handle, Learning()).review
 
     def secrets(self) -> list[str]:
         """Return all secrets of the file, so that they can be withheld from handlers."""

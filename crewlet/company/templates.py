@@ -112,7 +112,7 @@ class Team(Struct, frozen=True, kw_only=True):
             f"budget: {{day: {BUDGET}}}          # for all agents together",
             "iam: true                     # people act under their own names",
             f"{'first_admin: ' + scalar(self._handles()[-1]):<29} # may add other people",
-            "learning: {review: true}      # you review lessons from outside text",
+            "learning: {}                  # agents can recall their earlier turns",
             *self._notices(),
             *self._handler(),
             *(self._workspace() if self.repo else []),

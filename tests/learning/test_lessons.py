@@ -257,6 +257,16 @@ def test_text_of_others_becomes_at_most_a_proposal(path):
     attend(test)
 
 
+@pytest.mark.certifies(2657)
+def test_a_lesson_from_a_tools_result_waits_in_a_file_without_learning_or_integrations():
+    async def test(school):
+        await in_a_result(school)
+        assert await school.lessons() == [("proposed", MARK)]
+
+    assert "learning" not in COMPANY and "integrations" not in COMPANY
+    attend(test, COMPANY)
+
+
 def test_a_turn_that_read_only_people_keeps_its_lesson_at_once():
     async def test(school):
         await school.send("hello", remember("a", "A"), conversation="c")
@@ -287,7 +297,7 @@ def test_without_review_only_the_turns_of_outsiders_wait():
         await school.ask("lesson.accept", id="dev/keys", version=3)
         assert await school.lessons() == []
 
-    attend(test, COMPANY)
+    attend(test, COMPANY + "learning: {review: false}\n")
 
 
 def test_undo_restores_the_earlier_text_in_the_next_prompt():
@@ -354,9 +364,8 @@ def test_a_person_need_not_be_an_approver_to_decide_a_lesson():
 
 
 def test_the_keys_are_inherited_one_by_one_and_checked():
-    hooked = COMPANY + "integrations: {github: {secret: '${S}'}}\n"
-    assert not parse_company(COMPANY).reviews_lessons("dev")
-    assert parse_company(hooked, env={"S": "s" * 32}).reviews_lessons("dev")
+    assert parse_company(COMPANY).reviews_lessons("dev")
+    assert not parse_company(COMPANY + "learning: {review: false}").reviews_lessons("dev")
     inner = "{name: Triage, learning: {max_per_day: 3},"
     company = parse_company(REVIEWED.replace("{name: Triage,", inner))
     assert (company.learning["triage"].review, company.learning["triage"].max_per_day) == (True, 3)

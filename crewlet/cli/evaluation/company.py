@@ -27,7 +27,7 @@ project: ENG
 space: docs
 iam: true
 first_admin: ada
-learning: {review: true}
+learning: {}
 workspace: {repo: ./app, network: [], read: []}
 roles:
   - {name: Ada, kind: human, manages: [lead]}

@@ -16,9 +16,9 @@ MAX_PER_DAY: Final = 20
 
 
 class Learning(Struct, frozen=True, kw_only=True):
-    """The key `learning` of one seat. Without `review`, `Company.reviews_lessons` decides."""
+    """The key `learning` of one seat."""
 
-    review: bool | None = None
+    review: bool = True
     reflect: bool = False
     max_per_day: int = MAX_PER_DAY
     prefetch: bool = True
@@ -27,8 +27,8 @@ class Learning(Struct, frozen=True, kw_only=True):
 LEARNING: Final = {
     "review": Key(
         shape="flag",
-        default="true if the company has `integrations`",
-        example="true",
+        default="true",
+        example="false",
         about="Whether a lesson waits for a person if its turn read text that no person wrote.",
     ),
     "reflect": Key(
