@@ -16,7 +16,7 @@ from actors.fleet.local_seat import claimed_lease
 from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.coordination.store import SEATS
-from crewlet.events import Event
+from crewlet.events import Event, Trace
 from crewlet.node.retire import OWNER, Retirement
 from crewlet.node.revisions.retirement import absent, present
 from crewlet.node.revisions.revision import revision_of
@@ -196,7 +196,7 @@ async def test_a_refused_lease_or_a_deletion_that_hangs_leaves_the_seat_to_a_lat
 @virtual
 async def test_a_message_that_arrives_before_the_lease_is_acquired_keeps_the_seat(removed):
     async with removed() as ops:
-        event = Event.new("task_assigned", at=ops.node.clock.now())
+        event = Event.new("task_assigned", at=ops.node.clock.now(), trace=Trace.root())
         late = partial(ops.node.queue.publish, topics.inbox("ops"), event)
         once_before(ops.node.parts.leases, "write", late)
         assert await ops.sweep() == ("absent", 3)
