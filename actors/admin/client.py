@@ -19,6 +19,7 @@ from actors.admin import protocol as frames
 from actors.admin import unix_socket as peer
 from actors.admin.protocol import Failure
 from actors.admin.unix_socket import owner_of, socket_candidates
+from actors.admin.upgrade import explained
 from actors.syscalls import can_poll
 
 CONNECT_S: Final = 5.0
@@ -77,12 +78,12 @@ class AdminClient:
         self, verb: str, args: Mapping[str, object] | None = None, *, within_s: float = math.inf
     ) -> list[Any]:
         """`call` for asynchronous code: return all rows. It needs no thread."""
-        request = frames.encode_request(verb, args or {})
+        request = self._request(verb, args)
         with self._connect() as connection:  # a Unix socket connects or fails at once
             connection.setblocking(False)
             reply = await _exchange(connection, request, within_s)
-        *lines, _unterminated = reply.split(b"\n")
-        return [json.loads(row) for row in _rows(iter(lines))]
+            *lines, _unterminated = reply.split(b"\n")
+            return [json.loads(row) for row in _rows(connection, iter(lines))]
 
     async def afollow(
         self, verb: str, args: Mapping[str, object], *, within_s: float = math.inf
@@ -113,7 +114,7 @@ class AdminClient:
         writes the rows: if its reader closes it, the call raises ReaderGone, even while no rows
         arrive.
         """
-        request = frames.encode_request(verb, args or {})
+        request = self._request(verb, args)
         deadline = time.monotonic() + within_s
         with self._connect() as connection:
             # A node that refuses the call may close early. Its last line gives the reason.
@@ -121,7 +122,10 @@ class AdminClient:
                 _send(connection, request, deadline)
             connection.setblocking(False)
             wait_s = None if endless else SILENCE_S
-            yield from _rows(_lines(connection, wait_s, output, deadline))
+            yield from _rows(connection, _lines(connection, wait_s, output, deadline))
+
+    def _request(self, verb: str, args: Mapping[str, object] | None) -> bytes:
+        return frames.encode_request(verb, args or {})
 
     def _paths(self) -> Iterator[Path]:
         """The usual path comes first, because the others need the folder's links resolved."""
@@ -223,14 +227,14 @@ async def _alines(
         _check_silence(connection, math.inf, min(SILENCE_S, within_s))
 
 
-def _rows(lines: Iterator[bytes]) -> Iterator[bytes]:
+def _rows(connection: socket.socket, lines: Iterator[bytes]) -> Iterator[bytes]:
     for line in lines:
         try:
             frame = frames.decode_frame(line)
         except ValueError as error:
             raise NoAnswer(str(error)) from None
         if frame.error is not UNSET:
-            raise CallFailed(frame.error)
+            raise CallFailed(explained(frame.error, peer.pid_of(connection)))
         if frame.end is not UNSET:
             return
         if frame.row is not UNSET:

@@ -27,6 +27,8 @@ from actors.admin.protocol import (
 )
 from actors.admin.protocol import row_line as encode_row
 from actors.admin.unix_socket import AlreadyServed, socket_path
+from actors.admin.upgrade import refusal_of_client
+from actors.protocol_version import PROTOCOL
 
 __all__ = ["AlreadyServed", "Endpoint"]
 
@@ -117,6 +119,8 @@ class Connection:
         """Read the request, send the rows and return the last line to send."""
         try:
             request = await self._request()
+            if request.protocol != PROTOCOL:
+                return error_line(refusal_of_client(request.protocol))
             verb = self._verbs.get(request.verb)
             if verb is None:
                 known = ", ".join(sorted(self._verbs))

@@ -9,6 +9,8 @@ from typing import Any, Final, Generic, TypeVar
 import msgspec
 from msgspec import UNSET, Raw, Struct, UnsetType, field
 
+from actors.protocol_version import PROTOCOL
+
 MAX_REQUEST_BYTES: Final = 9 * 1024 * 1024
 """An event is at most 8 MiB (tests/contract.md 49); the rest is the JSON around it."""
 
@@ -24,6 +26,7 @@ class Request(Struct, frozen=True, forbid_unknown_fields=True):
     """The one line that a client sends. `args` stays undecoded until the verb is known."""
 
     verb: str
+    protocol: int = 0
     args: Raw = field(default_factory=lambda: Raw(b"{}"))
 
 
@@ -62,7 +65,7 @@ _frame: Final = msgspec.json.Decoder(Frame)
 
 def encode_request(verb: str, args: object) -> bytes:
     """Encode a request line. Raises ValueError if it exceeds MAX_REQUEST_BYTES."""
-    line = _encoder.encode({"verb": verb, "args": args}) + b"\n"
+    line = _encoder.encode({"protocol": PROTOCOL, "verb": verb, "args": args}) + b"\n"
     if len(line) > MAX_REQUEST_BYTES:
         raise ValueError(f"the request has {len(line)} bytes, a node takes {MAX_REQUEST_BYTES}")
     return line

@@ -12,8 +12,9 @@ from actors.fleet.lease import Lease, LeaseStore
 from actors.fleet.singleton import SingletonSpec
 from actors.machines.lease_cache import LeaseCache
 from actors.machines.placement import Demand, Member, Strategy, fair_shares
-from actors.machines.protocol import PROTOCOL, PROTOCOL_KEY
+from actors.machines.protocol import PROTOCOL_KEY
 from actors.machines.timing import Timing
+from actors.protocol_version import PROTOCOL
 
 LEAVING: Final = "leaving"
 ROLES: Final = "roles"

@@ -15,9 +15,6 @@ from actors.fleet.lease import NODE, Lease
 from actors.machines.placement import Moves
 from actors.machines.timing import patience_s
 
-PROTOCOL: Final = 4
-"""Raise this when this version stores or sends what nodes of the previous one cannot read."""
-
 FIRST_PROTOCOL: Final = 1
 
 PROTOCOL_KEY: Final = "protocol"

@@ -134,7 +134,7 @@ def test_clients_that_do_not_write_or_read_do_not_block_a_stop(tmp_path: Path):
         with silent, not_reading:
             silent.connect(str(node.endpoint.path))
             not_reading.connect(str(node.endpoint.path))
-            not_reading.sendall(b'{"verb":"count","args":{"to":1000,"size":100000}}\n')
+            not_reading.sendall(b'{"protocol":4,"verb":"count","args":{"to":1000,"size":100000}}\n')
             not_reading.recv(1)
             node.stop()
 
@@ -205,7 +205,7 @@ def test_a_client_that_has_left_causes_no_error_on_uvloop(tmp_path: Path):
         await endpoint.start()
         with socket.socket(socket.AF_UNIX) as gone:
             gone.connect(str(endpoint.path))
-            gone.sendall(b'{"verb": "count", "args": {"to": 3}}\n')
+            gone.sendall(b'{"protocol": 4, "verb": "count", "args": {"to": 3}}\n')
         await asyncio.to_thread(
             lambda: list(AdminClient(tmp_path / "data").call("count", {"to": 1}))
         )

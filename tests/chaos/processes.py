@@ -16,7 +16,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from actors.admin import AdminClient, CallFailed, NoAnswer, NotRunning
+from actors.admin import CallFailed, NoAnswer, NotRunning
+from tests.released import any_node
 
 REPOSITORY = Path(__file__).parents[2]
 
@@ -166,7 +167,7 @@ class NodeProcess:
         self, verb: str, /, patience_s: float = 5.0, **args: object
     ) -> list[dict[str, Any]] | None:
         """Call a verb on the control socket; None if it fails."""
-        call = asyncio.to_thread(lambda: list(AdminClient(self.data).call(verb, args)))
+        call = asyncio.to_thread(lambda: any_node.call(self.data, verb, args))
         try:
             async with asyncio.timeout(patience_s):
                 return await call  # type: ignore[return-value]

@@ -17,7 +17,7 @@ from crewlet.errors import NodeRefused, PublishUnknown, TaskFailed
 from tests.client.nodes import OnNewLoops, serving
 from tests.end_to_end.harness import until
 from tests.end_to_end.test_web_hosts import kill
-from tests.released.checkout import WITH_LANDINGS, checkout, environment
+from tests.released.checkout import LAST_RELEASE, checkout, environment
 
 pytestmark = pytest.mark.real
 
@@ -88,21 +88,28 @@ def test_an_id_is_one_task_with_its_first_answer(served):
     check_calls(served)
 
 
-@pytest.mark.certifies(1634)
-def test_a_node_of_0_5_0_serves_a_client(tmp_path):
-    with serving(tmp_path / "node", environment(checkout(tmp_path / "code", "b84c956c"))) as old:
-        assert old.node.try_status()["version"] == "0.5.0"
-        check_calls(old)
-
-
-@pytest.mark.certifies(1634)
-def test_an_older_node_gets_no_task_without_its_id(tmp_path, served):
-    with serving(tmp_path / "node", environment(checkout(tmp_path / "code", WITH_LANDINGS))) as old:
-        for client in all_clients(old):
-            with pytest.raises(NodeRefused, match="takes no id: upgrade it"):
-                client.request("dev", "hi")
+@pytest.mark.certifies(1634, 2524)
+def test_the_socket_of_an_earlier_version_gets_no_task_and_the_next_address_does(tmp_path, served):
+    with serving(tmp_path / "node", environment(checkout(tmp_path / "code", LAST_RELEASE))) as old:
+        for kind in (Client, OnNewLoops):
+            with pytest.raises(NodeRefused, match=f"earlier .*`kill {old.node.process.pid}`"):
+                kind(old.socket).request("dev", "hi")
         assert Client(old.socket, served.socket).request("dev", "hi") == "HI"
         assert old.calls("hi") == 0
+
+
+@pytest.mark.certifies(1634, 2524)
+def test_a_client_of_the_last_release_is_served_over_http_only(tmp_path, served):
+    code = environment(checkout(tmp_path, LAST_RELEASE))
+    program = "from crewlet import Client; print(Client(input(), token=input()).request('dev','a'))"
+
+    def run(address):
+        given = f"{address}\n{served.token}\n"
+        command = [sys.executable, "-c", program]
+        return subprocess.run(command, input=given, env=code, capture_output=True, text=True)
+
+    assert run(served.http).stdout == "A\n"
+    assert "this client is of an earlier version" in run(served.socket).stderr
 
 
 def test_a_dict_and_a_uuid_are_sent_as_a_node_sends_them(client):

@@ -1,8 +1,6 @@
 """A turn belongs to the trace of the program that called it."""
 
 import asyncio
-import subprocess
-import sys
 
 import httpx
 import pytest
@@ -12,13 +10,11 @@ from opentelemetry.trace import NonRecordingSpan, SpanContext, TraceFlags
 from crewlet import AsyncClient, Client, Node
 from crewlet.company import parse_company
 from tests.client.nodes import serving
-from tests.client.test_on_a_node import all_clients, check_calls
-from tests.released.checkout import checkout, environment
+from tests.client.test_on_a_node import all_clients
 
 pytestmark = pytest.mark.real
 
 TRACE, SPAN = "1f" * 16, "2e" * 8
-WITHOUT_TRACES = "5837f805"
 
 
 @pytest.fixture(scope="module")
@@ -77,20 +73,3 @@ def test_a_valid_header_is_joined_and_another_is_ignored(served, header, is_join
     assert post(served, header, {"handle": "dev", "text": "trace", "id": id}).is_success
     assert (TRACE in Client(served.socket).request("dev", "", id=id)) == is_joined
     assert post(served, header, ["dev"]).status_code == 400
-
-
-@pytest.mark.certifies(1720)
-def test_a_node_of_0_6_1_runs_a_traced_call_once(tmp_path):
-    code = environment(checkout(tmp_path / "code", WITHOUT_TRACES))
-    with serving(tmp_path / "node", code) as old, open_span():
-        check_calls(old)
-
-
-def test_a_client_of_0_6_1_is_served(tmp_path, served):
-    code = environment(checkout(tmp_path, WITHOUT_TRACES))
-    program = "from crewlet import Client; print(Client(input(), token=input()).request('dev','a'))"
-    for address in (served.socket, served.http):
-        given = f"{address}\n{served.token}\n".encode()
-        assert subprocess.check_output([sys.executable, "-c", program], input=given, env=code) == (
-            b"A\n"
-        )

@@ -11,8 +11,9 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from actors.admin import AdminClient, CallFailed, NoAnswer, NotRunning
+from actors.admin import CallFailed, NoAnswer, NotRunning
 from tests.end_to_end.harness import until
+from tests.released import any_node
 
 ROOT = Path(__file__).parents[2]
 
@@ -73,7 +74,7 @@ class Site:
 
     def call(self, verb: str, /, **args):
         """Run a verb on the node's socket and return its rows."""
-        return list(AdminClient(self.data).call(verb, args))
+        return any_node.call(self.data, verb, args)
 
     def cli(self, *arguments: str):
         """Run a command with `-o json` and return its output."""

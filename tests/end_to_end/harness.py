@@ -23,7 +23,8 @@ from typing import Any
 
 import pytest
 
-from actors.admin import AdminClient, CallFailed, NoAnswer, NotRunning
+from actors.admin import CallFailed, NoAnswer, NotRunning
+from tests.released import any_node
 
 SECRET = "only for tests"
 UP_WITHIN_S = 30.0
@@ -165,7 +166,7 @@ class Running:
             return None
 
     def call(self, verb: str, /, **args: Any) -> list[dict[str, Any]]:
-        return list(AdminClient(self.company.data).call(verb, args))  # type: ignore[arg-type]
+        return any_node.call(self.company.data, verb, args)
 
     def send(self, seat: str, text: str) -> str:
         return str(self.call("send", handle=seat, text=text)[0]["event_id"])

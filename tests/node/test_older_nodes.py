@@ -6,8 +6,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from actors.fleet.lease import Lease
-from actors.machines.protocol import PROTOCOL
 from actors.machines.timing import Timing
+from actors.protocol_version import PROTOCOL
 from actors.system import LoopClock, run_virtual
 from crewlet.broker.coordination.leases import BucketLeases
 from crewlet.broker.coordination.protocol import refuse_older_nodes

@@ -1,8 +1,5 @@
-"""Tasks on a node's own process: both clients, HTTP's roles, a command, a backup, a release."""
+"""Tasks on a node's own process: both clients, HTTP's roles, a command, a backup."""
 
-import subprocess
-import sys
-import time
 import uuid
 
 import httpx
@@ -13,22 +10,8 @@ from crewlet.errors import NodeRefused
 from tests.client.nodes import OnNewLoops, serving
 from tests.end_to_end.harness import Company, until
 from tests.end_to_end.test_single_node import crewlet
-from tests.released.checkout import checkout, environment
 
 pytestmark = pytest.mark.real
-
-BEFORE_CANCELS = "f567085d"
-
-OLD_CALLER = """
-import sys
-from crewlet import Client
-from crewlet.errors import TaskFailed
-
-try:
-    Client(sys.argv[1]).request("dev", "x", id="old")
-except TaskFailed as error:
-    print(error.outcome, error)
-"""
 
 COMMAND = """
 import json, os, sys, time
@@ -53,11 +36,6 @@ def _no_proxy(monkeypatch):
 def served(tmp_path_factory):
     with serving(tmp_path_factory.mktemp("node")) as served:
         yield served
-
-
-@pytest.fixture(scope="module")
-def release(tmp_path_factory):
-    return environment(checkout(tmp_path_factory.mktemp("code"), BEFORE_CANCELS))
 
 
 @pytest.mark.parametrize("kind", [Client, OnNewLoops])
@@ -93,36 +71,6 @@ def test_a_viewer_reads_a_status_and_cannot_cancel(served):
     assert viewer.status("dev", id).state == "delayed"
     assert httpx.get(f"{served.http}/tasks/dev", params={"id": id}).status_code == 401
     Client(served.socket).cancel("dev", id)
-
-
-@pytest.mark.certifies(2108)
-def test_a_caller_of_the_last_release_hears_of_a_cancel_at_once(served, release):
-    client = Client(served.socket)
-    client.send("dev", "x", id="old", delay_s=3600)
-    sends = len(served.node.events("operator_acted"))
-    command = [sys.executable, "-c", OLD_CALLER, served.socket]
-    with subprocess.Popen(command, env=release, stdout=subprocess.PIPE, text=True) as caller:
-        until(lambda: len(served.node.events("operator_acted")) > sends)
-        client.status("dev", "old")
-        client.cancel("dev", "old")
-        began = time.monotonic()
-        assert caller.stdout.readline().startswith("stopped dev was stopped: cancelled by ")
-    assert time.monotonic() - began < 8, "a wait reads the stored rows only after 10 s"
-
-
-@pytest.mark.certifies(2108)
-def test_an_older_node_refuses_what_is_new_and_stores_nothing(tmp_path, release):
-    with serving(tmp_path, release) as old:
-        for address in (old.socket, old.http):
-            client = Client(address, token=old.token)
-            assert client.request("dev", "a", delay_s=0.0, outsider=False) == "A"
-            for new in ({"delay_s": 5}, {"expires_s": 5}, {"outsider": True}):
-                with pytest.raises(NodeRefused, match=f"takes no `{next(iter(new))}`: upgrade it"):
-                    client.send("dev", "new", **new)
-            for call in (client.status, client.cancel):
-                with pytest.raises(NodeRefused, match="lacks this call: upgrade it"):
-                    call("dev", "a")
-        assert old.calls("new") == 0
 
 
 @pytest.mark.certifies(2102, 2105)

@@ -17,7 +17,7 @@ from pathlib import Path
 from random import Random
 from types import SimpleNamespace
 
-from actors.admin import AdminClient, CallFailed, NoAnswer, NotRunning
+from actors.admin import CallFailed, NoAnswer, NotRunning
 from crewlet import logs
 from crewlet.features.identity.directory import STREAM
 from crewlet.storage.statelog.position import Position
@@ -29,6 +29,7 @@ from tests.chaos.state_logs.fleet import TTL_S, LogFleet, NotSent
 from tests.chaos.state_logs.run import _crashes
 from tests.chaos.state_logs.seen import Seen
 from tests.identity.workload import COMPANY, Workload
+from tests.released import any_node
 
 
 class IdentityFleet(LogFleet):
@@ -58,9 +59,9 @@ class IdentityFleet(LogFleet):
         await until(lambda: all(map(self.port, self.nodes)), 180, "the nodes listen")
 
     async def call(self, verb, /, **args):
-        client = AdminClient(self.rng.choice(self.nodes).data)
+        data = self.rng.choice(self.nodes).data
         try:
-            return await asyncio.to_thread(lambda: list(client.call(verb, args)))
+            return await asyncio.to_thread(any_node.call, data, verb, args)
         except CallFailed as failed:
             return failed.failure.code
         except (NotRunning, NoAnswer, OSError):

@@ -1,0 +1,33 @@
+"""The failures of a call between a client and a node of different protocols."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from actors.admin.protocol import Failure
+from actors.protocol_version import PROTOCOL
+
+OTHER_PROTOCOL: Final = "other_protocol"
+
+
+def refusal_of_client(protocol: int) -> Failure:
+    """Clients up to 0.9.1 state no protocol, which reads as 0."""
+    age = "an earlier" if protocol < PROTOCOL else "a later"
+    return Failure(
+        OTHER_PROTOCOL,
+        f"the node speaks protocol {PROTOCOL}, and this client is of {age} version of crewlet: "
+        "install the node's version for the client, or restart the node with the client's",
+        exit=3,
+    )
+
+
+def explained(failure: Failure, pid: int) -> Failure:
+    """Nodes up to 0.9.1 take a request that states a protocol for a malformed one."""
+    if failure.code != "bad_request" or "unknown field `protocol`" not in failure.message:
+        return failure
+    return Failure(
+        OTHER_PROTOCOL,
+        f"the node runs an earlier version of crewlet, which this one cannot call: stop it with "
+        f"SIGTERM (`kill {pid or 'PID'}`), which drains it, and start it again with this version",
+        exit=3,
+    )

@@ -1,0 +1,19 @@
+"""Calls a verb on a node of this code or of any release."""
+
+from actors.admin import AdminClient, CallFailed
+from actors.admin.upgrade import OTHER_PROTOCOL
+from actors.protocol_version import PROTOCOL
+
+
+class _ReleasedClient(AdminClient):
+    def _request(self, verb, args):
+        return super()._request(verb, args).replace(b'"protocol":%d,' % PROTOCOL, b"", 1)
+
+
+def call(data, verb, args=None):
+    try:
+        return list(AdminClient(data).call(verb, args))
+    except CallFailed as failed:
+        if failed.failure.code != OTHER_PROTOCOL:
+            raise
+    return list(_ReleasedClient(data).call(verb, args))
