@@ -1,4 +1,4 @@
-"""The names that the released docs show still import, or the changelog gives their successors."""
+"""The names and commands that the released docs show remain, or the changelog gives the step."""
 
 import io
 import re
@@ -7,13 +7,15 @@ import tarfile
 from importlib import import_module
 from pkgutil import resolve_name
 
+import click
 import pytest
 from click.testing import CliRunner
 
+from crewlet.cli.app import app
 from crewlet.cli.check import check
-from tests.released.checkout import ROOT, archive
+from tests.released.checkout import LAST_RELEASE, ROOT, archive
 
-DOCUMENTED = "6e93fe80"
+COMMAND = re.compile(r"^## ([a-z -]+)\n(.*?)(?=^## |\Z)", re.M | re.S)
 SECTION = re.compile(r"^## ((?:actors|crewlet)[\w.]*)\n(.*?)(?=^## |\Z)", re.M | re.S)
 
 
@@ -23,12 +25,15 @@ def renamed():
     return re.findall(r"^\| `((?:actors|crewlet)\.[\w.]+)` \| `([\w.]+)` \|$", changelog, re.M)
 
 
+def released_page(name):
+    page = f"docs/reference/{name}"
+    with tarfile.open(fileobj=io.BytesIO(archive(LAST_RELEASE, page))) as files:
+        return files.extractfile(page).read().decode()
+
+
 def released_names():
     """Yield each module of the released Python reference with each name that it lists."""
-    page = "docs/reference/python.md"
-    with tarfile.open(fileobj=io.BytesIO(archive(DOCUMENTED, page))) as files:
-        text = files.extractfile(page).read().decode()
-    for module, rows in SECTION.findall(text):
+    for module, rows in SECTION.findall(released_page("python.md")):
         described = re.findall(r"^\| `(\w+)` \|", rows, re.M)
         listed = re.findall(r"`(\w+)`", "".join(re.findall(r"^(?:Also: |`).*", rows, re.M)))
         yield from ((module, name) for name in described + listed)
@@ -42,6 +47,25 @@ def test_each_name_of_the_released_reference_imports_unless_the_changelog_rename
     assert [
         (module, name) for module, name in names if not hasattr(import_module(module), name)
     ] == []
+
+
+@pytest.mark.real
+def test_each_command_and_option_of_the_released_reference_exists():
+    sections = COMMAND.findall(released_page("commands.md"))
+    assert len(sections) > 150
+    gone = []
+    for line, text in sections:
+        command = app
+        for word in line.split():
+            command = command.get_command(click.Context(command), word)
+        if command is None:
+            gone.append(line)
+            continue
+        options = " ".join(re.findall(r"^\| `(-.*?)` \|", text, re.M))
+        shown = re.findall(r"(?<!\S)--?[a-zA-Z][\w-]*", options)
+        today = {flag for one in command.params for flag in one.opts + one.secondary_opts}
+        assert set(shown) <= today, line
+    assert gone == ["seat keep", "seat memory"]
 
 
 def test_each_successor_exists():

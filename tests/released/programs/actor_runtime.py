@@ -2,16 +2,24 @@
 
 import asyncio
 
-from actors.seat import SeatSpec
 from msgspec import Struct
 from support import raises, until
 from thespian.actors import Actor as ThespianActor
 from thespian.actors import ActorSystem
 
-from actors.delivery import BUDGET, Ack, BatchOptions, Defer, Letter, Mailbox, Partly
+from actors.consumer.seat import SeatSpec
+from actors.delivery import (
+    MAX_DELIVERIES,
+    Ack,
+    BatchOptions,
+    Defer,
+    Mailbox,
+    PartialOutcome,
+    ReceivedMessage,
+)
 from actors.machines import signals
 from actors.node import NodeSpec
-from actors.ports import Consumed
+from actors.ports import ConsumerSpec
 from actors.runtime import SeatRuntime
 from actors.system import (
     Actor,
@@ -133,15 +141,15 @@ async def seat_runtime():
 
     def read(delivery):
         text = delivery.body.decode()
-        return Letter(delivery=delivery, id=text, key=text[0], timestamp=None, event=text)
+        return ReceivedMessage(delivery=delivery, id=text, key=text[0], timestamp=None, event=text)
 
     async def run(partition):
         seen.append([letter.event for letter in partition.letters])
-        assert partition.headroom == BUDGET - partition.attempt
+        assert partition.headroom == MAX_DELIVERIES - partition.attempt
         if partition.key == "e":
             await asyncio.Event().wait()
         if len(partition.letters) == 2:
-            return Partly(done=("a1",), rest=Defer("later", retry_after_s=1))
+            return PartialOutcome(done=("a1",), rest=Defer("later", retry_after_s=1))
         return Ack()
 
     def send(box, text):
@@ -151,9 +159,9 @@ async def seat_runtime():
     jobs = Mailbox("jobs.build", "workers")
     for box in (*boxes, jobs):
         await broker.ensure(box)
-    consumed = [Consumed(box, read, run, lambda: BatchOptions(max_batch=10)) for box in boxes]
+    consumed = [ConsumerSpec(box, read, run, lambda: BatchOptions(max_batch=10)) for box in boxes]
     spec = NodeSpec(broker=broker, seats=[SeatSpec("dev", *consumed, holds=("mine",))])
-    runtime = SeatRuntime(spec, clock=None, seed=1, fallen=seen.append)
+    runtime = SeatRuntime(spec, clock=None, seed=1, on_failure=seen.append)
     assert await runtime.start() == 1
 
     await send(boxes[0], "a1")
@@ -173,7 +181,7 @@ async def seat_runtime():
     assert await runtime.describe("unknown") is None and runtime.tree()
 
     await runtime.consumer("builder", "jobs")
-    await runtime.attach("builder", "jobs", Consumed(mailbox=jobs, read=read, run=run))
+    await runtime.attach("builder", "jobs", ConsumerSpec(mailbox=jobs, read=read, run=run))
     await send(jobs, "j1")
     await until(lambda: ["j1"] in seen)
     assert await runtime.detach("builder", "jobs") and not await runtime.detach("builder", "jobs")

@@ -1,4 +1,4 @@
-"""Agents, tools, the tracker, the pages and the HTTP API, as release 0.2.0 documents them."""
+"""Agents, tools, the tracker, the pages, the HTTP API and the keys of the files."""
 
 from support import compare, poll
 from support_agents import (

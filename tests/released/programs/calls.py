@@ -1,9 +1,9 @@
-"""Calls with an id, the reasons of merges, and the routes and file keys of release 0.5.0."""
+"""Calls with an id, and the reasons of merges."""
 
 import asyncio
 
 from support import compare
-from support_agents import api, note, note_file_keys, note_routes, run, seen
+from support_agents import api, note, run, seen
 from support_merges import Model, finish, node, work
 
 from actors.admin import AdminClient
@@ -48,6 +48,4 @@ with node():
         run(command)
     finish()
     call_by_command_and_over_http()
-    note_routes()
-note_file_keys()
 compare("calls", seen)

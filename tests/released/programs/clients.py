@@ -1,10 +1,10 @@
-"""`Client` and `AsyncClient`, and the fields, routes and file keys of release 0.6.0."""
+"""`Client` and `AsyncClient`, on the socket and over HTTP."""
 
 import asyncio
 from pathlib import Path
 
 from support import compare
-from support_agents import address, note_file_keys, note_routes, run, seen
+from support_agents import address, run, seen
 from support_merges import Model, finish, node, work
 
 from crewlet import AsyncClient, Client
@@ -40,6 +40,4 @@ with node():
     url, token = f"http://{address()}", Path("token").read_text()
     asyncio.run(repeat(AsyncClient(".crewlet"), call(Client(".crewlet"), "a")))
     asyncio.run(repeat(AsyncClient(url, token=token), call(Client(url, token=token), "b")))
-    note_routes()
-note_file_keys()
 compare("clients", seen)

@@ -1,4 +1,4 @@
-"""Every command and flag, the exit codes, and the fields of `-o json`.
+"""The runtime's commands, their exit codes, and the fields of `-o json`.
 
 Commands run in this process, against two nodes that share an in-memory broker on another
 thread. `up` and the commands that follow a stream run as processes.
@@ -18,7 +18,7 @@ import threading
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from pathlib import Path
 
-from support import compare, fields, load, poll, request, until
+from support import compare, fields, poll, request, until
 
 import crewlet
 from crewlet import logs
@@ -39,7 +39,6 @@ integrations:
   generic:
     notes: {secret: "${NOTES_TOKEN}", header: Token, verify: token, conversation: id, addressed: to}
 """
-COMMANDS = load("commands")
 printed = {}
 
 
@@ -137,14 +136,6 @@ def reasons(handle):
     codes = [reason["code"] for reason in run("why", handle)]
     state = re.sub(r"^working .*", "working", seat(handle)["state"])
     printed.setdefault("values", []).append(f"why: {codes[0]}, state: {state}")
-
-
-def every_flag_parses():
-    for command, options in COMMANDS.items():
-        for flag, takes_value in [("--help", False), *options.items()]:
-            code, out, err = call(*command.split(), flag, *["1"] * takes_value, "--help")
-            assert code == 0 and out, (command, flag, err)
-    assert call("seats", "--no-such-flag", "--help")[0] == 2
 
 
 def without_a_node():
@@ -337,7 +328,6 @@ def main():
     logs.configure()
     os.environ.update(CREWLET_DATA="n1", NOTES_TOKEN="a-token-of-the-test")
     Path("acme.yaml").write_text(COMPANY)
-    every_flag_parses()
     without_a_node()
     real_node()
     stalled_node()
@@ -356,12 +346,6 @@ def main():
         fleet.go.set()
         for node in fleet.nodes:
             fleet.wait(node.stop())
-    unchecked = [
-        command
-        for command in COMMANDS
-        if command != "schema" and not any(f"{one} ".startswith(f"{command} ") for one in printed)
-    ]
-    assert not unchecked, unchecked
     compare("command_line", printed)
 
 

@@ -5,10 +5,10 @@ from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from actors.machines.budget import Backoff
 from support import raises, until
 
 from actors.delivery import BatchOptions, Mailbox
+from actors.machines.retry_policy import Backoff
 from actors.ports import NotLive, TooLarge, Unavailable
 from actors.system import SystemClock
 from crewlet import Ack, Defer, Nak, logs, topics

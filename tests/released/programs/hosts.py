@@ -1,4 +1,4 @@
-"""A host of release 0.6.1: a plain handler, a pickled client, and lines of the shell."""
+"""A host: a plain handler, a pickled client, and lines of the shell."""
 
 import asyncio
 import json

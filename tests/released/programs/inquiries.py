@@ -1,4 +1,4 @@
-"""A caller of release 0.7.0 gets the answer that follows a colleague's reply."""
+"""A caller gets the answer that follows a colleague's reply."""
 
 import asyncio
 import json

@@ -1,7 +1,7 @@
-"""The fields of waiting and merged work, and the routes and file keys, of commit e80f399e."""
+"""Checks, merges, attachments and the report, and the fields of waiting and merged work."""
 
 from support import compare
-from support_agents import api, note, note_file_keys, note_routes, run, seen
+from support_agents import api, note, run, seen
 from support_merges import finish, node, request_of, work
 
 with node():
@@ -19,6 +19,4 @@ with node():
     finish()
     run("work show", "ENG-2")
     run("report")
-    note_routes()
-note_file_keys()
 compare("landings", seen)

@@ -1,25 +1,25 @@
 """A third-party broker: it passes the conformance suites, and a node runs on it.
 
-The broker has exactly the methods and parameters of the released port, and knows only the
-released verdicts. It keeps its messages in a MemoryBroker, which the caller cannot reach.
+The broker has exactly the methods and parameters of the port, and leases no
+mailbox. It keeps its messages in a MemoryBroker, which the caller cannot reach.
 """
 
 import asyncio
 from collections import Counter
 
-from actors.tenure import Fence
 from support import until
 
 import crewlet
-from actors.delivery import Dead, Done, HandBack, Retry
-from actors.ports import PUBLISH_S, STANDS_S
+from actors.delivery import Dead, Done, Requeue, Retry
+from actors.fleet.lease import Fence
+from actors.ports import PUBLISH_S, PULL_LIFETIME_S
 from actors.system import LoopClock
 from crewlet import logs, topics
 from crewlet.broker.memory import MemoryBroker
 from crewlet.broker.port import CompanyBroker
 from crewlet.company import parse_company
 from crewlet.coordination import Store
-from crewlet.testing import TwinHarness, run_virtual
+from crewlet.testing import MemoryHarness, run_virtual
 from crewlet.testing.conformance import broker_cases, queue_cases, store_cases
 
 
@@ -92,7 +92,10 @@ class MyBroker:
         return await self._inner.ensure(mailbox)
 
     async def attach(self, mailbox, epoch):
-        return MyAttachment(mailbox, epoch, await self._inner.attach(mailbox, epoch))
+        return MyAttachment(mailbox, epoch, await self._inner.attach(mailbox, 0))
+
+    async def begin(self, deliveries):
+        """Each mailbox has a consumer, which counts a delivery when it hands it out."""
 
     async def fetch(self, attachment, most, wait_s):
         return await self._inner.fetch(attachment._inner, most, wait_s)
@@ -101,7 +104,7 @@ class MyBroker:
         await self._inner.recall(attachment._inner)
 
     async def settle(self, verdicts):
-        await self._inner.settle(known(verdicts, Done, Retry, HandBack, Dead))
+        await self._inner.settle(known(verdicts, Done, Retry, Requeue, Dead))
 
     def say(self, verdicts):
         self._inner.say(known(verdicts, Done, Retry))
@@ -231,7 +234,7 @@ async def restart_with_messages_in_flight():
     client = server.client("node-0")
     async with node_on(client, works) as second:
         # Far sooner than the ack window of 30 minutes: the node has to reclaim the message.
-        await until(lambda: len(turns) == 4, within_s=STANDS_S)
+        await until(lambda: len(turns) == 4, within_s=PULL_LIFETIME_S)
         assert turns == ["done", "in flight", "in flight", "waiting"], turns
         await second.send("dev", "poison")
         await asyncio.sleep(900)
@@ -248,5 +251,5 @@ cases = [case for case in (*broker_cases, *store_cases, *queue_cases) if case.ne
 assert len(cases) > 100
 for case in cases:
     certify(case, MyHarness)
-certify(broker_cases[0], TwinHarness)
+certify(broker_cases[0], MemoryHarness)
 run_virtual(restart_with_messages_in_flight)

@@ -1,4 +1,4 @@
-"""A host of release 0.8.0: `check=True`, and each form of `reflect` that returns an awaitable."""
+"""A host: `check=True`, and each form of `reflect` that returns an awaitable."""
 
 import asyncio
 

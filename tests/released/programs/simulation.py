@@ -6,7 +6,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from support import raises
 
-from actors.machines import handoff, lease
+from actors.machines import handoff
+from actors.machines import lease_renewal as lease
 from actors.machines.placement import fair_shares
 from actors.machines.signals import IllegalInput
 from actors.machines.timing import Timing

@@ -15,12 +15,8 @@ FILES = Path(__file__).parent / "files"
 RECORDED = Path(__file__).parents[1] / "recorded"
 DEADLINE_S = 60.0
 
-CORRECTED = {
-    # A schedule without `timeout_s` cut its handler's turn off after three minutes.
-    ".schedules.0.timeout_s = 180.0": ".schedules.0.timeout_s = 86400.0",
-    ".schedules.2.timeout_s = 180.0": ".schedules.2.timeout_s = 86400.0",
-}
-"""Wrong results of a release, each with the right one. The changelog names them."""
+GONE = ()
+"""The subjects and facts that an ordered break has removed. The changelog has the step of each."""
 
 
 async def until(condition, within_s=DEADLINE_S):
@@ -95,7 +91,7 @@ def missing(recorded, found):
         f"{subject}: {fact}"
         for subject, facts in recorded.items()
         for fact in facts
-        if {fact, CORRECTED.get(fact)}.isdisjoint(found.get(subject, ()))
+        if fact not in found.get(subject, ()) and {subject, fact}.isdisjoint(GONE)
     ]
 
 

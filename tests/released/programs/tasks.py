@@ -1,4 +1,4 @@
-"""A host of release 0.9.0 reads, cancels, delays and expires its tasks."""
+"""A host reads, cancels, delays and expires its tasks."""
 
 import asyncio
 import json

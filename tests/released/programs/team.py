@@ -1,7 +1,7 @@
-"""People, artifacts, tables, lessons, skills and detached runs, as release 0.3.0 documents them."""
+"""People, artifacts, tables, lessons, skills and detached runs."""
 
 from support import compare
-from support_agents import note_file_keys, note_routes, run, seen
+from support_agents import run, seen
 from support_team import documents, finish, node, store, work
 
 with node():
@@ -13,6 +13,4 @@ with node():
     for command in ("todo", "budget ls", "workspace ls", "token ls", "work ls"):
         run(command)
     run("backup", "backup")
-    note_routes()
-note_file_keys()
 compare("team", seen)

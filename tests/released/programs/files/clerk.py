@@ -1,9 +1,12 @@
 """A Python handler that uses tools, the tracker, the pages and a phase."""
 
-from crewlet.approvals.decision import Parked
-from crewlet.workspaces import workspace_for
-
 import crewlet
+
+try:
+    from crewlet.turn import Parked, workspace_for
+except ImportError:  # tests/upgrade also runs this on the first release that had tools
+    from crewlet.approvals.decision import Parked
+    from crewlet.workspaces import workspace_for
 
 
 async def handle(turn):
