@@ -4,7 +4,8 @@
 
 The agent keeps its model, instructions and tools. It gains the seat's tools, role and conversation,
 its requests are reserved in the seat's budgets, and a turn that is run again goes on from the
-logged round. Each function imports its library, and raises ConfigError if that is missing.
+logged round. With `stream=True` the agent streams its requests, and its text goes into the turn's
+draft. Each function imports its library, and raises ConfigError if that is missing.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ __all__ = ["langgraph", "openai_agents", "pydantic_ai"]
 
 
 def pydantic_ai(
-    agent: Any, *, deps: Callable[[Turn], Any] | None = None, **options: Any
+    agent: Any, *, deps: Callable[[Turn], Any] | None = None, stream: bool = False, **options: Any
 ) -> Callable[[Turn], Awaitable[Outcome]]:
     """Return a handler that runs a `pydantic_ai.Agent`.
 
@@ -29,10 +30,12 @@ def pydantic_ai(
     """
     with _needing("pydantic-ai"):
         from crewlet.adapters.for_pydantic_ai import PydanticAi
-    return PydanticAi(agent, deps, options)
+    return PydanticAi(agent, deps, options, stream)
 
 
-def langgraph(build: Any, **config: Any) -> Callable[[Turn], Awaitable[Outcome]]:
+def langgraph(
+    build: Any, *, stream: bool = False, **config: Any
+) -> Callable[[Turn], Awaitable[Outcome]]:
     """Return a handler that runs a graph whose state has `messages`.
 
     `build(tools)` returns the compiled graph for a turn. A graph that needs none of the seat's
@@ -40,11 +43,15 @@ def langgraph(build: Any, **config: Any) -> Callable[[Turn], Awaitable[Outcome]]
     """
     with _needing("langgraph"):
         from crewlet.adapters.for_langgraph import LangGraph
-    return LangGraph(build, config)
+    return LangGraph(build, config, stream)
 
 
 def openai_agents(
-    agent: Any, *, context: Callable[[Turn], Any] | None = None, **options: Any
+    agent: Any,
+    *,
+    context: Callable[[Turn], Any] | None = None,
+    stream: bool = False,
+    **options: Any,
 ) -> Callable[[Turn], Awaitable[Outcome]]:
     """Return a handler that runs an `agents.Agent`.
 
@@ -52,7 +59,7 @@ def openai_agents(
     """
     with _needing("openai-agents"):
         from crewlet.adapters.for_openai_agents import OpenAiAgents
-    return OpenAiAgents(agent, context, options)
+    return OpenAiAgents(agent, context, options, stream)
 
 
 @contextmanager

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, ClassVar
 
 import msgspec
@@ -29,6 +29,11 @@ class Adapter(ABC):
 
     name: ClassVar[str]
 
+    @cached_property
+    def _untagged(self) -> set[str]:
+        """What `Words` has learned about the agent's models in earlier turns."""
+        return set()
+
     @abstractmethod
     async def drive(self, run: FrameworkRun) -> object:
         """Run the agent on `run.history()` and return its output. Raises NoAnswer."""
@@ -46,7 +51,7 @@ class Adapter(ABC):
     async def _work(self, turn: Turn, session: AgentSession) -> Outcome:
         briefing = await briefing_for(turn, session, "", tools=True, asks_people=False)
         async with turn.phase(PHASE) as phase:
-            run = FrameworkRun(self.name, turn, session, briefing, phase)
+            run = FrameworkRun(self.name, turn, session, briefing, phase, self._untagged)
             try:
                 output = await self._until_it_fits(run)
                 run.raise_if_halted()

@@ -12,12 +12,14 @@ from typing import Any, Final
 from langchain_core import messages as lc
 from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.tools import BaseTool
+from langgraph.constants import TAG_NOSTREAM
 from langgraph.pregel import Pregel
 
 from crewlet.adapters.adapter import Adapter
 from crewlet.adapters.endings import DECLINED_REASONS, Kind, NoAnswer, by_class
 from crewlet.adapters.run import FrameworkRun, Message
 from crewlet.agents.models.reply import Call, Usage, count_at
+from crewlet.agents.models.words import Words
 from crewlet.errors import ConfigError, SeatBlocked
 
 _ENDINGS: Final[Mapping[str, Kind]] = {
@@ -36,11 +38,14 @@ _ENDINGS: Final[Mapping[str, Kind]] = {
 _FINISH_KEYS: Final = ("normalized_finish_reason", "finish_reason", "stop_reason")
 """Not every integration of a provider sets the first."""
 
+_TOOL_KEYS: Final = ("tools", "functions", "toolConfig")
+
 
 class LangGraph(Adapter):
     name = "langgraph"
 
-    def __init__(self, build: Any, config: Mapping[str, Any]) -> None:
+    def __init__(self, build: Any, config: Mapping[str, Any], stream: bool) -> None:
+        self._streams = stream
         if not isinstance(build, Pregel) and not callable(build):
             raise ConfigError(
                 f"expected a compiled graph or a function that builds one from a list of tools, "
@@ -54,17 +59,24 @@ class LangGraph(Adapter):
         for one in messages:
             one.id = one.id or str(uuid.uuid4())
         reporter = _Reporter(run)
+        own = [reporter, _Drafter(run)] if self._streams else [reporter]
         config = {
             **self._config,
-            "callbacks": [*self._config.get("callbacks", ()), reporter],
+            "callbacks": [*self._config.get("callbacks", ()), *own],
             "configurable": {**self._config.get("configurable", {}), "turn": run.turn},
         }
         seen = {one.id for one in messages}
         state = {}
         answer = None
-        steps = self._graph(run).astream({"messages": messages}, config, stream_mode="values")
+        modes = (
+            ["values", "messages"] if self._streams else ["values"]
+        )  # the second makes models stream
+        steps = self._graph(run).astream({"messages": messages}, config, stream_mode=modes)
         async with aclosing(steps):
-            async for state in steps:
+            async for mode, found in steps:
+                if mode != "values":
+                    continue
+                state = found
                 if "__interrupt__" in state:
                     reason = "the graph called interrupt(), which a seat cannot resume"
                     raise SeatBlocked(reason, fix="put the tool under `approve` instead")
@@ -154,6 +166,48 @@ class _Reporter(BaseCallbackHandler):
         noting = asyncio.run_coroutine_threadsafe(work, self._loop)
         if asyncio._get_running_loop() is not self._loop:
             noting.result()
+
+
+class _Drafter(BaseCallbackHandler):
+    """Puts into the draft the text of each request that answers the graph's last message.
+
+    A message of the graph's state has an id. A summary's prompt has none, and a sub-agent runs
+    inside a tool."""
+
+    run_inline = True  # a thread for each token could change their order
+
+    def __init__(self, run: FrameworkRun) -> None:
+        self._run = run
+        self._in_tools: set[object] = set()
+        self._words: dict[object, Words] = {}
+
+    def on_tool_start(self, serialized: Any, input_str: str, *, run_id: Any, **_: Any) -> None:
+        self._in_tools.add(run_id)
+
+    def on_chain_start(
+        self, serialized: Any, inputs: Any, *, run_id: Any, parent_run_id: Any = None, **_: Any
+    ) -> None:
+        if parent_run_id in self._in_tools:
+            self._in_tools.add(run_id)
+
+    def on_retriever_start(self, serialized: Any, query: str, *, run_id: Any, **_: Any) -> None:
+        self._in_tools.add(run_id)
+
+    def on_chat_model_start(
+        self, serialized: Any, messages: Any, *, run_id: Any, **more: Any
+    ) -> None:
+        is_hidden = more.get("parent_run_id") in self._in_tools or TAG_NOSTREAM in (
+            more.get("tags") or ()
+        )
+        if not is_hidden and messages[0] and messages[0][-1].id:
+            model = (more.get("metadata") or {}).get("ls_model_name") or ""
+            offered = more.get("invocation_params") or {}
+            has_tools = any(map(offered.get, _TOOL_KEYS))
+            self._words[run_id] = self._run.words(model, has_tools=has_tools)
+
+    def on_llm_new_token(self, token: Any, *, chunk: Any = None, run_id: Any, **_: Any) -> None:
+        if (words := self._words.get(run_id)) is not None and chunk is not None:
+            words.text(str(chunk.message.text))  # without the blocks of thinking
 
 
 def _finish_reason(answer: Any) -> str:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import aclosing
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 from agents import (
@@ -22,7 +24,9 @@ from agents.models import get_default_model
 from crewlet.adapters.adapter import Adapter, refuse_options
 from crewlet.adapters.endings import CUT, Kind, NoAnswer, by_class
 from crewlet.adapters.run import FrameworkRun, Message
+from crewlet.agents.models.openai import responses
 from crewlet.agents.models.reply import Call, Json, Usage
+from crewlet.agents.models.streams import Listener
 from crewlet.errors import ConfigError, SeatBlocked
 from crewlet.turns.contract.tool import Tool
 from crewlet.turns.contract.turn import Turn
@@ -44,8 +48,13 @@ class OpenAiAgents(Adapter):
     name = "openai_agents"
 
     def __init__(
-        self, agent: Any, context: Callable[[Turn], Any] | None, options: Mapping[str, Any]
+        self,
+        agent: Any,
+        context: Callable[[Turn], Any] | None,
+        options: Mapping[str, Any],
+        stream: bool,
     ) -> None:
+        self._streams = stream
         if not isinstance(agent, Agent):
             raise ConfigError(f"expected an agents.Agent, not {type(agent).__name__}")
         refuse_options(options, _OWN)
@@ -68,8 +77,9 @@ class OpenAiAgents(Adapter):
         )
         own = None if self._context is None else self._context(run.turn)
         context = own if isinstance(own, RunContextWrapper) else RunContextWrapper(own)
+        start: Any = partial(_run_streamed, run) if self._streams else Runner.run
         try:
-            result = await Runner.run(
+            result = await start(
                 agent,
                 [item for one in run.history() for item in _items(one)],
                 context=context,
@@ -106,6 +116,27 @@ class OpenAiAgents(Adapter):
             tripped: Any = getattr(error, "guardrail_result", error)
             return NoAnswer("blocked", f"the guardrail {tripped.guardrail.get_name()} has tripped")
         return ending
+
+
+async def _run_streamed(run: FrameworkRun, agent: Any, items: list[Json], **options: Any) -> Any:
+    """Each model's events have the form of the Responses API. An agent as a tool sends none."""
+    result = Runner.run_streamed(agent, items, **options)
+    answer = responses.assembly(Listener())
+    try:
+        async with aclosing(result.stream_events()) as events:
+            async for event in events:
+                if event.type == "agent_updated_stream_event":
+                    agent = event.new_agent
+                elif event.type == "raw_response_event":
+                    if event.data.type == "response.created":
+                        has_tools = bool(agent.tools or agent.handoffs or agent.mcp_servers)
+                        model = _model_name(options["run_config"], agent)
+                        answer = responses.assembly(run.words(model, has_tools=has_tools))
+                    answer.add(event.data.model_dump(warnings=False))
+    except BaseException:
+        result.cancel()  # the run has a task of its own
+        raise
+    return result
 
 
 def _before_the_agent(guardrails: list[Any] | None) -> list[Any]:

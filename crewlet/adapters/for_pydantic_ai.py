@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import Any, Final
 
 from pydantic_ai import FunctionToolset, Tool
@@ -15,6 +15,7 @@ from crewlet.adapters.adapter import Adapter, refuse_options
 from crewlet.adapters.endings import DECLINED_REASONS, Kind, NoAnswer, by_class
 from crewlet.adapters.run import FrameworkRun, Message
 from crewlet.agents.models.reply import Call, Usage
+from crewlet.agents.models.streams import Listener
 from crewlet.errors import ConfigError
 from crewlet.turns.contract.tool import Tool as SeatTool
 from crewlet.turns.contract.turn import Turn
@@ -36,8 +37,13 @@ class PydanticAi(Adapter):
     name = "pydantic_ai"
 
     def __init__(
-        self, agent: Any, deps: Callable[[Turn], Any] | None, options: Mapping[str, Any]
+        self,
+        agent: Any,
+        deps: Callable[[Turn], Any] | None,
+        options: Mapping[str, Any],
+        stream: bool,
     ) -> None:
+        self._streams = stream
         if not isinstance(agent, AbstractAgent):
             raise ConfigError(f"expected a pydantic_ai.Agent, not {type(agent).__name__}")
         refuse_options(options, ("user_prompt", "message_history", "conversation", "usage"))
@@ -47,7 +53,7 @@ class PydanticAi(Adapter):
 
     async def drive(self, run: FrameworkRun) -> object:
         options = dict(self._options)
-        reporter = _Reporter(run)
+        reporter = _StreamingReporter(run) if self._streams else _Reporter(run)
         own = options.pop("instructions", None) or []
         tools = FunctionToolset([_tool(run, tool) for tool in run.tools])
         # With a history, pydantic-ai leaves out the agent's `system_prompt`.
@@ -111,6 +117,31 @@ class _Reporter(AbstractCapability[Any]):
     ) -> Any:
         await self._run.meter.fail(_KEY, error)
         raise error
+
+
+class _StreamingReporter(_Reporter):
+    """pydantic-ai streams its requests if a capability wraps the events. No other agent's do."""
+
+    def __init__(self, run: FrameworkRun) -> None:
+        super().__init__(run)
+        self._words = Listener()
+
+    async def prepare_model_request(self, ctx: Any, request_context: Any) -> Any:
+        offered = request_context.model_request_parameters
+        has_tools = bool(offered.function_tools or offered.output_tools or offered.native_tools)
+        self._words = self._run.words(request_context.model.model_name, has_tools=has_tools)
+        return await super().prepare_model_request(ctx, request_context)
+
+    async def wrap_run_event_stream(self, ctx: Any, *, stream: Any) -> AsyncIterator[Any]:
+        async for event in stream:
+            match event:
+                case parts.PartStartEvent(part=parts.TextPart(content=text)):
+                    self._words.text(text)
+                case parts.PartDeltaEvent(delta=parts.TextPartDelta(content_delta=text)):
+                    self._words.text(text)
+                case parts.PartStartEvent(part=parts.ThinkingPart()):
+                    self._words.thought()
+            yield event
 
 
 async def _log_results(run: FrameworkRun, messages: Sequence[Any]) -> None:

@@ -28,6 +28,7 @@ from crewlet.agents.memory.situation import news
 from crewlet.agents.models.reply import Call, Json, decoded
 from crewlet.agents.models.roles import alternating
 from crewlet.agents.models.schemas import fitted
+from crewlet.agents.models.words import Audience, Words
 from crewlet.agents.rows import MARK
 from crewlet.agents.session import STORED_RESULT_CHARS, AgentSession, remarks_on
 from crewlet.turns.contract.decision import Parked
@@ -73,7 +74,13 @@ class FrameworkRun:
     """`halt` is the error that ends the run. `calling` is held during a call of a seat's tool."""
 
     def __init__(
-        self, framework: str, turn: Turn, session: AgentSession, briefing: Briefing, phase: Phase
+        self,
+        framework: str,
+        turn: Turn,
+        session: AgentSession,
+        briefing: Briefing,
+        phase: Phase,
+        untagged: set[str],
     ) -> None:
         self.turn = turn
         self.session = session
@@ -88,6 +95,8 @@ class FrameworkRun:
         self._briefing = briefing
         self._postponed: set[str] = set()
         self._remark = ""
+        self._audience = Audience(turn)
+        self._untagged = untagged
 
     @property
     def instructions(self) -> str:
@@ -164,6 +173,10 @@ class FrameworkRun:
         except Exception as error:
             self.halt = error
             raise
+
+    def words(self, model: str, *, has_tools: bool) -> Words:
+        """Return the listener that puts the text of one answer into the turn's draft."""
+        return Words(self._audience, model, self._untagged, has_tools=has_tools)
 
     async def answered(self, text: str, calls: Sequence[Call], native: object) -> None:
         """Log an answer of the model. `native` is made of JSON's types."""
