@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from contextlib import aclosing, suppress
 from typing import Any, Final, TypeAlias
@@ -23,13 +24,16 @@ SETTLE_S: Final = 0.2
 OnLoop: TypeAlias = Callable[[Coroutine[Any, Any, Piece | None]], Awaitable[Piece | None]]
 
 
+class NodeStopped(NodeRefused):
+    """The reader's node has stopped. The task goes on, and another node can show it."""
+
+
 async def task_stream(
     node: NodeParts, handle: str, id: str, after: str, timeout_s: float
 ) -> AsyncGenerator[Piece | None, None]:
     """Yield the pieces, and None at the start and every LOOK_EVERY_S.
 
-    It ends without an `end` after `timeout_s`, and when the node stops. Raises as `Tasks.status`,
-    and TooManyReaders."""
+    Raises as `Tasks.status`, and TooManyReaders, NodeStopped, and TaskTimeout after `timeout_s`."""
     after = checked_cursor(after)
     status = await node.tasks.status(handle, id)
     if _is_over(status):
@@ -47,25 +51,34 @@ async def task_stream(
 async def _until_over(
     node: NodeParts, status: TaskStatus, timeout_s: float
 ) -> AsyncGenerator[Piece | None, None]:
-    now = node.clock.monotonic
-    deadline = now() + timeout_s
-    event_id = named_id(status.handle, status.id)
+    deadline = node.clock.monotonic() + timeout_s
     pause_s = LOOK_EVERY_S
+    is_late = False
     while not _is_over(status):
-        if now() >= deadline:
-            return
+        if is_late:
+            error = TaskTimeout(stream_timeout(status.handle, status.id, timeout_s))
+            error.id = status.id
+            raise error
         yield None
-        with node.answers.waiter(event_id) as waiter:
-            wait_s = min(pause_s, deadline - now())
-            rows = [row async for row in node.answers.follow(waiter, wait_s)]
-        if not rows or not rows[-1].final:  # the node has stopped
-            return
-        pause_s = LOOK_EVERY_S if rows[-1].outcome == "timeout" else SETTLE_S
+        left_s = deadline - node.clock.monotonic()
+        is_heard = await _hears_end(node, status, min(pause_s, left_s))
+        is_late = left_s <= pause_s and not is_heard
+        pause_s = SETTLE_S if is_heard else LOOK_EVERY_S
         try:
             status = await node.tasks.status(status.handle, status.id)
         except StoreUnavailable:
             await asyncio.sleep(SETTLE_S)
     yield _end(status)
+
+
+async def _hears_end(node: NodeParts, task: TaskStatus, within_s: float) -> bool:
+    with suppress(TimeoutError), node.answers.waiter(named_id(task.handle, task.id)) as waiter:
+        async with asyncio.timeout(within_s):
+            rows = [row async for row in node.answers.follow(waiter, math.inf)]
+        if not any(row.final for row in rows):
+            raise NodeStopped(f"the node stopped before the task {task.id!r} had ended")
+        return True
+    return False
 
 
 def _is_over(status: TaskStatus) -> bool:
@@ -80,7 +93,6 @@ async def stream_for_host(
     node: NodeParts, on_loop: OnLoop, handle: str, id: str, after: str, timeout_s: float
 ) -> AsyncGenerator[Piece, None]:
     """`Node.stream`. `on_loop` runs a step on the node's event loop, which may be another one."""
-    deadline = node.clock.monotonic() + timeout_s
     pieces = task_stream(node, handle, id, after, timeout_s)
     stepping = asyncio.Lock()  # on another loop, a cancelled step ends only after its caller
 
@@ -98,13 +110,6 @@ async def stream_for_host(
     try:
         while piece := await on_loop(step()):
             yield piece
-            if piece.kind == "end":
-                return
     finally:
         with suppress(NodeRefused):  # the node's loop has ended
             await on_loop(close())
-    if node.clock.monotonic() < deadline:
-        raise NodeRefused(f"the node stopped before the task {id!r} of {handle} had ended")
-    error = TaskTimeout(stream_timeout(handle, id, timeout_s))
-    error.id = id
-    raise error

@@ -102,7 +102,8 @@ def test_each_verb_has_a_row_that_holds_over_http_and_on_the_live_stream():
                     endpoint = Endpoint(name, verbs[name])
                     over_http = await request(http, endpoint, UNFIT)
                     assert over_http.status_code == (400 if includes(role, least) else 403), name
-                    assert answer == ("unknown_verb" if endpoint.act else over_http.json()["error"])
+                    is_question = not (endpoint.act or endpoint.operation.sends_events)
+                    assert answer == (over_http.json()["error"] if is_question else "unknown_verb")
         anonymous = client(node)
         for name in (name for name, one in verbs.items() if one.route):
             assert (await request(anonymous, Endpoint(name, verbs[name]), {})).status_code == 401

@@ -9,12 +9,12 @@ from typing import Annotated, Any, Final
 from msgspec import Meta, Struct
 
 from actors.admin import Caller, Refused
-from crewlet.errors import NodeRefused
+from crewlet.errors import NodeRefused, TaskTimeout
 from crewlet.features.operation import Rows, Verbs, agent_of
 from crewlet.node.draft_readers import TooManyReaders
 from crewlet.node.parts import NodeParts
 from crewlet.node.progress import Progress
-from crewlet.node.task_stream import task_stream
+from crewlet.node.task_stream import NodeStopped, task_stream
 from crewlet.node.verbs.answer import Awaited, progress_of
 from crewlet.task_arguments import checked_cursor
 from crewlet.task_status import Piece
@@ -86,6 +86,8 @@ async def _refusing(rows: Rows) -> Rows:
         async with aclosing(rows):
             async for row in rows:
                 yield row
+    except (TaskTimeout, NodeStopped):
+        return  # the reader connects again, if it still has time
     except TooManyReaders as error:
         raise Refused("too_many", str(error), exit=1) from None
     except NodeRefused as error:
