@@ -130,7 +130,11 @@ def events(asked, response):
     for index, item in enumerate(response["output"]):
         at = {"output_index": index}
         empty = {"content": []} if "content" in item else {}
+        empty |= {"arguments": ""} if "arguments" in item else {}
         yield {"type": "response.output_item.added", **at, "item": item | empty}
+        for part in halves(item.get("arguments", "")):
+            kind = "response.function_call_arguments.delta"
+            yield {"type": kind, **at, "item_id": item.get("id"), "delta": part}
         for part in halves(text_in(item.get("content"))):
             yield {"type": "response.output_text.delta", **at, "item_id": item["id"], "delta": part}
         yield {"type": "response.output_item.done", **at, "item": item}

@@ -38,7 +38,7 @@ class Audience:
 class Words(Listener):
     """Listens to one answer. Its first word replaces the draft.
 
-    `names` are the tools that the model might call as text. `untagged` has the models that have
+    `names` are the tools that the model loop offers. `untagged` has the models that have
     closed a thinking block without opening it; this adds to it."""
 
     def __init__(
@@ -53,6 +53,7 @@ class Words(Listener):
         self._audience = audience
         self._model = model
         self._untagged = untagged
+        self._names = names
         self._shows_prose = not (has_tools and serves_outsider(audience.turn))
         self._prose = _Prose(names, model in untagged or bool(_OPENS_THINKING_ITSELF.search(model)))
         self._reply: _ReplyText | None = None
@@ -72,7 +73,7 @@ class Words(Listener):
         self._prose.expect_no_thinking()
 
     def arguments(self, call: object, name: str, piece: str) -> None:
-        if name != REPLY_TOOL:
+        if name != REPLY_TOOL or name not in self._names:
             return
         if self._reply is None or self._reply.call is not call:
             self._reply = _ReplyText(call)

@@ -1,0 +1,1 @@
+"""The drafts of running turns, and `stream`."""
