@@ -7,7 +7,6 @@ from contextlib import contextmanager
 from crewlet import AsyncClient
 from tests.broker.ports import free_ports
 from tests.end_to_end.harness import Company
-from tests.end_to_end.test_web_hosts import cli
 
 COMPANY = """
 name: Acme
@@ -49,7 +48,7 @@ class Served:
         self.node = self.company.start("--node", str(self.folder / "own.yaml"), env=self.env)
 
     def new_token(self, name, role="operator"):
-        return cli(self.node, "token", "create", name, "--role", role)
+        return self.node.call("token.create", name=name, role=role)[0]["token"]
 
     def calls(self, text):
         return (self.folder / "calls").read_text().splitlines().count(text)

@@ -81,7 +81,7 @@ def broker_of(pid: int) -> psutil.Process:
 
 
 @contextmanager
-def nats_server(folder: Path, max_payload: int = 9 * 2**20) -> Iterator[str]:
+def nats_server(folder: Path, max_payload: int = 9 * 2**20, more: str = "") -> Iterator[str]:
     """Run an external server with JetStream on a free port; yields its URL."""
     (folder / server_files.RUN).mkdir(parents=True)
     config = folder / "own.conf"
@@ -89,7 +89,7 @@ def nats_server(folder: Path, max_payload: int = 9 * 2**20) -> Iterator[str]:
         'listen: "127.0.0.1:-1"\n'
         f'ports_file_dir: "{server_files.RUN}"\n'
         f"max_payload: {max_payload}\nmax_pending: {max(2**26, max_payload)}\n"
-        'jetstream { store_dir: "store" }\n'
+        f'jetstream {{ store_dir: "store" }}\n{more}'
     )
     with subprocess.Popen(
         [str(server_files.find_program()), "-c", config.name],

@@ -10,12 +10,17 @@ import asyncio
 import os
 import sys
 
-from crewlet.broker.dial import Address
-
-from actors import failpoints
-from actors.delivery import Done, HandBack, Mailbox, Retry
+from actors import delivery, failpoints
+from actors.delivery import Done, Mailbox, Retry
 from crewlet import topics
 from crewlet.broker import JetStreamBroker
+
+try:
+    from crewlet.broker.jetstream.dial import Address
+except ImportError:  # release 0.1.0
+    from crewlet.broker.dial import Address
+
+HandBack = getattr(delivery, "Requeue", None) or delivery.HandBack
 
 BROKER_LIMIT = 30
 

@@ -1,4 +1,4 @@
-"""`tasks_program.py STEP [ARGUMENT...]` runs on 0.9.0 and on today's code, and prints JSON."""
+"""`tasks_program.py STEP` runs on a release and on today's code, and prints JSON."""
 
 import asyncio
 import json
@@ -6,7 +6,7 @@ import os
 import sys
 
 from actors.admin import AdminClient
-from crewlet import Client, Node, logs
+from crewlet import Node, logs
 from crewlet.company import parse_company
 from crewlet.turns import reflect_outbox
 
@@ -81,17 +81,6 @@ async def await_reflection():
     return {"reflected": event.value("answer", str, ""), "begun": begun}
 
 
-async def control(address, token, id):
-    client = Client(address, token=token)
-    statuses = [client.status("dev", id)]
-    client.send("dev", "never", id=id, delay_s=DAY, expires_s=60, outsider=True)
-    assert [row.id for row in client.delayed("dev")] == [id]
-    statuses += [client.status("dev", id), client.cancel("dev", id)]
-    assert client.request("dev", "soon", id=f"{id}!", delay_s=0.2) == "SOON"
-    statuses.append(client.status("dev", f"{id}!"))
-    return [one.state for one in statuses]
-
-
 if __name__ == "__main__":
     logs.configure()
-    print(json.dumps(asyncio.run(globals()[sys.argv[1]](*sys.argv[2:]))))
+    print(json.dumps(asyncio.run(globals()[sys.argv[1]]())))

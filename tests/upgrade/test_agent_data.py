@@ -24,7 +24,7 @@ from tests.released.checkout import (
     environment,
 )
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.certifies(2523)]
 
 # The steps are those of tests/released/programs/support_agents.py. Each script prints one object.
 BUILD = """

@@ -10,7 +10,7 @@ from tests.upgrade.data_folder import CONVERSATIONS, build
 from tests.upgrade.deployment import CURRENT
 from tests.upgrade.formats import FORMATS, StorageFormat, cases
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.certifies(2523)]
 
 WITH_AGENTS = StorageFormat(number=2, commit=RELEASE_WITH_AGENTS, protocol=2)
 IGNORE_A_STALE_FILE = FORMATS[:2]

@@ -22,8 +22,10 @@ stream:
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_a_cluster_of_members_is_upgraded_only_as_a_whole(code_of, tmp_path, cleanup):
-    old_code, ports = code_of(FORMATS[0]), free_ports(3)
+@pytest.mark.certifies(2523)
+@pytest.mark.parametrize("stored", [FORMATS[0], FORMATS[-1]], ids=str)
+def test_a_cluster_of_members_is_upgraded_only_as_a_whole(stored, code_of, tmp_path, cleanup):
+    old_code, ports = code_of(stored), free_ports(3)
     peers = [f"127.0.0.1:{port}" for port in ports]
     roles = "".join(map(role, SEATS))
     hosts = [Deployment(tmp_path / f"n{at}", roles, old_code, cleanup) for at in range(3)]
@@ -67,10 +69,12 @@ def test_a_cluster_of_members_is_upgraded_only_as_a_whole(code_of, tmp_path, cle
     for node in nodes[:2]:  # the last one has no majority and cannot release its lease
         node.stop(within_s=WITHIN_S)
     nodes = start_all(CURRENT)
+    assert sum("migration_finished" in host.log.read_text() for host in hosts) == 1
 
     nodes[2].stop(within_s=WITHIN_S)
     assert start(2, old_code).process.wait(WITHIN_S) == 3
-    assert "the stream CREWLET_AGENT has subjects" in hosts[2].log.read_text()
+    reason = "has subjects" if stored.number == 1 else "storage format 4"
+    assert reason in hosts[2].log.read_text()
 
     for node in nodes[:2]:
         node.kill()

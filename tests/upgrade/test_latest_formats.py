@@ -1,9 +1,6 @@
 """Today's code goes on with the formats that 0.5.0 has brought, as each release wrote them."""
 
 # ruff: noqa: F401 - these tests run again, on the data of this file's `old`
-import subprocess
-import sys
-
 import pytest
 
 from tests.checks.shop import claim, work
@@ -12,14 +9,12 @@ from tests.forge.rig import HURRIED, on_github
 from tests.forge.team import working
 from tests.released.checkout import (
     LAST_RELEASE,
-    ROOT,
     WITH_CALLS,
     WITH_CLIENTS,
     WITH_HOSTS,
     WITH_INQUIRIES,
     WITH_REFLECTIONS,
     checkout,
-    environment,
 )
 from tests.stories.test_latest_word import is_asked, opened
 from tests.upgrade.test_landings import (
@@ -28,9 +23,8 @@ from tests.upgrade.test_landings import (
     test_half_a_merge_in_a_persons_checkout_is_made_whole,
     test_landings_merges_and_the_base_are_kept,
 )
-from tests.upgrade.test_named_tasks import PROGRAM
 from tests.upgrade.test_reasons import (
-    test_a_node_of_the_release_merges_only_what_still_has_a_reason,
+    test_only_what_still_has_a_reason_is_merged_after_the_upgrade,
     test_submitted_work_keeps_its_claim_its_yes_and_its_review,
     test_waiting_approved_and_failed_work_lands_once,
 )
@@ -112,15 +106,3 @@ def test_a_refusal_takes_a_pull_request_out_of_githubs_queue(old, tmp_path):
         team.text("refuse", key)
         team.wait(lambda: forge.server.queue == [])
         assert forge.writes.count(f"PUT pulls/{pull}/merge-async") == 1
-
-
-def test_answered_and_waiting_tasks_keep_their_ids(old, tmp_path):
-    def play(code, release, line):
-        command = [sys.executable, "-c", PROGRAM % line, release]
-        return subprocess.check_output(command, cwd=tmp_path, env=environment(code), text=True)
-
-    leave_b = "await node.drain(); await node.send('dev', 'b', id='b')"
-    play(old, "old", f"await node.request('dev', 'a', id='a'); {leave_b}")
-    repeat = "print([await node.request('dev', 'x', id=id) for id in 'ab'])"
-    assert play(ROOT, "new", repeat) == "['a by old', 'b by new']\n"
-    assert play(old, "old", repeat) == "['a by old', 'b by new']\n"

@@ -19,7 +19,7 @@ from crewlet.errors import BrokerRefused
 from tests.broker.cluster import answered
 from tests.upgrade.formats import FORMATS
 from tests.upgrade.old_broker import OWN, check_migrated, ended, eventually, filled
-from tests.upgrade.test_mixed_fleet import broker_state
+from tests.upgrade.test_refusals import broker_state
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(240)]
 
@@ -166,10 +166,10 @@ def test_refusals_change_nothing(play):
         await ended(reader, KILLED)
         await check_migrated(broker)
 
-        config = (await broker.info())["config"] | {"metadata": {"crewlet_format": "4"}}
+        config = (await broker.info())["config"] | {"metadata": {"crewlet_format": "5"}}
         async with broker.api() as api:
             await api.call(f"STREAM.UPDATE.{names.AGENT}", config)
-        await check_refused(broker, "has storage format 4, .* install the newer version")
+        await check_refused(broker, "has storage format 5, .* install the newer version")
 
     play(scenario)
 

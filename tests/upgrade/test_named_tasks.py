@@ -1,4 +1,4 @@
-"""An earlier release opens a data folder with named tasks, and their answers stay."""
+"""The answered and the waiting tasks of each release keep their ids."""
 
 import subprocess
 import sys
@@ -12,7 +12,6 @@ from tests.released.checkout import (
     WITH_CLIENTS,
     WITH_HOSTS,
     WITH_INQUIRIES,
-    WITH_LANDINGS,
     WITH_REFLECTIONS,
     checkout,
     environment,
@@ -40,7 +39,6 @@ asyncio.run(main())
 @pytest.mark.parametrize(
     "commit",
     [
-        WITH_LANDINGS,
         WITH_CALLS,
         WITH_CLIENTS,
         WITH_HOSTS,
@@ -49,7 +47,7 @@ asyncio.run(main())
         LAST_RELEASE,
     ],
 )
-def test_named_tasks_pass_through_a_release(tmp_path, commit):
+def test_answered_and_waiting_tasks_keep_their_ids(tmp_path, commit):
     code = {"old": checkout(tmp_path / "code", commit), "new": ROOT}
 
     def play(release, line):
@@ -58,7 +56,6 @@ def test_named_tasks_pass_through_a_release(tmp_path, commit):
         return subprocess.check_output(command, cwd=tmp_path, env=env, text=True).strip()
 
     leave_b = "await node.drain(); await node.send('dev', 'b', id='b')"
-    play("new", f"await node.request('dev', 'a', id='a'); {leave_b}")
-    assert play("old", "print(await node.request('dev', 'c'))") == "c by old"
+    play("old", f"await node.request('dev', 'a', id='a'); {leave_b}")
     repeat = "print([await node.request('dev', 'x', id=id) for id in 'ab'])"
-    assert play("new", repeat) == "['a by new', 'b by old']"
+    assert play("new", repeat) == "['a by old', 'b by new']"

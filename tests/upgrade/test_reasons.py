@@ -1,4 +1,4 @@
-"""Claims and yeses go from 0.4.0 to today's code, and back in a mixed fleet."""
+"""Claims and yeses go from 0.4.0 to today's code."""
 
 # ruff: noqa: F401, F811 - a fixture of another file
 import os
@@ -6,7 +6,7 @@ import os
 import pytest
 
 from tests.checks.shop import claim, running, unclaimed, work
-from tests.checks.test_upgrade import ASK, assert_merged_once, fleet, move, offered
+from tests.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.forge.rig import HURRIED, on_github
 from tests.forge.team import working
 from tests.upgrade.test_landings import old, upgrade
@@ -59,9 +59,8 @@ def test_submitted_work_keeps_its_claim_its_yes_and_its_review(old, tmp_path):
         assert len(forge.pulls()) == 3
 
 
-def test_a_node_of_the_release_merges_only_what_still_has_a_reason(old, tmp_path):
-    with fleet(tmp_path, old, AUTO) as shop:
-        move(shop, "b")
+def test_only_what_still_has_a_reason_is_merged_after_the_upgrade(old):
+    with running({"dev": AUTO}, code=old) as shop:
         stands, ended = (offered(shop, name, state="review") for name in "ab")
         shop.commit("dev", "echo BUG > bad.txt")
         lapsed = offered(shop, "c", *unclaimed("echo more >> c.txt"))
@@ -72,7 +71,7 @@ def test_a_node_of_the_release_merges_only_what_still_has_a_reason(old, tmp_path
         shop.text("refuse", ended)
         shop.after(ended, 2)
 
-        move(shop, "a")
+        upgrade(shop)
         shop.commit("dev", "rm bad.txt")
 
         assert_merged_once(shop, stands)

@@ -169,7 +169,7 @@ def start_old_fleet(fleet, *numbers):
 @pytest.mark.parametrize(
     "commit", [WITH_CLIENTS, WITH_HOSTS, WITH_INQUIRIES, WITH_REFLECTIONS, LAST_RELEASE]
 )
-def test_members_keep_their_marks_through_a_rolling_upgrade(commit, fleet, monkeypatch, tmp_path):
+def test_members_keep_their_marks_through_an_upgrade(commit, fleet, monkeypatch, tmp_path):
     old = checkout(tmp_path / "code", commit)
 
     def marks():
@@ -185,10 +185,10 @@ def test_members_keep_their_marks_through_a_rolling_upgrade(commit, fleet, monke
 
     for n in ALL:
         fleet.nodes[n].stop(within_s=150)
+    for n in ALL:
         assert f"belongs to node-{n}" in fleet.refusal(n, "--node", fleet.file(n % 3 + 1))
         assert f"belongs to node-{n}" in fleet.refusal(n)
-        fleet.start(n)
-        fleet.settle(n)
+    fleet.start(*ALL)
 
     assert marks() == before
     fleet.check_whole(1)

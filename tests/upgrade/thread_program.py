@@ -8,11 +8,16 @@ import sys
 from types import SimpleNamespace
 
 import msgspec
-from crewlet.agents.background import rows_before
-from crewlet.agents.log_state import LogState
 
 from crewlet.agents.rows import Row
 from crewlet.agents.threads import Post, Thread
+
+try:
+    from crewlet.agents.memory.background import rows_before
+    from crewlet.agents.memory.log_state import LogState
+except ImportError:  # their paths in the releases
+    from crewlet.agents.background import rows_before
+    from crewlet.agents.log_state import LogState
 
 
 async def read_thread(turn):
