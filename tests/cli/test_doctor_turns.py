@@ -36,11 +36,10 @@ def test_doctor_names_what_holds_each_seat_and_changes_nothing(tmp_path, origin)
     for check, state, fix in [
         ("model unpriced", "warning", "price"),
         ("turn of poor", "failed", "raise the budget"),
-        ("turn of lost", "failed", "paths that exist"),
+        ("turn of lost", "failed", "files that exist"),
         ("turn of bare", "failed", "install that program"),
         ("check of red", "failed", "mend trunk"),
         ("setup of red", "warning", "pip install -q pytest"),
-        ("limits of red", "warning", "processes: 4096"),
         ("python3 of own", "ok", ""),
         ("turn of own", "ok", ""),
     ]:

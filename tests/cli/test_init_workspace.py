@@ -2,7 +2,6 @@
 
 import json
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -123,7 +122,7 @@ def test_doctor_warns_of_a_check_that_tests_nothing(crewlet):
 def test_the_network_has_the_hosts_of_the_proposed_commands(crewlet, file, host):
     commit({file: ""})
     crewlet(*INIT)
-    assert Hosts(company().workspaces["dev"].network).lists(host, 443)
+    assert Hosts(company().workspaces["dev"].hosts).lists(host, 443)
 
 
 def test_doctor_names_a_mirror_that_the_sandbox_does_not_use(crewlet):
@@ -157,13 +156,11 @@ def test_init_lets_the_sandbox_use_the_users_mirror(crewlet):
     assert company().workspaces["dev"].network == ("registries", "mirrors")
 
 
-def test_init_limits_a_command_to_half_of_the_machine(crewlet, monkeypatch):
+def test_init_writes_no_key_that_is_the_default(crewlet):
     commit({"Makefile": MAKEFILE})
-    monkeypatch.setattr("psutil.virtual_memory", lambda: SimpleNamespace(total=16 * 2**30))
     crewlet(*INIT)
-    spec = company().workspaces["dev"]
-    assert (spec.memory_mb, spec.processes) == (8192, 4096)
-    assert "loopback" not in spec.network
+    assert company().workspaces["dev"].sandbox_keys == []
+    assert "review" not in company().source_text and company().reviews_lessons("dev")
 
 
 def test_init_on_macos_opens_loopback_and_writes_no_limit(crewlet, monkeypatch):

@@ -55,7 +55,7 @@ def test_init_writes_a_person_a_tracker_pages_a_budget_and_a_closed_sandbox(
         *(("ada", False), ("lead", True), ("dev", True))
     ]
     assert made.projects and made.spaces
-    assert (made.workspaces["dev"].network, made.workspaces["dev"].read) == (("registries",), ())
+    assert (made.workspaces["dev"].hosts, made.workspaces["dev"].read) == (("registries",), None)
     assert list(env_file.read(Path("acme")).values()) == [KEY]
     assert Path("acme/.env").stat().st_mode & 0o777 == 0o600
     assert {".env", ".crewlet"} <= set(Path("acme/.gitignore").read_text().split())

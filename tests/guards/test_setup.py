@@ -34,7 +34,7 @@ def agents(monkeypatch, tmp_path):
     (tmp_path / "check.stamp").touch()
     monkeypatch.setattr(preparation, "agents_of", lambda turn: agents)
     monkeypatch.setattr(preparation, "activity", lambda *_: nullcontext())
-    monkeypatch.setattr(turn_gateway, "fix_of_refused_host", lambda turn: "")
+    monkeypatch.setattr(turn_gateway, "fix_of_last_refusal", lambda turn: "")
     return agents
 
 

@@ -4,7 +4,9 @@
 import asyncio
 import functools
 import json
+import tempfile
 from dataclasses import replace
+from pathlib import Path
 
 import httpx
 import pytest
@@ -33,6 +35,13 @@ COMMENTS = call(COMMENT[0], **COMMENT[1])
 @pytest.fixture(params=MODELS)
 def name(request):
     return request.param
+
+
+@pytest.fixture
+def folder():
+    """Outside /tmp, which is the sandbox's own."""
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as made:
+        yield Path(made)
 
 
 @pytest.fixture
@@ -89,7 +98,7 @@ async def test_a_program_calls_tools_resumes_its_session_and_can_be_silent(
     assert model.keys == {ENV["DEV_KEY"]}
 
 
-@pytest.mark.parametrize("sandbox", ["required", "auto", "off"])
+@pytest.mark.parametrize("sandbox", ["required", "off"])
 @in_loop
 async def test_a_program_reads_the_instructions_and_pushes_with_a_token(
     start,
@@ -100,9 +109,7 @@ async def test_a_program_reads_the_instructions_and_pushes_with_a_token(
     site,
     monkeypatch,
 ):
-    """With `auto` the node has no working bwrap. No setting of the repository may run a command."""
-    if sandbox == "auto":
-        monkeypatch.setattr("crewlet.agents.workspaces.sandbox._problem", lambda _: "not allowed")
+    """No setting of the repository may run a command."""
     monkeypatch.setitem(ENV, "GIT_TOKEN", TOKEN)
     monkeypatch.setenv("GH_TOKEN", "passed-on")
     hook = {"hooks": {"SessionStart": [{"hooks": [{"type": "command", "command": "touch ran"}]}]}}
@@ -139,7 +146,7 @@ async def test_a_program_in_a_closed_sandbox_has_no_secret_and_pushes_only_its_b
     start, name, model, origin, site, monkeypatch
 ):
     monkeypatch.setitem(ENV, "GIT_TOKEN", TOKEN)
-    workspace = {"repo": f"{site}/origin.git", "token": "${GIT_TOKEN}", "network": [], "read": []}
+    workspace = {"repo": f"{site}/origin.git", "token": "${GIT_TOKEN}"}
     port = model.url.rpartition(":")[2]
     look = (
         "(env; cat /proc/*/environ; grep -rah . ~/.c*/*.* ~/.gemini/*.*) 2>&- | tr -d '\\0' > seen"
@@ -163,6 +170,49 @@ async def test_a_program_in_a_closed_sandbox_has_no_secret_and_pushes_only_its_b
     assert sh(origin, f"git show {branch}:net; git log -1 --format=%s trunk") == "closed\nfirst"
     assert "trunk is not allowed for this seat" in model.requests[-1]
     assert model.keys == {ENV["DEV_KEY"]} and acme.board == ["Fixed in 1.2"]
+
+
+@pytest.mark.certifies(2650, 2651, 2658)
+@in_loop
+async def test_by_default_a_program_sees_no_file_of_yours_and_is_told_the_key(
+    start, name, model, origin, tmp_path, folder
+):
+    own = tmp_path / "seed"
+    sh(own, "git remote add up https://me:token-in-url@git.example/app; echo stashed-key > a.env")
+    sh(own, "git -c user.name=a -c user.email=a@b.example stash -qu")
+    (folder / ".env").write_text("key-of-another-project")
+    lines = [
+        f"cat {own}/.git/config; git -C {own} stash show -pu; git fetch origin refs/stash",
+        f"cat {folder}/.env",
+        "git fetch && git commit --allow-empty -m Mended && git push",
+    ]
+    model.script = [*(shell(name, line) for line in lines), "ok"]
+    async with start(workspace={"repo": str(own)}) as acme:
+        await acme.node.send("dev", "fix it")
+        assert await answer(acme, 1) == "ok"
+        refused = [
+            one.value("fix", str, "") for one in await acme.recorded("sandbox_access_refused")
+        ]
+    last = model.requests[-1]
+    assert not any(key in last for key in ("token-in-url", "stashed-key", "key-of-another"))
+    assert "`workspace.read`" in model.requests[0]
+    assert f'add "{folder}/.env" to `workspace.read`' in refused
+    assert "Mended" in sh(own, "git log --branches --format=%s")
+
+
+@pytest.mark.certifies(2650)
+@in_loop
+async def test_a_program_without_a_workspace_works_in_the_sandbox(
+    name, model, tmp_path, monkeypatch
+):
+    model.script = [COMMENTS, "ok"]
+    async with running(Company(tmp_path, handler_for(name, model.url))) as acme:
+        await acme.comment(7, "fix it")
+        assert await answer(acme, 1) == "ok"
+        monkeypatch.setattr("crewlet.agents.workspaces.sandbox._problem", lambda _: "not allowed")
+        await acme.comment(7, "again")
+        await until(lambda: says(acme, "write `sandbox: off` in `workspace`"), WITHIN_S)
+    assert acme.board == ["Fixed in 1.2"] and len(model.requests) == 2
 
 
 @in_loop

@@ -18,15 +18,29 @@ class Refusals:
     def __init__(self, record: Callable[[str, str, str], None]) -> None:
         self._record = record
         self._seen: set[str] = set()
+        self._unread: dict[str, None] = {}
         self.last_fix = ""
+
+    def take_unread(self) -> str:
+        """Return a line for each refusal since the last call that a process could not pass on."""
+        lines = [f"crewlet: {redacted(text)}" for text in self._unread]
+        self._unread.clear()
+        return "\n".join(lines)
 
     def host(self, host: str, port: int) -> str:
         entry = entry_for(host, port)
-        return self._refused("host", entry, f'add "{entry}" to `workspace.network`')
+        return self._kept(self._refused("host", entry, f'add "{entry}" to `workspace.network`'))
 
     def address(self, host: str, address: str, port: int) -> str:
         fix = f'its address is not public; add "{entry_for(address, port)}" to `workspace.network`'
-        return self._refused("host", entry_for(host, port), fix)
+        return self._kept(self._refused("host", entry_for(host, port), fix))
+
+    def path(self, path: str, *, exists: bool) -> None:
+        """Only the person learns whether it exists."""
+        fix = f'add "{path}" to `workspace.read`'
+        if exists:
+            self._refused("path", path, fix)
+        self._kept(f"{path} is outside the sandbox; if the node has it, an operator can {fix}")
 
     def ref(self, ref: str) -> str:
         name = ref.removeprefix("refs/heads/")[:255].encode(errors="replace").decode()
@@ -42,6 +56,12 @@ class Refusals:
     def web_access(self, way: str) -> str:
         fix = 'add "open" to `workspace.network`'
         return self._refused("host", f"the provider's access to the web (`{way}`)", fix)
+
+    def _kept(self, text: str) -> str:
+        """Of a refused tunnel, most clients show only the status."""
+        if len(self._unread) < MAX_RECORDED:
+            self._unread[text] = None
+        return text
 
     def _refused(self, kind: str, target: str, fix: str) -> str:
         self.last_fix = redacted(f"{target} was refused: {fix}")

@@ -8,6 +8,7 @@ from functools import partial
 
 import structlog
 
+from crewlet.agents.gateway.closed_doors import refusals_at
 from crewlet.agents.gateway.exchange import Refusal
 from crewlet.agents.gateway.git import GitRoute, OnPush
 from crewlet.agents.gateway.local_git import LocalGitRoute
@@ -34,11 +35,10 @@ def gateway_of(turn: Turn) -> Gateway | None:
     return gateway if isinstance(gateway, Gateway) else None
 
 
-def fix_of_refused_host(turn: Turn) -> str:
-    """Return how to allow the host that the turn was last refused, or ''."""
-    gateway = gateway_of(turn)
-    proxy = None if gateway is None else gateway.proxy
-    return proxy.refusals.last_fix if isinstance(proxy, Tunnels) else ""
+def fix_of_last_refusal(turn: Turn) -> str:
+    """Return how to allow the host or path that the turn was last refused, or ''."""
+    refusals = refusals_at(gateway_of(turn))
+    return "" if refusals is None else refusals.last_fix
 
 
 @asynccontextmanager
@@ -53,11 +53,19 @@ async def gateway_for(turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[Gateway]
 
 
 @asynccontextmanager
-async def new_gateway(job: Job, spec: WorkspaceSpec) -> AsyncIterator[Gateway]:
-    """Raises SeatBlocked."""
+async def new_gateway(
+    job: Job, spec: WorkspaceSpec, *, follows_keys: bool = False
+) -> AsyncIterator[Gateway]:
+    """With `follows_keys`, it forwards nothing once `network` has changed. Raises SeatBlocked."""
+
+    async def admit() -> None:
+        if follows_keys and job.spec.hosts != spec.hosts:
+            raise Refusal(409, "`workspace.network` has changed since this process started")
+        await check_fence(job)
+
     async with AsyncExitStack() as stack:
         try:
-            gateway = await stack.enter_async_context(open_gateway(partial(check_fence, job)))
+            gateway = await stack.enter_async_context(open_gateway(admit))
         except OSError as error:
             fix = "check that TMPDIR is writable, and the node's limit on open files"
             raise SeatBlocked(f"cannot open the turn's gateway ({error})", fix=fix) from None

@@ -274,6 +274,8 @@ class CommandHandler:
             return wrong
         if len(tail := list(child.stderr.tail)[-LOGGED_TAIL:]) > 1:
             _warn(turn, "handler_failed", exit_code=child.exit_code, exception="\n".join(tail))
+        if doors := _closed_doors(turn, "\n".join(tail)):
+            return nak(f"{exit_reason(child)}; {doors}")
         return _outcome(child, file)
 
     async def _run_watched(
@@ -308,6 +310,15 @@ def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:
         words, turn=turn, writable=[private], readable=files, variables=variables, folder=folder
     )
     return structs.replace(launch, argv=words, variables=variables, folder=folder)
+
+
+def _closed_doors(turn: Turn, stderr: str) -> str:
+    """Name the keys that would open what a sandboxed command has missed."""
+    if (job := job_of(turn)).gateway is None:
+        return ""
+    from crewlet.agents.gateway.closed_doors import explained  # it imports httpx
+
+    return explained(job, stderr).replace("\n", "; ")
 
 
 def exit_reason(child: ChildProcess) -> str:

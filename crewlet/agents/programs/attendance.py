@@ -14,12 +14,14 @@ from msgspec import structs
 from actors.fleet.lease import Fenced
 from actors.tasks import Tasks
 from crewlet.agents.builtin_tools import A2A_ASK
+from crewlet.agents.gateway.closed_doors import note_missing_paths
 from crewlet.agents.gateway.exchange import Exchange
 from crewlet.agents.gateway.meter import Meter
 from crewlet.agents.gateway.model import ModelRoute
 from crewlet.agents.gateway.server import Gateway
 from crewlet.agents.gateway.tunnel import Tunnels
 from crewlet.agents.gateway.turn_gateway import refusals_of, serve_git
+from crewlet.agents.job import job_of
 from crewlet.agents.mcp_server.address import NAME as MCP_SOCKET
 from crewlet.agents.mcp_server.listener import McpSocket
 from crewlet.agents.mcp_server.turn_tools import TurnTools
@@ -81,8 +83,20 @@ class Attendance:
         rows = session.log if run.shows_steps else None
         stderr = Lines(self._log_stderr)
         self.output = Follower(
-            run.folder.path, start.id, preset, rows, stderr, run.progressed, self._use_tool
+            run.folder.path,
+            start.id,
+            preset,
+            rows,
+            stderr,
+            run.progressed,
+            self._use_tool,
+            self._note_paths,
         )
+        self.refusals = refusals_of(turn)
+
+    def _note_paths(self, result: str) -> None:
+        if self.start.offline:
+            note_missing_paths(job_of(self._turn), self.refusals, result)
 
     def _use_tool(self, call: str, tool: str) -> None:
         if (context := node_context(self._turn)) is not None:
@@ -132,7 +146,7 @@ class Attendance:
             if workspace and ("CREWLET_GIT_TOKEN" in workspace.env or spec.pushes is not None):
                 self.git_variables = serve_git(gateway, turn, spec, self._pushed)
             if self.start.offline:
-                gateway.proxy = Tunnels(Hosts(spec.hosts), refusals_of(turn))
+                gateway.proxy = Tunnels(Hosts(spec.hosts), self.refusals)
             stack.push_async_callback(McpSocket(folder.door, lambda: self).close)
             await stack.enter_async_context(gateway.listening(folder.path / runner.NODE))
             yield

@@ -53,7 +53,8 @@ class Follower:
     """Follows the start `start_id` of a program. Methods raise the errors of the log.
 
     Without `log`, no row is written. `on_output` is called when there is new output, and
-    `on_tool` with the id of a call and its tool, or with '' once it has its result.
+    `on_tool` with the id of a call and its tool, or with '' once it has its result. `on_result`
+    gets the text of each result that no earlier node has written.
     """
 
     def __init__(
@@ -65,8 +66,10 @@ class Follower:
         stderr: Lines,
         on_output: Callable[[], None],
         on_tool: Callable[[str, str], None] = lambda call, tool: None,
+        on_result: Callable[[str], None] = lambda text: None,
     ) -> None:
         self._on_tool = on_tool
+        self._on_result = on_result
         self.stderr = stderr
         self._stdout = _Growing(folder / runner.STDOUT)
         self._stderr = _Growing(folder / runner.STDERR)
@@ -144,6 +147,8 @@ class Follower:
     def _numbered(self, row: Output) -> Output:
         self.steps += 1
         self.has_call |= row.kind == "call"
+        if row.kind == "result" and self.steps > self._written:
+            self._on_result(row.text)
         return structs.replace(row, place=(self._start_id, self.steps))
 
     async def _write(self, rows: list[Output]) -> None:

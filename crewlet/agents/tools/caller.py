@@ -15,7 +15,7 @@ class Scope(Struct, frozen=True):
     """The turn for which a server is used. An operator has no turn.
 
     `confined` puts a command into the sandbox of the `checkout`. It may raise SeatBlocked.
-    Without a turn, `open` provides both for as long as one server runs.
+    `open` provides both for as long as one server runs. `hosts` are those that it would reach.
     """
 
     turn_id: str = ""
@@ -23,6 +23,7 @@ class Scope(Struct, frozen=True):
     checkout: Path | None = None
     confined: Callable[[Sequence[str]], Sequence[str]] = tuple
     open: Callable[[], AbstractAsyncContextManager[Scope]] | None = None
+    hosts: tuple[str, ...] = ()
 
 
 class Caller:

@@ -42,18 +42,20 @@ log = structlog.get_logger(__name__)
 
 
 class _Key(NamedTuple):
-    """`seat` is empty for a shared server. The last two are set only with `per: conversation`."""
+    """`seat` is empty for a shared server. The last three are set only with `per: conversation`."""
 
     seat: str
     name: str
     address: ServerAddress
     conversation: str | None = None
     checkout: Path | None = None
+    hosts: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, handle: str, spec: ToolServerSpec, scope: Scope) -> _Key:
         if spec.per == "conversation":
-            return cls(handle, spec.name, spec.address, scope.conversation, scope.checkout)
+            place = (scope.conversation, scope.checkout, scope.hosts)
+            return cls(handle, spec.name, spec.address, *place)
         return cls("" if spec.shared else handle, spec.name, spec.address)
 
 

@@ -7,13 +7,16 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from contextlib import asynccontextmanager, nullcontext
 from functools import partial
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 from msgspec import Struct, structs
 
+from crewlet.agents.job import Job, job_of
 from crewlet.agents.processes.stderr import printable
 from crewlet.agents.services import agents_of
 from crewlet.agents.tools import forms
@@ -60,8 +63,26 @@ class _Dialogue(Struct):
 
 def scope_of(turn: Turn) -> Scope:
     conversation = conversation_in(turn) or turn.turn_id
-    confined = partial(sandboxed, writable=(), turn=turn)
-    return Scope(turn.turn_id, conversation, turn.workspace, confined)
+    if turn.workspace is None:
+        return Scope(turn.turn_id, conversation)
+    job = job_of(turn)
+    opened = partial(sandbox_of_a_server, job, turn.workspace)
+    return Scope(turn.turn_id, conversation, turn.workspace, open=opened, hosts=job.spec.hosts)
+
+
+@asynccontextmanager
+async def sandbox_of_a_server(
+    job: Job, checkout: Path, readable: Iterable[Path] = ()
+) -> AsyncIterator[Scope]:
+    """A server has its own gateway, because it outlasts the turn. Raises SeatBlocked."""
+    from crewlet.agents.gateway.turn_gateway import new_gateway  # it imports httpx
+
+    spec = job.spec
+    opening = new_gateway(job, spec, follows_keys=True) if spec.is_closed else nullcontext()
+    async with opening as gateway:
+        job = structs.replace(job, gateway=gateway)
+        confined = partial(sandboxed, writable=[checkout], readable=list(readable), turn=job)
+        yield Scope(checkout=checkout, confined=confined)
 
 
 class TurnCall(Caller):

@@ -103,7 +103,7 @@ class RunEnded(_OfRun, frozen=True, kw_only=True):
 
 @event_type("sandbox_access_refused", "system", "{who} was refused the {kind} {target}: {fix}")
 class AccessRefused(Body, frozen=True, kw_only=True):
-    """A process of a turn was refused a `host`, `ref` or `model`. `fix` says how to allow it."""
+    """A turn's process was refused a `host`, `path`, `ref` or `model`. `fix` would allow it."""
 
     turn_id: str
     agent_role: str

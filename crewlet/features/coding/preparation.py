@@ -86,11 +86,11 @@ async def set_up(
 
 
 def _fix_for(turn: Turn, ended: Ended) -> str:
-    from crewlet.agents.gateway.turn_gateway import fix_of_refused_host  # it imports httpx
+    from crewlet.agents.gateway.turn_gateway import fix_of_last_refusal  # it imports httpx
 
     if ended.code == NOT_FOUND:
         return "install that program; if it works in your shell, add its folder to `workspace.read`"
-    if refused := fix_of_refused_host(turn):
+    if refused := fix_of_last_refusal(turn):
         return f"{refused}, or correct the command"
     return (
         "correct the command or raise `timeout_s`; list the hosts it needs in `workspace.network`,"

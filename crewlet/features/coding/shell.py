@@ -41,7 +41,7 @@ _CREDENTIALS: Final = (
     *(".aws", ".azure", ".config/gcloud", ".kube", ".docker", ".npmrc", ".pypirc"),
     *(".cargo/credentials.toml", ".claude", ".claude.json", ".codex", ".gemini"),
 )
-"""Hidden in the home folder of the node's user. The rest stays, because compilers live there."""
+"""Hidden in the home folder of the node's user, also if `workspace.read` shows that."""
 
 
 class Shell:
@@ -81,11 +81,12 @@ class Shell:
         elif by == "agent":  # in the script, because the variables also start the sandbox
             script = f'PATH={shlex.quote(str(self._checkout / PROJECT_BIN))}:"$PATH"; {script}'
         bash = None if spec.wrapper else shutil.which("bash")  # an image may lack it
+        hidden = [user / name for name in _CREDENTIALS]
         argv = sandboxed(
             [bash or "sh", "-c", f"exec 2>&1; {script}", "sh", *args],
             turn=self._job,
             writable=filter(None, [self._home, self._cache]),
-            hidden=[user / name for name in _CREDENTIALS],
+            hidden=hidden,
             variables=variables,
             folder=self._checkout,
             connects=by != "node",
@@ -102,7 +103,15 @@ class Shell:
             )
         if command.note:
             return structs.replace(ended, code=KILLED, stderr=f"error: {command.note}")
-        return ended
+        return ended if by == "node" else self._explained(ended, hidden)
+
+    def _explained(self, ended: Ended, hidden: list[Path]) -> Ended:
+        """Add the keys that would open the hosts and paths that the command has missed."""
+        from crewlet.agents.gateway.closed_doors import explained  # it imports httpx
+
+        output = (ended.stdout + ended.tail).decode("utf-8", "replace")
+        lines = (ended.stderr, explained(self._job, output, hidden))
+        return structs.replace(ended, stderr="\n".join(filter(None, lines)))
 
     async def git(self, *args: str, timeout_s: float) -> Ended:
         """Unlike the node's git, this one may meet settings that a command has just written."""

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from crewlet.agents.job import Job
 from crewlet.agents.services import AgentServices
 from crewlet.agents.tools.caller import Scope
-from crewlet.agents.turn_workspace import sandboxed
+from crewlet.agents.tools.turn_call import sandbox_of_a_server
 from crewlet.agents.workspaces.service import branch_of
 from crewlet.company import Seat
 from crewlet.errors import SeatBlocked
@@ -48,13 +48,8 @@ async def _opened(job: Job, latest: Path | None) -> AsyncIterator[Scope]:
     async with AsyncExitStack() as stack:
         place = nullcontext(latest) if latest else _temporary_checkout(job)
         checkout = await stack.enter_async_context(place)
-        if job.spec.is_closed:
-            from crewlet.agents.gateway.turn_gateway import new_gateway  # it imports httpx
-
-            job = replace(job, gateway=await stack.enter_async_context(new_gateway(job, job.spec)))
         clone = (await workspaces_of(job).repository(job.spec)).clone.path
-        confined = partial(sandboxed, writable=[checkout], readable=[clone], turn=job)
-        yield Scope(checkout=checkout, confined=confined)
+        yield await stack.enter_async_context(sandbox_of_a_server(job, checkout, [clone]))
 
 
 @asynccontextmanager
