@@ -18,7 +18,7 @@ import structlog
 from msgspec import Struct, structs
 
 from crewlet import disk
-from crewlet.agents.workspaces import refs, submodules
+from crewlet.agents.workspaces import attributes, refs, submodules
 from crewlet.agents.workspaces.branch import changes_between
 from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
 from crewlet.agents.workspaces.durable import flush_repository, push_options, receive_pack
@@ -134,6 +134,7 @@ class Checkout:
         self._one_host = one_host
         self._base = base
         self._index = Index()
+        self._exempt: list[str] = []
         self._compared: dict[tuple[str, str], tuple[FileChange, ...]] = {}
         self.fetched_head = ""
         """The branch's commit in the repository at the last `create` or `update`."""
@@ -217,6 +218,8 @@ class Checkout:
             notes.append(rewritten_note(f"the local branch {copy}"))
         if work and await work.outdates(head):
             notes.append(outdated_note(fetched.base, work.merge.head))
+        if moved and self._exempt:
+            notes.append(attributes.note_on(self._exempt))
         if not whole:
             notes.append("The server lacks some LFS files, which are only pointers here.")
         await self._fill_submodules(tree)
@@ -623,7 +626,9 @@ class Checkout:
         """Git refuses both moves if they would overwrite a changed or untracked file."""
         tree = self._tree
         branch = self.origin.branch
-        if self.path.suffix != ".new" and not await tree.status():
+        is_new = self.path.suffix == ".new"
+        edited = set() if is_new else {entry[3:] for entry in await tree.status()}
+        if not is_new and not edited:
             self._moving_file.touch()
         try:
             if move == "reset":
@@ -631,11 +636,12 @@ class Checkout:
             else:
                 await tree.git("merge", "--quiet", "--ff-only", "--no-autostash", target)
         except GitFailed as error:
-            if self.path.suffix == ".new":
+            if is_new:
                 raise
             log.warning("workspace_diverged", path=str(self.path), error=str(error))
             await self._undo_half_move()
             return False
+        self._exempt = await attributes.exempt_files(tree, edited)
         self._moving_file.unlink(missing_ok=True)
         return True
 
@@ -644,6 +650,7 @@ class Checkout:
         if self._moving_file.exists():
             await self._tree.git("reset", "--quiet", "--hard")
             await self._tree.git("clean", "--quiet", "-fd")
+            await attributes.exempt_files(self._tree)
             self._moving_file.unlink()
 
     @property

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import hashlib
 import os
-import re
 import shutil
 from pathlib import Path
 from typing import Final
@@ -15,7 +14,7 @@ from typing import Final
 from msgspec import structs
 
 from crewlet.agents.workspaces import submodules
-from crewlet.agents.workspaces.tree import Tree, remove_tree
+from crewlet.agents.workspaces.tree import Tree, pattern_of, remove_tree
 
 SNAPSHOT: Final = ".snapshot"
 
@@ -92,7 +91,7 @@ class _OfTree:
         nested = os.fsdecode(self.nested.read_bytes()).split("\0")
         untracked = _names(entries, "?")
         new = [name for name in untracked if not any(one.startswith(name) for one in nested)]
-        self._tree.exclude(map(_pattern_of, new))
+        self._tree.exclude(map(pattern_of, new))
         return changed
 
 
@@ -106,8 +105,3 @@ def _mirror(source: Path, to: Path) -> None:
     if source.exists():
         to.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(source, to)
-
-
-def _pattern_of(name: str) -> str:
-    escaped = re.sub(r"[][*?\\ ]", r"\\\g<0>", name)
-    return "/" + re.sub(r"[\r\n]", "?", escaped)

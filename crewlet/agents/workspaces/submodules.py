@@ -15,6 +15,7 @@ from urllib.parse import unquote
 
 from msgspec import Struct, structs
 
+from crewlet.agents.workspaces.attributes import exempt_files
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.pointers import Pointer, moved_pointer
 from crewlet.agents.workspaces.tree import PUSHED, Damaged, Tree, remove_tree
@@ -209,7 +210,9 @@ async def _check_out(tree: Tree, commit: str, *, force: bool) -> None:
     if not await tree.commit_of(commit):  # it is on no branch
         await tree.git(*fetch, f"+{commit}:refs/remotes/crewlet/fetched")
     await tree.fetch_lfs(commit)
+    edited = () if force else {entry[3:] for entry in await tree.status()}
     await tree.git("checkout", "--quiet", "--detach", *(("--force",) if force else ()), commit)
+    await exempt_files(tree, edited)
 
 
 async def _reclaim(tree: Tree) -> None:

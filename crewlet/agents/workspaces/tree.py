@@ -230,6 +230,12 @@ def remove_all_but(folder: Path, names: Iterable[str]) -> None:
             remove_tree(path)
 
 
+def pattern_of(name: str) -> str:
+    """Return the pattern for this file alone, as in `.gitignore`."""
+    escaped = re.sub(r"[][*?\\ ]", r"\\\g<0>", name)
+    return "/" + re.sub(r"[\r\n]", "?", escaped)
+
+
 def quoted(text: str) -> str:
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") + '"'
 
