@@ -102,3 +102,13 @@ def test_a_checkout_keeps_what_git_has_found_out_about_its_disk(tmp_path, origin
     calls = run(f"{found}; git config core.pager x; chmod +x README"), PUSH, run(ask)
     _, push, kept = Seat(tmp_path, *calls, sandbox="off").work()
     assert push.startswith("Nothing to push") and kept == "true\n[exit code 1]"
+
+
+@pytest.mark.certifies(2611)
+def test_a_warning_of_the_shell_is_no_result(tmp_path, origin, monkeypatch):
+    monkeypatch.setenv("LC_ALL", "xx_XX.UTF-8")
+    calls = search("hello"), search("absent"), run("echo last; exit 1")
+    hit, none, failed = Seat(tmp_path, *calls, sandbox="off").work()
+    assert hit == "README:1:hello"
+    assert none.startswith("Nothing was found.")
+    assert failed.endswith("last\n[exit code 1]")

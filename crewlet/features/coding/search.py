@@ -23,11 +23,13 @@ MAX_GLOBS: Final = 100
 MORE: Final = "[there is more; narrow the search]"
 
 _GAP: Final = "--"
+_GIT_FAILED: Final = 2
 
 _GREP: Final = "git -c core.quotePath=false grep --no-color"
-_NOT_IGNORED: Final = (
-    f'{_GREP} --no-index --exclude-standard "$@"; [ $? -le 1 ] || exit 2; {_GREP} "$@"'
-)
+_UNLESS_FAILED: Final = f"[ $? -le 1 ] || exit {_GIT_FAILED}"
+"""Git exits with 1 if nothing matches, but so does a sandbox that cannot start."""
+
+_NOT_IGNORED: Final = f'{_GREP} --no-index --exclude-standard "$@"; {_UNLESS_FAILED}; {_GREP} "$@"'
 """The first also finds new files and those of submodules. The second finds the tracked files that
 `.gitignore` matches."""
 _ALL: Final = f'{_GREP} --no-index "$@"'
@@ -96,13 +98,16 @@ class FileSearch:
             return isinstance(error, WideText)
 
     async def _grep(self, script: str, *options: str) -> list[str]:
+        script = f"{script}; {_UNLESS_FAILED}"
         ended = await self._shell.run(
             script, *options, "--", *self._pathspecs, timeout_s=SEARCH_S, by="node"
         )
         if ended.code is None:
             raise Refusal(f"The search did not end within {SEARCH_S:.0f} s; narrow `path`.")
-        if ended.code not in (0, 1) or ended.stderr:
+        if ended.code == _GIT_FAILED:
             raise Refusal(f"{output_of(ended)}\nIn `pattern`, write \\( for a plain ( and so on.")
+        if ended.code != 0:
+            raise Refusal(f"The search could not run: {output_of(ended)}")
         lines = ended.stdout.decode(errors="replace").split("\n")[:-1]
         found = _once([line.removesuffix("\r") for line in lines])
         if ended.tail:

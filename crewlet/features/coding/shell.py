@@ -137,7 +137,9 @@ def all_output(ended: Ended) -> tuple[str, str]:
     else:
         text, note = masked((ended.stdout + ended.tail).decode("utf-8", "replace"))
     stderr = redacted_for_storage(ended.stderr)  # of bwrap or the shell
-    return f"{text}\n{stderr}".strip("\n"), note
+    # The shell warns before the script starts, and readers take the last line for the result.
+    parts = (text, stderr) if ended.code == KILLED else (stderr, text)
+    return "\n".join(parts).strip("\n"), note
 
 
 def without_middle(text: str, dropped: int = 0, name: str = "") -> str:
