@@ -8,9 +8,10 @@ from crewlet import Turn
 async def shout(turn: Turn) -> str:
     """Stands for slow work, which takes a moment for each word."""
     words = turn.text.split()
-    for number in range(1, len(words) + 1):
+    for number, word in enumerate(words, 1):
         turn.checkpoint()  # a cancel ends the turn here
         turn.progress(f"word {number} of {len(words)}")
+        turn.write(f"{word.upper()} ")  # an `agent` or `openai` seat does this by itself
         await asyncio.sleep(0.2)
     return turn.text.upper()
 

@@ -1,11 +1,15 @@
 """A service with jobs and reminders, and no table: `uvicorn many_workers:app --workers 2`."""
 
 import os
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from pathlib import Path
 from typing import Annotated
 from uuid import UUID
 
-from fastapi import FastAPI, HTTPException, Query, Request
-from fastapi.responses import JSONResponse
+from fastapi import FastAPI, Header, HTTPException, Query, Request
+from fastapi.responses import FileResponse, JSONResponse
+from fastapi.sse import EventSourceResponse, ServerSentEvent
 
 from crewlet import AsyncClient, TaskStatus
 from crewlet.errors import CrewletError, PublishUnknown
@@ -15,6 +19,11 @@ app = FastAPI()
 
 Text = Annotated[str, Query(min_length=1, max_length=4000)]
 Seconds = Annotated[float, Query(gt=0, le=30 * 86400)]
+
+
+@app.get("/")
+async def page() -> FileResponse:
+    return FileResponse(Path(__file__).with_name("desk.html"))
 
 
 @app.put("/tasks/{id}")
@@ -33,6 +42,17 @@ async def start_job(id: UUID, text: Text) -> dict[str, str | None]:
 @app.get("/jobs/{id}")
 async def job(id: UUID) -> dict[str, str | None]:
     return shown(await client.status("dev", f"job:{id}"))
+
+
+@app.get("/jobs/{id}/stream", response_class=EventSourceResponse)
+async def job_stream(
+    id: UUID, last_event_id: Annotated[str, Header()] = ""
+) -> AsyncIterator[ServerSentEvent]:
+    """After a time-out or an error the browser connects again, and goes on from its cursor."""
+    with suppress(CrewletError):
+        async for piece in client.stream("dev", f"job:{id}", after=last_event_id, timeout_s=60):
+            data = {"text": piece.text, "outcome": piece.status and piece.status.outcome}
+            yield ServerSentEvent(event=piece.kind, id=piece.cursor, data=data)
 
 
 @app.delete("/jobs/{id}")
