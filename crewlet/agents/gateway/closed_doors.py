@@ -8,11 +8,10 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from crewlet.agents.gateway.closed_sandbox import listed_paths
+from crewlet.agents.gateway.closed_sandbox import data_of_nodes, listed_paths
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.gateway.tunnel import Tunnels
 from crewlet.agents.job import Job
-from crewlet.agents.turn_workspace import data_of_nodes
 from crewlet.agents.workspaces.sandbox import always_there
 
 MAX_PATHS: Final = 3

@@ -24,7 +24,7 @@ from crewlet.agents.workspaces.durable import common_dir, flush_repository, rece
 
 _NAME: Final = "/local"
 _WANTS: Final = ("Any", "Tip", "Reachable")
-_MAX_FETCH_BYTES: Final = 16 * 1024 * 1024
+MAX_FETCH_BYTES: Final = 16 * 1024 * 1024
 """A fetch's request has 50 bytes for each ref that it wants and each commit that it has."""
 
 
@@ -136,11 +136,11 @@ def _greeting(program: str) -> bytes:
 
 async def _fetch_request(exchange: Exchange) -> bytes:
     """Git compresses a long one."""
-    body = await exchange.whole_body(_MAX_FETCH_BYTES)
+    body = await exchange.whole_body(MAX_FETCH_BYTES)
     if not exchange.header(b"content-encoding"):
         return body
     try:
-        return zlib.decompressobj(wbits=31).decompress(body, _MAX_FETCH_BYTES)
+        return zlib.decompressobj(wbits=31).decompress(body, MAX_FETCH_BYTES)
     except zlib.error:
         raise Refusal(400, "the request is not in gzip's format") from None
 
