@@ -23,8 +23,6 @@ roles:
     workspace:
       repo: https://github.com/acme/app
       token: "${FIXER_TOKEN}"
-      network: [registries]
-      read: []
     tools:
       github: {headers: {Authorization: "Bearer ${FIXER_TOKEN}"}, write: [create_pull_request]}
   - name: Reviewer

@@ -33,8 +33,6 @@ roles:
     workspace:
       repo: https://gitea.example.org/acme/app.git
       token: "${GITEA_FIXER}"
-      network: [registries]
-      read: []
     tools:
       forge: {env: {GITEA_TOKEN: "${GITEA_FIXER}"}, write: [create_pr]}
   - name: Reviewer
