@@ -96,7 +96,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--rolls", type=int, default=0, metavar="N", help="SIGTERM and start")
     parser.add_argument("--backlog", type=int, default=60, help="messages outstanding at a time")
     parser.add_argument("--pace", type=float, default=1.0, help="stretches the time between faults")
-    parser.add_argument("--release", default="", metavar="COMMIT", help="run by the last node")
+    parser.add_argument("--release", default="", metavar="COMMIT", help="the fleet begins on it")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep logs and records here")
     parser.add_argument("-o", "--output", choices=("table", "json"), default="table")
     return parser.parse_args()

@@ -31,6 +31,7 @@ from tests.chaos.namespaces import Namespaces
 from tests.chaos.processes import NodeProcess, until
 from tests.chaos.servers import Server, make_servers
 from tests.chaos.tail import Heard, Tail
+from tests.chaos.upgrade import begin_on
 
 LOG = "KV_crewlet_ownership"
 STREAMS = (names.AGENT, names.ATTEMPTS, "CREWLET_EVENTS", "CREWLET_DLQ", LOG)
@@ -83,6 +84,8 @@ class Fleet:
         self.servers = make_servers(folder / "servers", servers, self.networks)
         targets = [(server.host, server.port) for server in self.servers]
         self.links = [Link(targets) for _ in range(nodes)]
+        self.release = ""
+        """The commit on which the fleet begins. Set it before the block is entered."""
         self.nodes: list[NodeProcess] = []
         self.recorded = Recorded()
         self._disks = disks
@@ -122,6 +125,8 @@ class Fleet:
             node.configure(replicas=len(self.servers), more=self._more, lease=self._lease)
             self.nodes.append(node)
         urls = [server.url for server in self.servers]
+        if self.release:
+            await begin_on(self.release, self.folder / "release", self.nodes, urls)
         self.broker = JetStreamBroker(
             Address(tuple(urls), name="chaos"), replicas=len(self.servers)
         )
@@ -188,13 +193,10 @@ class Fleet:
 
     async def boot(self) -> None:
         """Start all nodes and wait until they share the seats."""
-        released = [node for node in self.nodes if node.environment]
-        # A release starts first, because a fleet that has only new nodes refuses it.
-        for group in (released, [node for node in self.nodes if node not in released]):
-            for node in group:
-                node.start()
-            for node in group:
-                await node.up()
+        for node in self.nodes:
+            node.start()
+        for node in self.nodes:
+            await node.up()
         await until(self.settled, 30, "every seat has an owner")
 
     def settled(self) -> bool:

@@ -19,6 +19,7 @@ from actors.watchdog import STALLED
 from tests.chaos.fleet import Fleet
 from tests.chaos.plan import Budget, Fault, Kind, comes, draw_failpoint
 from tests.chaos.processes import Life, NodeProcess, until
+from tests.chaos.upgrade import upgrade
 
 KILLED = -9
 FAILED = 1
@@ -76,6 +77,13 @@ class Nemesis:
         return dict(Counter(one.how for one in self.done if one.kind == kind))
 
     # -- the plan -----------------------------------------------------------------------
+
+    async def upgrade(self) -> None:
+        """Take all nodes from their release to today's code. Call it before `play`."""
+        rolls = [self._note("roll", node.name, "the upgrade") for node in self.fleet.nodes]
+        await upgrade(self.fleet.nodes)
+        for done in rolls:
+            done.ended = time.monotonic()
 
     async def play(self, plan: Sequence[Fault], go_on: Callable[[], bool]) -> None:
         """Inject the faults while `go_on()` is true, then heal everything."""
@@ -181,7 +189,6 @@ class Nemesis:
 
     async def _roll(self, node: NodeProcess, fault: Fault) -> None:
         done = self._note("roll", node.name, "SIGTERM")
-        node.environment = {}  # the node of a release is upgraded, because it cannot join again
         node.signal(signal.SIGTERM)
         await until(lambda: not node.running or node.frozen, 30, f"{node.name} drained")
         if node.frozen:  # stopped by a failpoint during its drain

@@ -20,7 +20,6 @@ from tests.chaos.nemesis import Nemesis
 from tests.chaos.plan import Budget, draw
 from tests.chaos.record import RecordVerdicts, check_record
 from tests.chaos.stuck import stuck
-from tests.released.checkout import checkout, environment
 
 PUBLISHERS = 8
 
@@ -99,10 +98,8 @@ async def play(wanted: Wanted, folder: Path, say: Say = lambda _: None) -> Outco
         disks=wanted.disks,
         window_s=0.02,
     )
+    fleet.release = wanted.release
     async with fleet:
-        if wanted.release:
-            code = checkout(folder / "release", wanted.release)
-            fleet.nodes[-1].environment = environment(code)
         await fleet.boot()
         say(f"{wanted.nodes} nodes share the seats after {time.monotonic() - began:.1f} s")
         nemesis = Nemesis(
@@ -111,10 +108,16 @@ async def play(wanted: Wanted, folder: Path, say: Say = lambda _: None) -> Outco
         deadline = began + wanted.minutes * 60
         load = Load(fleet, wanted, lambda: nemesis.healing, deadline)
         telling = asyncio.create_task(_tell(fleet, nemesis, say))
-        try:
+
+        async def inject() -> None:
+            if wanted.release:
+                await nemesis.upgrade()
+                say(f"upgraded from {wanted.release} after {len(fleet.recorded.sent)} messages")
             plan = draw(wanted.seed, wanted.budget, TTL_S, wanted.pace)
-            playing = nemesis.play(plan, lambda: time.monotonic() < deadline)
-            await asyncio.gather(load.run(), playing)
+            await nemesis.play(plan, lambda: time.monotonic() < deadline)
+
+        try:
+            await asyncio.gather(load.run(), inject())
             say("healed; waiting for the rest")
             healed = await fleet.worked(60 + wanted.backlog)
             settled = await _settles(fleet, even=not nemesis.count("move"))

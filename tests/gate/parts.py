@@ -47,7 +47,7 @@ FAULTS = (
     "--kills 200 --stops 100 --partitions 50 --broker-kills 20 --broker-stops 10 "
     "--broker-cuts 20 --moves 40 --rolls 20 --applies 10 --full-disks 5"
 )
-MIXED = f"--seed $SEED --release {LAST_RELEASE}"
+UPGRADED = f"--seed $SEED --release {LAST_RELEASE}"
 
 PARTS = (
     Part(
@@ -133,7 +133,7 @@ PARTS = (
         "chaos",
         minutes=5,
         commands=(
-            f"python -m tests.chaos --minutes 4 --servers 3 --messages 100000 {FAULTS} {MIXED}",
+            f"python -m tests.chaos --minutes 4 --servers 3 --messages 100000 {FAULTS} {UPGRADED}",
         ),
         needs=(NAMESPACES, HISTORY),
     ),
@@ -141,7 +141,7 @@ PARTS = (
         "chaos-logs",
         minutes=8,
         commands=(
-            f"python -m tests.chaos.state_logs --minutes 3 {MIXED}",
+            f"python -m tests.chaos.state_logs --minutes 3 {UPGRADED}",
             "python -m tests.chaos.state_logs.identity --minutes 1 --seed $SEED",
             "python -m tests.chaos.state_logs.artifacts --minutes 1 --seed $SEED",
         ),

@@ -24,7 +24,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--minutes", type=float, default=10, help="longer if a fault is missing")
     parser.add_argument("--plant", choices=PLANTS, help="a fault that must fail the run")
-    parser.add_argument("--release", default="", metavar="COMMIT", help="run by the last node")
+    parser.add_argument("--release", default="", metavar="COMMIT", help="the fleet begins on it")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep logs and answers here")
     parser.add_argument("-o", "--output", choices=("table", "json"), default="table")
     args = parser.parse_args()

@@ -12,6 +12,7 @@ from typing import Any
 from tests.chaos.fleet import Fleet
 from tests.chaos.processes import NodeProcess, until
 from tests.chaos.snapshots import copy_stores, replace_stores
+from tests.chaos.upgrade import upgrade
 
 LOGS = ("tracker", "pages")
 PEOPLE = tuple(f"p{n}" for n in range(1, 7))
@@ -108,6 +109,11 @@ class LogFleet(Fleet):
                 if node.name not in self.held_down and not node.running:
                     self.exits[node.lives[-1].code or 0] += 1
                     node.start()
+
+    async def upgrade(self) -> None:
+        self.held_down = {node.name for node in self.nodes}
+        await upgrade(self.nodes)
+        self.held_down = set()
 
     async def take_down(self, node: NodeProcess) -> None:
         self.held_down.add(node.name)

@@ -21,7 +21,6 @@ from tests.chaos.state_logs.derived import Derived, embeddings
 from tests.chaos.state_logs.faults import Faults
 from tests.chaos.state_logs.fleet import STALLED, LogFleet
 from tests.chaos.state_logs.seen import Seen
-from tests.released.checkout import checkout, environment
 
 RESTORE_S = 45.0
 """The restore begins this long before the end."""
@@ -50,12 +49,11 @@ async def play(
     """Run in this folder, which keeps the nodes' logs and `seen.json`."""
     seen = Seen()
     fleet = LogFleet(folder, networks=Namespaces.possible(), plant=plant)
+    fleet.release = release
     derived = Derived(fleet)
     async with AsyncExitStack() as stack:
         stack.enter_context(embeddings(fleet))
         await stack.enter_async_context(fleet)
-        if release:
-            fleet.nodes[-1].environment = environment(checkout(folder / "release", release))
         await fleet.boot()
         clients = Clients(fleet, seen, seed)
         faults = Faults(fleet, clients, seed, say)
@@ -64,6 +62,9 @@ async def play(
         sampling = asyncio.create_task(copies.sample_forever(fleet, seen))
         stack.callback(asyncio.create_task(derived.read_forever()).cancel)
         try:
+            if release:
+                await fleet.upgrade()
+                say(f"upgraded from {release} after {len(seen.writes)} writes")
             await faults.play(began + 60 * minutes - RESTORE_S)
             await asyncio.sleep(began + 60 * minutes - time.monotonic())
             await clients.finish()
