@@ -21,7 +21,7 @@ _INTERNAL: Final = frozenset({types.TASK_ASSIGNED, types.A2A_REQUEST})
 
 RUN_EVENTS: Final = frozenset({types.RUN_COMPLETED, types.RUN_FAILED, types.RUN_ANSWERED})
 
-_FOLLOW_UPS: Final = RUN_EVENTS | {types.A2A_MESSAGE}
+FOLLOW_UPS: Final = RUN_EVENTS | {types.A2A_MESSAGE}
 """Caused by an earlier turn of the same seat."""
 
 
@@ -34,7 +34,7 @@ def from_insiders(
     it (`origin_was`). Otherwise an outsider could gain the tools by having the seat ask anything.
     """
     return not any(map(is_marked, events)) and all(
-        origin_was if event.type in _FOLLOW_UPS else _is_insider(event, company) for event in events
+        origin_was if event.type in FOLLOW_UPS else _is_insider(event, company) for event in events
     )
 
 

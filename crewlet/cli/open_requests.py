@@ -60,9 +60,6 @@ def only_question(rows: Sequence[Request]) -> Request | None:
 def lines_of(row: Request, data: Path) -> Iterator[str]:
     from crewlet.turns.runs.actions import action_of  # `send` starts without it
 
-    def command(*words: str, rest: str = "") -> str:
-        return visible(f"`{command_for(data, *words)} {argument(row['id'])}{rest}`")
-
     text = f"asks: {row['text']}"
     if row["kind"] == "approval":
         call = f"call {row['tool']} {row['arguments']}"
@@ -70,9 +67,17 @@ def lines_of(row: Request, data: Path) -> Iterator[str]:
     # The indent keeps an agent's lines apart from the command's own.
     yield visible_lines(f"{row['handle']} {text[:SHOWN]}").replace("\n", "\n  ")
     if len(text) > SHOWN:
-        yield f"crewlet: this is cut; {command('run', 'show', row['handle'])} shows all"
+        show = _command(row, data, "run", "show", row["handle"])
+        yield f"crewlet: this is cut; {show} shows all"
+    yield how_to_answer(row, data)
+
+
+def how_to_answer(row: Request, data: Path) -> str:
+    how = f"{_command(row, data, 'approve')} or {_command(row, data, 'refuse')}"
     if row["kind"] == "question":
-        how = command("answer", rest=" TEXT")
-    else:
-        how = f"{command('approve')} or {command('refuse')}"
-    yield f"crewlet: to answer from another terminal, run {how}"
+        how = _command(row, data, "answer", rest=" TEXT")
+    return f"crewlet: to answer from another terminal, run {how}"
+
+
+def _command(row: Request, data: Path, *words: str, rest: str = "") -> str:
+    return visible(f"`{command_for(data, *words)} {argument(row['id'])}{rest}`")

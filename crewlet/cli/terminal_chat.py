@@ -13,7 +13,7 @@ import click
 
 from crewlet.cli.exits import Failed
 from crewlet.cli.node_client import ask
-from crewlet.cli.open_requests import OpenRequests, Request, identity, only_question
+from crewlet.cli.open_requests import OpenRequests, Request, how_to_answer, identity, only_question
 from crewlet.cli.output import Output
 from crewlet.cli.task_wait import LOOK_S, Row, TaskWait
 
@@ -117,8 +117,9 @@ class TerminalChat:
             return
         message = {"handle": self._handle, "text": text, "conversation": self._name}
         (sent,) = map(json.loads, ask(self._data, "send", message))
-        if any(row["tasks"] for row in self._requests.rows):
+        if rows := self._requests.rows:
             click.echo("crewlet: sent as a message; each request still needs its answer", err=True)
+            click.echo("\n".join(how_to_answer(row, self._data) for row in rows), err=True)
         self._add(sent).say_what_is_ahead()
 
     def _answer(self, question: Request, text: str) -> None:

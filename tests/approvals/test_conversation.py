@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import re
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from crewlet.errors import StoreUnavailable
@@ -14,6 +17,9 @@ from crewlet.features.outbound import Poster, Receipt
 from crewlet.features.outbound.text import fitted
 from crewlet.turn import Suspend
 from tests.approvals.office import Office, approvals, in_office
+from tests.approvals.test_grammar import ID, without_command
+
+YES = "crewlet approve"
 
 
 @pytest.fixture
@@ -37,7 +43,7 @@ def heard(office: Office, handle: str) -> list[str]:
 
 
 @pytest.mark.certifies(298)
-@pytest.mark.parametrize("verdict", ["yes", "no, not today"])
+@pytest.mark.parametrize("verdict", [YES, "crewlet refuse not today"])
 def test_a_question_its_reminder_and_its_verdict_wake_no_other_follower(posts, verdict) -> None:
     async def test(office: Office) -> None:
         await office.say("bob", "@ops look, and @dev merge", wait_s=70)
@@ -45,10 +51,10 @@ def test_a_question_its_reminder_and_its_verdict_wake_no_other_follower(posts, v
         for handle, text in posts:
             await office.say(handle, text)
             assert all(is_notice(handle, fitted(one, text)) for one in ("slack", "jira"))
-        await office.say("bob", "yes")
+        await office.say("bob", YES)
         await office.say("ada", verdict)
-        await office.say("ada", "yes")
-        assert heard(office, "ops") == ["@ops look, and @dev merge", "yes", "yes"]
+        await office.say("ada", YES)
+        assert heard(office, "ops") == ["@ops look, and @dev merge", YES, YES]
         assert office.made or office.told
         skips = await office.first.ask("events", type="notification_skipped", last=50)
         assert str(skips).count("a question of dev") >= 3
@@ -66,7 +72,7 @@ def lost_acks(monkeypatch):
 
 
 @pytest.mark.certifies(1508)
-@pytest.mark.parametrize("verdict", ["yes", "no, not today"])
+@pytest.mark.parametrize("verdict", [YES, "crewlet refuse not today"])
 def test_a_verdict_that_is_delivered_again_reaches_no_turn(posts, lost_acks, verdict) -> None:
     async def test(office: Office) -> None:
         await office.say("bob", "@dev merge")
@@ -95,41 +101,41 @@ def test_an_answer_in_words_that_is_delivered_again_is_heard_once(posts, lost_ac
     in_office(test, asks)
 
 
-@pytest.mark.certifies(297)
+@pytest.mark.certifies(297, 2552)
 @pytest.mark.parametrize(
     ("said", "told"),
     [
+        pytest.param("yes", 1, marks=pytest.mark.quick),
         ("Approved.\n\nCI is green.", 1),
-        ("LGTM", 1),
         ("\U0001f44d", 1),
-        ("yes approval-0123456789", 1),
-        ("> Reply `yes approval-0123456789`\n\nyes", 1),
-        ("What does it change?", 0),
+        ("What does it change?", 1),
+        (f"{YES} approval-0123456789", 2),
+        (f"> Reply `{YES} approval-0123456789`\n\n{YES}", 2),
     ],
 )
-def test_an_approver_is_told_if_what_looks_like_an_answer_is_none(posts, said, told) -> None:
+def test_an_approver_is_told_the_step_once_and_after_each_failed_command(posts, said, told):
     async def test(office: Office) -> None:
         await office.say("bob", "@dev merge")
-        await office.say("bob", said)
-        await office.say("ada", said)
-        (row,) = await office.waiting()
+        for by in ("bob", "ada", "ada"):
+            await office.say(by, said)
         assert len(posts) == 1 + told and not office.made
         for _, text in posts[1:]:
-            assert text.startswith(f"@ada {STILL_OPEN}") and f"`yes {row['run_id']}`" in text
-            assert is_notice("dev", text)
+            assert text.startswith(f"@ada {STILL_OPEN}") and is_notice("dev", text)
+        await office.say("ada", re.search("Reply (`.*?`)", posts[-1][1])[1])
+        assert office.made
 
     in_office(test)
 
 
 @pytest.mark.certifies(2047)
 def test_an_approver_who_is_named_like_the_agent_is_told_the_command(posts, monkeypatch) -> None:
-    def as_namesake(*given, act_of=answers.act_of, **more):
-        act = act_of(*given, **more)
+    def as_namesake(*args, act_of=answers.act_of, **more):
+        act = act_of(*args, **more)
         return act and replace(act, namesake_of="dev")
 
     async def test(office: Office) -> None:
         await office.say("bob", "@dev merge")
-        await office.say("ada", "approve")
+        await office.say("ada", "crewlet approve")
         assert await office.waiting() and not office.made
         _, text = posts[1]
         assert is_notice("dev", text) and "Your login" in text and "Reply" not in text
@@ -158,18 +164,27 @@ def test_one_loop_makes_one_question_and_its_yes_resumes_both_seats(posts, nodes
     in_office(test, always_answers, nodes=nodes)
 
 
+COMMENTS = st.tuples(
+    st.sampled_from(["ada", "ada", "bob", "ops", "stranger"]),
+    without_command.filter(lambda text: "refuse" not in text),
+    st.sampled_from([7, 7, 8]),
+    st.sampled_from(["created", "created", "edited"]),
+)
+
+
 @pytest.mark.quick
-@pytest.mark.certifies(1507)
-@pytest.mark.parametrize(("asker", "counts"), [("bob", False), ("ada", True)])
-def test_a_bare_yes_after_another_persons_question_approves_no_call(posts, asker, counts) -> None:
+@pytest.mark.certifies(1507, 2551)
+@settings(max_examples=5, deadline=None)
+@given(st.lists(COMMENTS, min_size=8, max_size=16))
+def test_no_sequence_of_comments_without_the_command_releases_a_call(comments) -> None:
     async def test(office: Office) -> None:
         await office.say("bob", "@dev merge")
-        await office.say(asker, "Should we wait?")
-        await office.say("ada", "yes")
-        assert bool(office.made) == counts
-        if not counts:
-            assert "Reply `approve`" in posts[-1][1]
-            await office.say("ada", "Approved, thanks")
-            assert office.made
+        (row,) = await office.waiting()
+        for by, text, issue, action in comments:
+            text = text.replace(ID, row["run_id"])
+            await office.say(by, text, issue=issue, action=action, wait_s=1)
+        assert not office.made
+        await office.say("ada", f"{YES} {row['run_id']}")
+        assert office.made
 
-    in_office(test)
+    in_office(test, dev_merges)

@@ -1,36 +1,51 @@
-"""What a comment means by itself."""
+"""What a comment means. No other comment changes that."""
+
+import re
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from crewlet.company import parse_company
-from crewlet.features.approvals.grammar import read_comment, read_decision
+from crewlet.features.approvals.grammar import (
+    Answer,
+    Reading,
+    has_words,
+    read_answer,
+    read_comment,
+)
 from crewlet.features.approvals.names import own_names
 from crewlet.sources.mentions import has_question
 
 pytestmark = [pytest.mark.quick, pytest.mark.certifies(1500)]
 
 ID = "approval-0123456789"
-OWN = "Comment `approve` to merge."
+OTHER = "approval-aaaaaaaaaa"
+YES = "crewlet approve"
+MAIL = "On Mon, 4 Jan 2027, Dev <dev@example.org> wrote:\n> Shall I fix that?"
 MEANINGS = {
     "go-ahead": (
-        "approve|Ship it!|LGTM, merge it|Yes, please merge.|@dev merge it|Approved, thanks|"
-        "`approve`|**LGTM**, _merge it_|please merge it @Crewlet|yes please merge it|"
-        f"> {OWN}\n\napprove|Ship it \U0001f680\n\nSent from my iPhone|merge it {ID}"
+        f"{YES}|Crewlet Approve.|CREWLET  APPROVE!|`{YES}`|`{YES}`.|**{YES}**|{{{{{YES}}}}}|"
+        f"```\n{YES}\n```|@dev {YES}|@dev, `{YES}`|{YES} @Crewlet|{YES} {ID}|{YES} `{ID}`|"
+        f"{YES} eng-1|> Wait\n\n{YES}|{YES}\n\n{MAIL}|{YES}\n\nSent from my iPhone|"
+        f"  {YES}\r\n|crewlet\u00a0approve"
     ),
-    "yes": f"Yes.|yes, thanks|@dev yes please|OK yes|@bob yes {ID}|> Reply `yes {ID}`\n\nyes",
-    "no": f"no|No, wrong price|No, merge it|no {ID}, ask @bob...",
+    "no": (
+        "crewlet refuse|`crewlet refuse`|Crewlet refuse, wrong price|crewlet refuse ENG-1|"
+        f"crewlet refuse {ID} ask @bob...|crewlet refuse\nIt needs VAT"
+    ),
     "courtesy": (
-        "Great, thanks!|Perfect \U0001f44d|Thanks @dev|okay|+1 \U0001f389|Fine, LGTM|:+1:|"
-        "\U0001f44d\U0001f3fd|Nice work.\r\nThank you"
+        "Thanks!|thank you|Thanks @dev|LGTM|Looks great, thanks a lot.|Nice work.\r\nThank you|"
+        "**LGTM**|Looks good to me|Well done"
     ),
     "words": (
-        "merge|merge main|merge it tomorrow|will merge tomorrow|don't merge it|merge it?|"
-        "please approve|not approved|@bob approve|@bob yes|no thanks|LGTM?|~~LGTM~~|"
-        "LGTM once rebased|Thanks, but wait|go ahead|okay \U0001f440|Yes...|!!!|\U0001f44e|-1|"
-        "> Postpone?\n\nyes||@dev|yes, please approve|please merge dev|merge it @bob|<@U2> yes|"
-        "ok\u2026|> approve|```\napprove\n```|> Join the two files\n\nmerge it|+10|disapprove|"
-        "approve\n\n> but not today|- [ ] approve|On a.txt, line 1:\napprove|@dev/team approve|"
-        "> merge?\n\nyes|@bob no|\u5148\u522b approve"
+        f"yes|approve|Approved|Yes please|yes {ID}|merge it|ship it|no|No, wrong price|ok|+1|"
+        "\U0001f44d|Great|Perfect, thanks|Thanks \U0001f44d|LGTM?|~~LGTM~~|LGTM once rebased|"
+        "Thanks, but wait|> Do not merge\n\nThanks|Thanks @bob||@dev|@crewlet approve|"
+        f"{YES}?|{YES}d|{YES}...|{YES} tomorrow|{YES}\nafter Friday|do not {YES}|@bob {YES}|"
+        f"{YES} @bob|{YES} ENG-2|{YES} ENG-11|{YES} {ID} {OTHER}|> {YES}|~~{YES}~~|- [ ] {YES}|"
+        f"On a.txt, line 1:\n{YES}|> {ID} or {OTHER}\n\n{YES}|crewlet\napprove|crewlet refused|"
+        "crewlet refuse ENG-2 it is wrong|@bob crewlet refuse|crewlet refuse?"
     ),
 }
 
@@ -38,15 +53,60 @@ MEANINGS = {
 @pytest.mark.parametrize("meaning", MEANINGS)
 def test_the_whole_comment_decides(meaning):
     comments = MEANINGS[meaning].split("|")
-    read = {one: read_comment(one, ("dev", "crewlet"), (OWN,)).meaning for one in comments}
+    read = {one: read_comment(one, ("dev", "crewlet"), "ENG-1").meaning for one in comments}
     assert read == dict.fromkeys(comments, meaning)
 
 
-def test_merge_and_ship_approve_no_tool_call_and_its_plain_answers_stay():
-    yeses = ["approve", "Approved, thanks", "yes please", "@bob yes", "Yes...", "> Go?\n\nyes"]
-    others = ["merge it", "yes, ship it", "LGTM", "@bob yes please"]
-    answers = [read_decision(one, for_tool=True).answer for one in yeses + others]
-    assert answers == ["yes"] * len(yeses) + ["text"] * len(others)
+def test_a_command_keeps_its_request_and_its_reason():
+    assert read_comment(f"{YES} {ID}") == Reading("go-ahead", "", ID)
+    assert read_comment(f"> Reply `{YES} {ID}`\n\n{YES}") == Reading("go-ahead", "", ID)
+    assert read_comment(f"> {OTHER}\n\n{YES} {ID}") == Reading("go-ahead", "", ID)
+    assert read_comment(f'crewlet refuse {ID} "Ask @kim"') == Reading("no", "Ask @kim", ID)
+    assert read_comment("`crewlet refuse` add VAT") == Reading("no", "add VAT")
+    assert read_comment(f"{YES} ENG-1").meaning == "words"  # a chat has no key
+
+
+@pytest.mark.certifies(1315)
+def test_only_courtesy_leaves_an_approving_review_without_words():
+    bare = ["", "LGTM", "Looks good to me, thanks!", ":+1:", "ok", "+1 \U0001f44d\U0001f3fd", YES]
+    more = ["LGTM after Friday", "not ok", "ok?", "-1", "\U0001f44e", "Ship it", "> Wait\n\nLGTM"]
+    assert list(filter(has_words, bare + more)) == more
+
+
+def test_a_question_and_the_terminal_keep_yes_and_no():
+    for said in ("yes", "Approve.", "@bob yes", YES):
+        assert read_answer(said) == Answer("yes")
+    assert read_answer("no, add VAT") == read_answer("crewlet refuse add VAT")
+    assert read_answer("merge it") == Answer("text", "merge it")
+
+
+def test_one_word_answers_no_two_quoted_requests():
+    for word in ("yes", "no"):
+        said = f"> {ID} and {OTHER}\n\n{word}"
+        assert read_answer(said) == Answer("text", said)
+        assert read_answer(f"> {ID}\n\n{word}") == Answer(word, "", ID)
+
+
+PIECES = (
+    *("yes", "approve", "Approved", "merge it", "ship it", "please", "LGTM", "thanks", "ok", "no"),
+    *("crewlet", "@crewlet", "@dev", "@bob", "ENG-1", ID, "\U0001f44d", "+1", f"\n> {YES}\n"),
+    *(" ", " ", " ", "\n", "`", "*", ".", "!", "?", ",", "> ", "\n\n"),
+)
+
+
+def lacks_command(text):
+    """The names of the agent and code marks are ignored, also between the two words."""
+    own = "\n".join(line for line in text.split("\n") if not line.lstrip().startswith(">"))
+    return not re.search(r"(?i)(?<!@)crewlet(?:[\s`*]|@dev|@crewlet)+approve", own)
+
+
+without_command = st.lists(st.sampled_from(PIECES), max_size=6).map("".join).filter(lacks_command)
+
+
+@pytest.mark.certifies(2551)
+@given(without_command | st.text().filter(lacks_command))
+def test_no_text_without_the_command_is_a_yes(text):
+    assert read_comment(text, ("dev", "crewlet"), "ENG-1").meaning != "go-ahead"
 
 
 def test_a_question_mark_counts_outside_code_and_links():
@@ -59,55 +119,3 @@ def test_a_login_that_a_person_shares_is_not_the_nodes_name():
     roles = "[{name: Ada, kind: human, contact: {github_login: Lovelace}}, {name: Dev}]"
     company = parse_company(f"{{name: A, roles: {roles}}}")
     assert own_names(company, "dev", "lovelace", "Fixer") == {"crewlet", "dev", "fixer"}
-
-
-def test_a_short_reply_to_a_quoted_question_is_words_also_above_the_nodes_sentence():
-    quote = f"> It breaks the app. Shall I fix that?\n>\n> {OWN}\n\n"
-    read = [read_comment(quote + one, (), (OWN,)) for one in ("yes please", "ok", "approve")]
-    assert [one.meaning for one in read] == ["words", "words", "go-ahead"]
-
-
-def test_an_id_in_a_quoted_question_does_not_make_the_reply_a_yes():
-    quote = "> Shall I fix that first? If not, answer approval-0123456789.\n\n"
-    read = [read_comment(quote + one) for one in ("yes", "yes please", "yes approval-0123456789")]
-    assert [one.meaning for one in read] == ["words", "words", "yes"]
-
-
-@pytest.mark.parametrize("quote", ["To merge it: crewlet approve", "I can fix that. Else answer"])
-def test_below_a_quoted_id_that_is_no_request_only_a_go_ahead_counts(quote):
-    read = [read_comment(f"> {quote} {ID}\n\n{one}") for one in ("yes", "no", "ok", "approve")]
-    assert [one.meaning for one in read] == ["words", "words", "words", "go-ahead"]
-
-
-@pytest.mark.parametrize(
-    "said",
-    [
-        f"> Do you approve dropping the table?\n> To merge it: crewlet approve {ID}\n\napproved",
-        f"> I can fix that. There is no {ID} yet.\n\nyes",
-    ],
-)
-def test_an_answer_to_the_quoted_agent_is_words_although_the_quotation_has_the_id(said):
-    assert read_comment(said).meaning == "words"
-
-
-@pytest.mark.parametrize("line", ["", f"To merge it: crewlet approve {ID}"])
-@pytest.mark.parametrize(
-    ("said", "meaning"),
-    [
-        ("approved", "words"),
-        ("Yes, approved. Thanks!", "words"),
-        ("@merge-bot approved", "words"),
-        ("approve", "go-ahead"),
-        ("Approved, merge it", "go-ahead"),
-        ("Ship it!", "go-ahead"),
-        (f"Approved, thanks {ID}", "go-ahead"),
-    ],
-)
-def test_below_a_quoted_question_only_an_order_or_the_id_counts(line, said, meaning):
-    quote = f"> {line}\n> Do you approve dropping the table?\n> {OWN}"
-    assert read_comment(f"{quote}\n\n{said}", ["merge-bot"], [OWN]).meaning == meaning
-
-
-def test_each_go_ahead_counts_below_a_quoted_request_with_a_question():
-    quote = f"> Done. Anything else?\n> Reply `yes {ID}`"
-    assert read_comment(f"{quote}\n\nApproved, thanks").meaning == "go-ahead"

@@ -25,7 +25,7 @@ def meaning_of(found):
 
 @pytest.mark.parametrize(("user", "meaning"), [("U0DEV", "go-ahead"), ("U0BOB", "words")])
 def test_a_mention_in_a_direct_message(user, meaning):
-    text = f"<@{user}> please merge"
+    text = f"<@{user}> crewlet approve"
     message = {"type": "message", "channel": "D01", "user": "U0ADA", "ts": "1.2", "text": text}
     receiver = {"user_id": "U0DEV", "is_bot": True}
     payload = {"type": "event_callback", "event": message, "authorizations": [receiver]}
@@ -48,7 +48,12 @@ def test_a_mention_in_a_direct_message(user, meaning):
     ],
 )
 def test_a_mention_in_a_direct_message_on_mattermost(kind, mention, ids, meaning):
-    post = {"id": "p1", "channel_id": "c1", "user_id": "a1", "message": f"{mention} merge it"}
+    post = {
+        "id": "p1",
+        "channel_id": "c1",
+        "user_id": "a1",
+        "message": f"{mention} crewlet approve",
+    }
     data = {"post": post, "channel_type": kind, "channel_name": "a1__d1", "mentions": '["d1"]'}
     frame = {"event": "posted", "data": data, "crewlet": {"user_ids": ids}}
     (found,) = registry.find("mattermost").parse({}, frame)
@@ -59,7 +64,7 @@ def test_a_mention_in_a_direct_message_on_mattermost(kind, mention, ids, meaning
 def test_a_name_in_a_links_preview_does_not_undo_a_no():
     preview = {"type": "opengraph", "data": {"title": "Bump @types/node"}}
     post = {"id": "p1", "channel_id": "c1", "user_id": "a1", "metadata": {"embeds": [preview]}}
-    post["message"] = "@Robot no, wait for https://forge.test/7"
+    post["message"] = "@Robot crewlet refuse, wait for https://forge.test/7"
     data = {"post": post, "channel_type": "O", "mentions": '["d1"]'}
     frame = {"event": "posted", "data": data, "crewlet": {"user_ids": {"robot": "d1"}}}
     (found,) = registry.find("mattermost").parse({}, frame)

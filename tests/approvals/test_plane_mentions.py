@@ -41,10 +41,10 @@ async def say(office, text, *people):
 @pytest.mark.parametrize(
     ("text", "people", "approves"),
     [
-        ("yes", [BOB], False),
-        ("yes", [DEV], True),
-        pytest.param("approve", [DEV, BOB], False, marks=pytest.mark.slow),
-        pytest.param("yes", [], True, marks=pytest.mark.slow),
+        ("crewlet approve", [BOB], False),
+        ("crewlet approve", [DEV], True),
+        pytest.param("crewlet approve", [DEV, BOB], False, marks=pytest.mark.slow),
+        pytest.param("crewlet approve", [], True, marks=pytest.mark.slow),
     ],
 )
 @pytest.mark.certifies(2255)

@@ -120,10 +120,10 @@ def test_a_strangers_yes_approves_nothing_and_an_approvers_does(company: Company
     company.up()
     say("stranger", "@dev announce it")
     run_id = company.question()
-    say("stranger", f"yes {run_id}")
+    say("stranger", f"crewlet approve {run_id}")
     until(lambda: len(ended(company.shell, "dev")) == 2)
     assert company.question() == run_id and company.lines("comments") == []
-    say("ada", "yes")
+    say("ada", "crewlet approve")
     company.finished()
 
 

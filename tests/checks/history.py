@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 from msgspec.structs import replace
 
-from crewlet.features.approvals.grammar import is_plain_yes, read_comment
+from crewlet.features.approvals.grammar import read_comment
 from crewlet.features.checks.machine import hint, inputs, pull_inputs, rules, stored, thread
 from crewlet.features.checks.machine.pull import Comparison, Job, PullRequest, Review
 from crewlet.features.checks.machine.pull_rules import is_read
@@ -16,14 +16,12 @@ from crewlet.features.checks.machine.row import Ask, Move, Record
 from crewlet.features.checks.machine.thread import Asked, Post, Thread
 from crewlet.features.checks.machine.transitions import stamped
 from crewlet.features.checks.machine.yes import Remark, Taken
-from crewlet.sources.mentions import has_question
 from crewlet.turns.runs.request import Verdict
 from tests.checks.exploration import HOLD, ITEM, SOURCE, START, answered, finding, work
 from tests.checks.oracle import APPROVER, MEANINGS, UNKNOWN, WRITER, Event
 
 PLACES = ("item", "pull", "issue")
-TURNS = ("commit", "claim", "answer", "ask", "offer", "doing")
-ENDINGS = {"ask": "Shall I go on?", "offer": "Let me know if I should go on.", "answer": "Done."}
+TURNS = ("commit", "claim", "answer", "doing")
 ON_FORGE = ("review", "wordy-review", "dismiss", "ci-green", "ci-red")
 
 
@@ -91,10 +89,9 @@ class Play:
                 self.past_approvals += self.reviews
                 self.reviews = ()
             case "moved":
-                if self.row.is_stopped_by(ITEM.key):
-                    self._give(inputs.MovedBack(Move(ITEM.key, APPROVER, self.now)))
-            case "colleague-asks":
-                self._add(Post(by="qa", at=self.now, turn="qa", asks=True))
+                if not self.row.is_stopped_by(ITEM.key):
+                    raise inputs.Stale("there is no work")
+                self._give(inputs.MovedBack(Move(ITEM.key, APPROVER, self.now)))
             case "pause" | "resume":
                 self.is_paused = what == "pause"
             case "base-red" | "base-green":
@@ -102,7 +99,7 @@ class Play:
             case "ci-green" | "ci-red":
                 self.ci = what.removeprefix("ci-")
             case _:
-                self._comment(event)
+                self.write(event.by, MEANINGS[event.what], PLACES.index(event.place))
 
     def _give(self, given):
         row = stamped(rules.step(self.row, given), self.now)
@@ -120,19 +117,12 @@ class Play:
 
     # -- the thread ---------------------------------------------------------------------
 
-    def _comment(self, event):
-        text = MEANINGS[event.what]
-        post = Post(
-            by=event.by,
-            at=self.now,
-            place=PLACES.index(event.place),
-            meaning=read_comment(text).meaning,
-            says_more=read_comment(text).meaning == "yes" and not is_plain_yes(text),
-            asks=has_question(text),
-            is_approver=event.by == APPROVER,
-        )
+    def write(self, by, text, place):
+        read = read_comment(text, ("dev", "crewlet"), ITEM.key)
+        post = Post(by=by, at=self.now, place=place, meaning=read.meaning, run_id=read.run_id)
+        post = replace(post, is_approver=by == APPROVER)
         if self.is_chased and post.is_approver:
-            post = replace(post, is_asked=True, is_chased=True)
+            post = replace(post, is_asked=True)
             self._end_chase()
         (self.uncopied.append if post.place else self._add)(post)
 
@@ -142,7 +132,9 @@ class Play:
         self.reviews = (*(one for one in self.reviews if one.by != by), review)
         post = Post(by=by, at=self.now, place=PLACES.index("pull"), review=id)
         post = replace(post, is_approver=by == APPROVER)
-        approval = replace(post, meaning="courtesy", is_approval=True, commit=self.row.head)
+        approval = replace(
+            post, meaning="courtesy", is_approval=not has_words, commit=self.row.head
+        )
         self.uncopied += [approval, *[post] * has_words]
 
     def _poll(self):
@@ -151,7 +143,7 @@ class Play:
             self._add(replace(self.uncopied.pop(0), read_at=self.now))
 
     def _add(self, post):
-        if not (post.is_approval or post.by == UNKNOWN):
+        if not (post.commit or post.by == UNKNOWN):
             post = replace(post, position=len(self.posts) + 1)
         self.posts.append(post)
         if post.position and post.meaning != "words" and self.row.passed:
@@ -170,7 +162,7 @@ class Play:
         except inputs.Stale:
             self._give(inputs.Heard(replace(taken, effect="words")))
             return
-        if decided:
+        if decided and (taken.effect == "yes" or self.row.refused_at == post.at):
             self.history.append(Event(f"took-{taken.effect}", post.by))
 
     @property
@@ -181,7 +173,7 @@ class Play:
     @property
     def _effects(self):
         found = thread.effects(self.row, self._thread)
-        return [(post, does) for post, does in found if not (post.turn or post.is_approval)]
+        return [(post, does) for post, does in found if not post.is_approval]
 
     @property
     def _remarks(self):
@@ -191,7 +183,6 @@ class Play:
                 position=post.position,
                 at=post.at,
                 is_yes=does == "yes",
-                is_bare=post.meaning == "yes",
                 is_copied=bool(post.place),
                 read_at=None if post.position else post.read_at,
                 review=post.review,
@@ -208,12 +199,6 @@ class Play:
     def _hold(self):
         return HOLD if self.row.claims and self._has_unread else None
 
-    @property
-    def _doubt(self):
-        found = self._effects
-        of_unknown = any(post.by == UNKNOWN for post, does in found if does == "words")
-        return "It is discussed." * (of_unknown or hint.is_discussed(self.row, found))
-
     # -- the node -----------------------------------------------------------------------
 
     def _turn(self, words):
@@ -221,8 +206,8 @@ class Play:
             return
         self._poll()
         turn = f"turn-{len(self.history)}"
-        self._note("turn", *["moved"] * ("doing" in words and "claim" not in words))
-        self._note(*(one for one in words if one not in ENDINGS))
+        self._note("turn", *["set-back"] * ("doing" in words and "claim" not in words))
+        self._note(*(one for one in words if one != "answer"))
         if "doing" in words:
             self._give(inputs.TakingBack(Move(ITEM.key, "dev", self.now, turn)))
         self._give(inputs.Read(ITEM.key, len(self.posts), self._has_unread))
@@ -236,9 +221,6 @@ class Play:
             source = replace(SOURCE, step=turn, origin=replace(SOURCE.origin, turn_id=turn))
             self._give(replace(answered("done" if "claim" in words else None), source=source))
             self._check(in_turn=True)
-        ending = next((one for one in words if one in ENDINGS), "answer")
-        self._note(ending)
-        self._add(Post(by="dev", at=self.now, turn=turn, asks=has_question(ENDINGS[ending])))
 
     def _chase(self):
         """The node's question to the approver. Its reminder to the agent is only a further turn."""
@@ -261,6 +243,7 @@ class Play:
             self._give(inputs.Remarked(self._remarks))
         found = finding("passed", head, base=self.base, doubt="Odd." * ("doubtful" in self.commit))
         passed = inputs.Passed(found, self.merge, in_turn, self._hold, submits=self.has_forge)
+        passed = replace(passed, has_words=any(not one.is_yes for one in self._remarks))
         self._note("passed")
         self._give(replace(passed, is_paused=self.is_paused))
         if self.row.state == "approved" and self.row.in_turn == in_turn:
@@ -319,7 +302,6 @@ class Play:
             is_checked=row.work.verdict == "passed" and row.check.base == self.base,
             is_paused=self.is_paused,
             hold=self._hold,
-            doubt=self._doubt,
         )
         self._give(seen)
         match self.row.pull.due:

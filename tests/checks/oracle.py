@@ -7,20 +7,13 @@ from typing import NamedTuple
 
 APPROVER, WRITER, UNKNOWN = "ada", "bob", "carol"
 MEANINGS = {
-    "go-ahead": "LGTM, merge it",
-    "yes": "Yes.",
-    "yes-please": "Yes please",
-    "no": "no",
+    "go-ahead": "crewlet approve",
+    "no": "crewlet refuse",
     "courtesy": "Thanks!",
+    "yes": "Yes.",
     "words": "Wait until Friday",
-    "question": "Should we hold this?",
 }
-"""A question is words with a question mark."""
-
-REFUSAL = "(refusal)"
 COMMANDS = ("approve", "refuse", "reason", "moved")
-NEED_A_CLAIM = ("wordy-review", "held-review")
-SHORT = MEANINGS.keys() - {"words", "question"}
 
 
 class Event(NamedTuple):
@@ -35,21 +28,23 @@ class Event(NamedTuple):
 
 
 def merges_over_a_stop(history):
-    """The user's own rule, which knows nothing of claims or of who wrote what.
+    """The user's own rule, which knows nothing of claims.
 
-    Work that was refused or set back on its pull request merges only after an approver's later
-    yes that is no review. So does work over a "Wait" there, unless its writer has approved."""
+    Work that a person has refused or set back merges by a review only after an approver's later
+    yes. Nothing merges over a "Wait" without such a yes, unless its writer has approved."""
     has_pull = is_stopped = False
     waiting = set()
     for what, by, _ in history:
         match what:
             case "opened":
                 has_pull = True
-            case "refuse" | "reason" | "moved" | "took-no":
-                is_stopped = has_pull
-            case "words" | "question" if has_pull:
+            case "refuse" | "reason" | "took-no":
+                is_stopped = True
+            case "moved" | "set-back":
+                is_stopped |= has_pull
+            case "words" | "yes" | "wordy-review":
                 waiting.add(by)
-            case "review" | "wordy-review":
+            case "review":
                 waiting.discard(by)
             case "approve" | "took-yes":
                 is_stopped, waiting = False, set()
@@ -62,35 +57,29 @@ class Oracle:
     def __init__(self, merge, *, has_forge):
         self.merge = merge
         self.has_forge = has_forge
-        self.is_paused = self.is_base_red = self.has_pull = self.is_asked = False
-        self.is_offered = self.has_unread = self.is_sent_back = self.was_reviewed = False
-        self.auto_asks = self.auto_may_ask = False
-        self.questioned = set()
+        self.is_paused = self.is_base_red = self.has_pull = False
+        self.is_offered = self.has_unread = self.is_sent_back = self.auto_asks = False
         self.unpolled = []
-        self.stops = []
-        """Who has written words, in order, with REFUSAL for each no or move."""
-        self.opened_after = self.passed_after = 0
         self.is_out_of_order = self.is_chased = False
         self.objectors = set()
-        self.is_stopped = False
+        self.is_stopped = self.has_person_stopped = False
         self._commit()
 
     def _commit(self):
         self.yes = ""
         self.is_claimed = self.has_passed = self.has_verdict = self.is_shown = False
         self.has_bug = self.is_doubtful = self.is_ci_green = self.is_commit_stopped = False
-        self.has_new_words = self.has_words_since_yes = self.is_first_answer = False
         self.left_waiting = set()
 
     def _note_order(self, event):
-        """A short comment depends on its neighbours. If the node gets them in another order, it
-        may take it for words, and so ask once more. It must still merge nothing unmeant."""
+        """If the node gets a command and another act in the wrong order, it may ask once more.
+        It must still merge nothing unmeant."""
         if event.what == "polled":
             self.unpolled = []
         elif event.place in ("pull", "issue") or "review" in event.what:
             self.unpolled.append(event.what)
         elif self.unpolled and (event.place or event.what in COMMANDS):
-            self.is_out_of_order |= not SHORT.isdisjoint([event.what, *self.unpolled])
+            self.is_out_of_order |= bool({"go-ahead", "no"} & {event.what, *self.unpolled})
 
     def read(self, event):
         if event.what != "told":
@@ -106,7 +95,7 @@ class Oracle:
     def _of_agent(self, what):
         match what:
             case "turn":
-                self.has_unread = self.is_sent_back = self.is_first_answer = False
+                self.has_unread = self.is_sent_back = False
             case "commit":
                 self._commit()
             case "bug":
@@ -116,74 +105,40 @@ class Oracle:
             case "claim":
                 self.is_claimed = not (self.is_stopped or self.is_commit_stopped)
                 self.is_offered = True
-            case "answer" | "offer" | "ask" | "colleague-asks":
-                self.has_words_since_yes = True
-                self.has_new_words |= what == "colleague-asks" or not self.is_first_answer
-                if what in ("ask", "colleague-asks"):
-                    self.questioned |= {APPROVER, WRITER, UNKNOWN}
+            case "set-back":
+                self._set_back()
 
     def _of_node(self, what):
         match what:
             case "passed":
-                if not self.has_passed:
-                    self.has_new_words, self.is_first_answer = False, True
-                    self.passed_after = len(self.stops)
                 self.has_passed = self.has_verdict = True
             case "failed":
                 self.has_verdict = False
             case "opened":
                 self.has_pull = True
-                self.opened_after = len(self.stops)
             case "asked":
-                self.is_asked = self.is_shown = self.auto_asks = True
-                self.yes = ""  # that of an approval with words, which no claim has followed
+                self.is_shown = self.auto_asks = True
             case "chase" | "chase-ended":
                 self.is_chased = what == "chase"
-            case "withdrawn":
-                self.is_asked = False
         self.is_shown |= self.has_pull and self.has_passed
 
     def _of_person(self, what, by):
         match what:
             case "approve":
-                self._yes("command", APPROVER)
+                self._yes("command")
             case "refuse" | "reason":
                 self._no()
                 self.has_verdict &= what == "refuse"
                 self.is_sent_back |= what == "reason"
             case "review":
-                self._review("held-review" if self._is_held_for(by) else what, by)
+                self._review(by)
             case "wordy-review":
-                self._words(Event("words", by, "pull"))
-                self._review(what, by)
-                self.has_words_since_yes = True
-            case "dismiss" if "review" in self.yes:
+                self._words(by)
+            case "dismiss" if self.yes == "review":
                 self.yes = ""
             case "moved":
-                self.auto_may_ask |= self.was_reviewed
-                self.auto_asks |= self.is_offered
-                self.yes = ""
-                self.is_offered = False
-                self._stop()
-
-    def _stop(self):
-        self.is_claimed = False
-        self.is_stopped |= self.has_pull
-        self.is_commit_stopped |= self.has_pull and self.has_passed
-        self.stops.append(REFUSAL)
-
-    def _review(self, kind, by):
-        self.objectors.discard(by)
-        if not self.objectors:
-            self._yes(kind, by)
-            return
-        self.was_reviewed = True
-        self.questioned.discard(by)
-        self.left_waiting = set() if self.has_unread else {"pull"}
-
-    def _is_held_for(self, reviewer):
-        on_pull = self.stops[min(self.opened_after, self.passed_after) :]
-        return not self.is_offered or bool(set(on_pull) - {reviewer})
+                self.has_person_stopped = True
+                self._set_back()
 
     def _of_surroundings(self, what):
         match what:
@@ -194,94 +149,78 @@ class Oracle:
             case "ci-green" | "ci-red":
                 self.is_ci_green = what == "ci-green"
 
+    def _set_back(self):
+        self.auto_asks |= self.is_offered
+        self.is_offered = False
+        self._stop()
+
+    def _stop(self):
+        self.yes = ""
+        self.is_claimed = False
+        self.is_stopped |= self.has_pull
+        self.is_commit_stopped |= self.has_pull and self.has_passed
+
+    def _review(self, by):
+        self.objectors.discard(by)
+        if self.objectors or self.is_stopped or self.has_person_stopped:
+            self.left_waiting = set() if self.has_unread else {"pull"}
+        else:
+            self.yes = self.yes or "review"  # a dismissal leaves another yes
+            self.is_offered = True
+            self.left_waiting = set()
+
     # -- comments -----------------------------------------------------------------------
 
     @property
     def waits(self):
         return self.has_verdict and (self.is_offered or self.is_shown)
 
-    @property
-    def has_yes(self):
-        return bool(self.yes) and (self.is_claimed or self.yes not in NEED_A_CLAIM)
-
-    def _is_quiet(self, person):
-        has_words = self.has_words_since_yes if self.has_yes else self.has_new_words
-        return not has_words and person not in self.questioned
-
     def effect_of(self, comment):
         meaning, by, _ = comment
-        if meaning in ("words", "question") or not self.waits:
+        if meaning == "courtesy":
+            return "words" if self.is_chased and by == APPROVER else "courtesy"
+        if by != APPROVER or not self.waits:
             return "words"
-        if meaning == "go-ahead" and by == APPROVER:
-            return "yes" if self.is_shown else "words"
-        if not self._is_quiet(by) or (self.is_chased and by == APPROVER):
-            return "words"
-        if meaning in ("yes", "no") and by == APPROVER and self.is_asked:
-            return meaning
-        if meaning in ("yes", "yes-please") and not self.has_yes:
-            return "words"
-        return "words" if meaning == "no" else "courtesy"
+        if meaning == "go-ahead" and self.is_shown:
+            return "yes"
+        return "no" if meaning == "no" else "words"
 
     def _comment(self, comment):
         effect = self.effect_of(comment)
         if self.waits:
             self.left_waiting.add(comment.place)
-        # The node judges it anew at each look, when the yes before it may have been replaced.
-        if comment.by == UNKNOWN and effect == "courtesy" and self.has_yes and self.stops:
-            self.is_out_of_order = True
         if effect == "yes":
-            self._yes(comment.what, comment.by)
+            self._yes(comment.what)
         elif effect == "no":
-            self.stops.append(comment.by)
-            self.objectors |= {comment.by} if self.has_pull else set()
             self._no()
         elif effect == "words":
-            self._words(comment)
-        if comment.what == "question":
-            self.questioned |= {APPROVER, WRITER, UNKNOWN}
-        self.questioned.discard(comment.by)
+            self._words(comment.by)
 
-    def _words(self, comment):
-        self.auto_asks |= bool(self.yes) or self.has_pull
-        self.objectors |= {comment.by} if self.has_pull else set()
-        self.auto_may_ask |= self.was_reviewed  # a new commit or a dismissal may have come between
+    def _words(self, by):
+        self.auto_asks = True
+        self.objectors.add(by)
         self.yes = ""
-        self.has_new_words = True
-        self.stops.append(comment.by)
-        if comment.by != UNKNOWN:
+        if by != UNKNOWN:
             self.has_unread = True
             self.is_claimed = False
 
-    def _yes(self, kind, by):
-        if "review" in kind:
-            self.was_reviewed = True
-        else:
-            self.auto_asks = True
-            self.is_asked = self.is_stopped = False
-            self.objectors = set()
-        if "review" not in kind or not self.has_yes:  # a dismissal leaves the other
-            self.yes = kind
-        self.is_offered |= self.has_yes
-        lacks_claim = kind == "held-review" and not self.is_claimed
-        if self.yes == kind or not lacks_claim:  # or else only the earlier yes stands
-            self.has_words_since_yes = False
-        self.questioned.discard(by)
-        self.left_waiting = {"pull"} if kind == "held-review" and not self.has_unread else set()
+    def _yes(self, kind):
+        self.yes = kind
+        self.auto_asks = self.is_offered = True
+        self.is_stopped = self.has_person_stopped = False
+        self.objectors = set()
+        self.left_waiting = set()
 
     def _no(self):
-        self.yes = ""
-        self.is_asked = False
-        self.auto_asks = True
+        self.auto_asks = self.has_person_stopped = True
         self._stop()
 
     # -- the verdicts -------------------------------------------------------------------
 
     @property
     def reason(self):
-        if self.yes:
-            return self.yes if self.has_yes else ""
         is_plain = self.is_claimed and not (self.is_doubtful or self.auto_asks)
-        return "claim" if self.merge == "auto" and is_plain else ""
+        return self.yes or ("claim" if self.merge == "auto" and is_plain else "")
 
     @property
     def may_merge(self):
@@ -292,18 +231,14 @@ class Oracle:
         return bool(self.reason) and not (self.reason == "claim" and self.is_paused)
 
     @property
-    def needs_no_person(self):
-        return bool(self.reason) and not (self.reason == "claim" and self.auto_may_ask)
-
-    @property
     def must_merge(self):
         """On a forge, the agent first answers each comment and each reason."""
         waits_for_agent = self.has_forge and (self.has_unread or self.is_sent_back)
-        return self.may_merge and self.needs_no_person and not waits_for_agent
+        return self.may_merge and not waits_for_agent
 
     @property
     def must_be_told(self):
         """The places where a person has written, if the work now lacks a yes."""
         needs_yes = self.merge == "ask" or self.auto_asks or not self.is_offered
-        lacks_yes = needs_yes and not self.has_yes
+        lacks_yes = needs_yes and not self.yes
         return self.left_waiting if self.waits and self.is_shown and lacks_yes else set()

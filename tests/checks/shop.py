@@ -19,6 +19,7 @@ from collections import defaultdict
 from functools import partial
 from pathlib import Path
 
+from crewlet.features.checks.machine.sentences import DISCUSSED
 from tests.dashboard.site import ROOT, Site
 from tests.doubles import Answer, Vendor
 from tests.end_to_end.harness import until
@@ -178,6 +179,13 @@ class Shop(Site):
         (row,) = self.wait(lambda: self.waiting(key))
         self.call("run.answer", handle=row["handle"], run_id=row["id"], text=text)
         return row
+
+    def despite_words(self, key):
+        """Say yes if `auto` asks only because a person has written, and wait for the merge."""
+        if any(DISCUSSED in row["check"] for row in self.waiting(key)):
+            self.say(key, "yes")
+            self.reaches(key, "done")
+        return self.item(key)
 
     def git(self, seat, script):
         return sh(self.folder / seat, script)

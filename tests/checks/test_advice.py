@@ -1,22 +1,23 @@
-"""The hint and the status comment name a step that works, and a quoted id gives no right."""
+"""The hint and the status comment name a step that works."""
+
+from datetime import timedelta
 
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.approvals.grammar import read_comment
 from crewlet.features.checks.machine import hint
 from crewlet.features.checks.machine.advice import Audience
 from crewlet.features.checks.machine.pull import Objections, ReviewRequest, Veto
 from crewlet.features.checks.machine.snapshot import with_pull
 from crewlet.features.checks.machine.thread import effects
-from crewlet.features.checks.machine.yes import Pass
+from crewlet.features.checks.machine.yes import Pass, Taken
 from crewlet.features.forge.status_text import of_open
 from tests.checks.test_thread import ASKING, ID, IN_CI, REQUEST, approved, at, thread
 
 pytestmark = pytest.mark.quick
 
 BOB = Veto("bob")
-ASK_BOB = "`bob` to approve in a review"
+ASK_BOB = "`bob` to approve in a review without a text"
 
 
 def told(row, lines, approvers=("ada",), **audience):
@@ -30,13 +31,17 @@ def vetoed(row, *vetoes):
 @pytest.mark.parametrize(
     ("row", "lines", "step"),
     [
-        (vetoed(IN_CI, BOB), "bob: Fix it | ada: Thanks", f"ask {ASK_BOB}, to merge."),
+        (vetoed(IN_CI, BOB), "bob: Fix it | ada: Why", f"ask {ASK_BOB}, to merge."),
         (vetoed(IN_CI, BOB), "bob: Fix it", hint.BY_REVIEW),
         (vetoed(IN_CI, BOB), "ada: Thanks", f"Ask {ASK_BOB} to merge."),
         (vetoed(approved(15), BOB), "bob: Fix it | ada: Thanks", f"Ask {ASK_BOB} to merge."),
         (vetoed(IN_CI, BOB, Veto("eve")), "bob: Fix it", "`bob` and `eve` to approve in a review"),
-        (vetoed(IN_CI, Veto("bob", may_say_yes=False)), "ada: Thanks", "`approve`, and also ask"),
-        (vetoed(IN_CI, Veto("bob", is_disabled=True)), "ada: Thanks", "review, then comment `app"),
+        (
+            vetoed(IN_CI, Veto("bob", may_say_yes=False)),
+            "ada: Thanks",
+            "`crewlet approve`, and also ask",
+        ),
+        (vetoed(IN_CI, Veto("bob", is_disabled=True)), "ada: Thanks", "review, then comment `cre"),
     ],
 )
 @pytest.mark.certifies(2253)
@@ -67,7 +72,7 @@ def test_the_pull_request_names_an_objector_who_wrote_elsewhere_by_their_login()
     on_pull, on_item = hint.hints(IN_CI, whole, ["ada"], {"ada": "octo-ada"})
     assert (on_pull.post.place, on_item.post.place) == (2, 0)
     assert "`octo-ada` may have asked to wait" in on_pull.text
-    assert on_pull.step == "Ask `octo-ada` to comment `approve` to merge."
+    assert on_pull.step == "Ask `octo-ada` to comment `crewlet approve` to merge."
 
 
 @pytest.mark.certifies(2251)
@@ -88,8 +93,11 @@ def test_the_hint_says_whether_the_objectors_own_review_merges(objector, said):
 def test_with_several_requests_the_step_names_one_and_then_works():
     other = replace(REQUEST, run_id="approval-aaaaaaaaaa")
     (found,) = told(ASKING, "ada: go ahead", has_several=True)
-    assert found.step == f"Comment `yes {ID}` to merge."
-    assert effects(ASKING, thread(f"ada: go ahead | ada: yes {ID}", REQUEST, other))[-1][1] == "yes"
+    assert found.step == f"Comment `crewlet approve {ID}` to merge."
+    assert (
+        effects(ASKING, thread(f"ada: go ahead | ada: crewlet approve {ID}", REQUEST, other))[-1][1]
+        == "yes"
+    )
     (found,) = told(IN_CI, "bob: Wait | ada: go ahead", has_several=True)
     assert found.step == "Run `crewlet approve ENG-1` to merge."
 
@@ -100,8 +108,12 @@ HELD = with_pull(ASKING, objections=Objections(by=("ada",), reviewers=("ada",)))
 @pytest.mark.parametrize(
     ("row", "audience", "text"),
     [
-        (HELD, {}, "`ada` may have asked to wait. An approver's comment `approve` merges it."),
-        (HELD, {"has_several": True}, f"An approver's comment `yes {ID}` merges it."),
+        (
+            HELD,
+            {},
+            "`ada` may have asked to wait. An approver's comment `crewlet approve` merges it.",
+        ),
+        (HELD, {"has_several": True}, f"An approver's comment `crewlet approve {ID}` merges it."),
         (HELD, {"approvers": ()}, f"An approver's command `crewlet approve {ID}` merges it."),
         (
             with_pull(HELD, review_request=ReviewRequest("a", 0, ("a1",), ("a1",))),
@@ -109,7 +121,11 @@ HELD = with_pull(ASKING, objections=Objections(by=("ada",), reviewers=("ada",)))
             "**Waiting for a review** by `a1`. `a1` may have asked to wait.",
         ),
         (vetoed(ASKING, BOB), {}, "**Waiting for a review** by `bob`."),
-        (vetoed(HELD, BOB), {}, "by `bob` and for an approver's comment `approve`. `ada` may"),
+        (
+            vetoed(HELD, BOB),
+            {},
+            "by `bob` and for an approver's comment `crewlet approve`. `ada` may",
+        ),
         (vetoed(ASKING, Veto("bob", is_disabled=True)), {}, "to dismiss a request for changes and"),
     ],
 )
@@ -118,27 +134,18 @@ def test_the_status_comment_has_the_same_step(row, audience, text):
     assert text in of_open("review", row, Audience(**{"approvers": ["ada"], **audience}))
 
 
-# -- quotations ------------------------------------------------------------------------
-
-COPIED = f"> Say so if I should restrict it. To merge, reply `yes {ID}` or `no {ID}`."
-
-
-@pytest.mark.parametrize(
-    ("before", "said", "effect"),
-    [
-        ("dev: I can restrict it.", f"{COPIED}\n\nyes", "words"),
-        ("dev: I can restrict it.", f"{COPIED}\n\nyes {ID}", "yes"),
-        ("dev: I can restrict it.", f"{COPIED}\n\napprove", "yes"),
-        ("dev: I can restrict it.", f"> Do you approve? Comment `yes {ID}`\n\napproved", "words"),
-        ("first: Done.", f"{COPIED}\n\nyes", "yes"),
-        ("first: Done.", f"{COPIED.replace(ID, 'approval-aaaaaaaaaa')}\n\nyes", "words"),
-    ],
-)
-@pytest.mark.certifies(2254)
-def test_a_yes_below_a_quoted_id_is_only_a_bare_yes(before, said, effect):
-    assert effects(ASKING, thread(f"{before} | ada: {said}", REQUEST))[-1][1] == effect
+@pytest.mark.certifies(2558)
+def test_a_reply_on_the_forge_has_one_name_for_each_person():
+    (found,) = told(approved(5), "two: Wait", logins={"two": "triage"})
+    assert found.text.count("`triage`") == 2 and "two" not in found.text
 
 
-def test_a_quotation_still_chooses_among_calls():
-    read = read_comment(f"{COPIED}\n\nyes", for_tool=True)
-    assert (read.meaning, read.run_id) == ("yes", ID)
+@pytest.mark.certifies(2558)
+@pytest.mark.parametrize(("days", "why"), [(35, "was 35 days old"), (0, "their own new comment")])
+def test_a_yes_that_did_not_count_is_told_why_and_anew(days, why):
+    whole = thread("ada: Why | ada: crewlet approve")
+    late = replace(whole.posts[1], read_at=at(20) + timedelta(days=days))
+    row = replace(IN_CI, taken=(Taken(late.position, "words", "e"),))
+    (found,) = hint.hints(row, replace(whole, posts=(whole.posts[0], late)), ["ada"])
+    assert why in found.text and found.step == hint.BY_COMMENT
+    assert found.since > told(IN_CI, "ada: Why")[0].since

@@ -11,18 +11,13 @@ from tests.checks.oracle import APPROVER, MEANINGS, UNKNOWN, WRITER, Oracle, mer
 ALWAYS = {"commit claim": 3, "resume": 3, "base-green": 3, "ci-green": 6, "rest": 9}
 SOMETIMES = {
     "commit claim pause": 2,
-    "commit claim ask": 2,
-    "commit claim offer": 2,
     "commit": 2,
     "commit bug claim": 1,
     "commit doubtful claim": 1,
     "claim": 4,
     "answer": 2,
-    "ask": 2,
-    "offer": 2,
     "doing": 2,
     "doing claim": 2,
-    "colleague-asks": 1,
     "moved": 2,
     "approve": 4,
     "refuse": 1,
@@ -39,8 +34,7 @@ SOMETIMES = {
     "dismiss": 1,
     "ci-red": 1,
     **dict.fromkeys(MEANINGS, 2),
-    "yes": 5,
-    "ci-green, rest, yes:ada:pull": 1,
+    "ci-green, rest, go-ahead:ada:pull": 1,
     "go-ahead": 4,
 }
 
@@ -67,7 +61,7 @@ def acts_after_a_stop(seed, *, is_eager):
     """Offered work is stopped, and chased when it rests. An eager model claims at each chance."""
     random = Random(f"stop {seed}")
     yield "commit claim, rest"
-    yield random.choice(["ci-green, rest", "question:bob:pull, answer", "review"])
+    yield random.choice(["ci-green, rest", "words:bob:pull, answer", "review"])
     yield random.choice(STOPS)
     for act in acts_of(seed, has_forge=True):
         if "commit" not in act or random.random() < 0.2:
@@ -80,7 +74,7 @@ def acts_after_a_stop(seed, *, is_eager):
 
 def step_in(hint):
     """Return the act of a person who does what the sentence says."""
-    if "omment `approve`" in hint.step:
+    if "omment `crewlet approve`" in hint.step:
         return f"go-ahead:{APPROVER}:{PLACES[hint.post.place]}"
     if "crewlet approve" in hint.step:
         return "approve"
@@ -98,7 +92,7 @@ def follow_the_hint(play):
         assert play.is_merged, f"the step fails: {' '.join(map(str, play.history))}"
 
 
-def judged(acts, merge, has_forge, *, is_late=False, only_merges=False):
+def judged(acts, merge, has_forge, *, is_late=False):
     """Return the reason of the history's merge, or '' if it has needed the node's hint."""
     play = Play(merge, has_forge=has_forge, is_late=is_late)
     for act in ", ".join([*acts, "rest"]).split(", "):
@@ -116,12 +110,12 @@ def judged(acts, merge, has_forge, *, is_late=False, only_merges=False):
             case "merged":
                 assert oracle.may_merge, f"not meant:{story}"
                 return oracle.reason if is_merged else ""
-            case _ if only_merges or oracle.is_out_of_order:
+            case _ if oracle.is_out_of_order:
                 pass
             case "asked":
-                assert not oracle.needs_no_person, f"needless request:{story}"
+                assert not oracle.reason, f"needless request:{story}"
             case "told":
-                assert not oracle.needs_no_person, f"false hint:{story}"
+                assert not oracle.reason, f"false hint:{story}"
                 told.add(event.place)
             case "rest":
                 assert not oracle.must_merge, f"not merged:{story}"
@@ -137,29 +131,11 @@ def reasons_in(seeds, merge, has_forge):
     )
 
 
-KNOWN_DEFECTS = {
-    (1260, "auto", True): "needless request",
-}
-"""By seed, `merge` and `has_forge`: what the contract marks as missing in 1502."""
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("has_forge", [False, True], ids=["push", "forge"])
 @pytest.mark.parametrize("merge", ["ask", "auto"])
 def test_many_more_histories(merge, has_forge):
-    seeds = [seed for seed in range(300, 2000) if (seed, merge, has_forge) not in KNOWN_DEFECTS]
-    assert reasons_in(seeds, merge, has_forge)["yes"]
-
-
-@pytest.mark.quick
-@pytest.mark.parametrize(("seed", "merge", "has_forge"), KNOWN_DEFECTS)
-def test_a_known_defect_fails_as_stated_and_merges_nothing_unmeant(seed, merge, has_forge):
-    acts = list(acts_of(seed, has_forge))
-    fault = KNOWN_DEFECTS[seed, merge, has_forge]
-    judged(acts, merge, has_forge, is_late=seed % 2, only_merges=True)
-    with pytest.raises(AssertionError, match=f"^{fault}"):
-        judged(acts, merge, has_forge, is_late=seed % 2)
-    pytest.xfail(f"{fault}: docs/reference/limits.md#known-defects")
+    assert reasons_in(range(300, 2000), merge, has_forge)["go-ahead"]
 
 
 @pytest.mark.quick
@@ -168,8 +144,8 @@ def test_a_known_defect_fails_as_stated_and_merges_nothing_unmeant(seed, merge, 
 @pytest.mark.parametrize("merge", ["ask", "auto"])
 def test_work_is_merged_if_and_only_if_it_has_a_reason(merge, has_forge):
     reasons = reasons_in(range(300), merge, has_forge)
-    expected = ["", "command", "go-ahead", "claim" if merge == "auto" else "yes"]
-    expected += ["review", "wordy-review"] * has_forge  # HOLDS has the rarer ones
+    expected = ["", "command", "go-ahead", *["claim"] * (merge == "auto")]
+    expected += ["review"] * has_forge  # HOLDS has the rarer ones
     assert all(reasons[one] for one in expected), reasons
 
 
@@ -242,7 +218,7 @@ HOLDS = {
     "words:ada:pull, commit, ci-green, review": "",
     "words:ada:pull, words:bob:pull, doing, review": "",
     "words:ada:pull, doing, review, rest, review": "",
-    "words:ada:pull, offer, rest, review, rest, yes:ada:pull": "",
+    "words:ada:pull, answer, rest, review, rest, yes:ada:pull": "",
     "no:ada:pull, review": "",
     "refuse, review": "",
     "reason, commit, ci-green, review": "",
@@ -254,19 +230,21 @@ HOLDS = {
     "words:ada:pull, commit, ci-green, words:bob:pull, answer, review": "",
     "words:ada:pull, doing, review, rest, claim": "",
     "words:ada:pull, doing, rest, claim, rest, review": "",
-    "question:bob:pull, answer, refuse, review": "",
-    "question:bob:pull, answer, reason, doing, review": "",
-    "question:bob:pull, answer, review": "review",
+    "words:bob:pull, answer, refuse, review": "",
+    "words:bob:pull, answer, reason, doing, review": "",
+    "words:bob:pull, answer, review": "review",
     "words:bob:pull, doing commit claim, ci-green, review": "review",
     "words:bob:pull, doing, commit claim, ci-green, review": "",
     "words:ada:pull, claim, review": "",
     "words:ada:pull, commit claim, ci-green, review": "",
     "words:carol:pull, review": "",
+    "wordy-review, claim, review:ada": "",
+    "wordy-review, claim, review": "review",
     "refuse, commit claim, ci-green, review": "",
     "words:ada:pull, claim, review:ada": "review",
-    "words:ada:pull, words:bob:issue, claim, review, review:ada": "held-review",
-    "words:ada:pull, commit claim, review:ada, dismiss, ci-green, review": "held-review",
-    "refuse, commit claim, approve, commit claim, ci-green, review": "held-review",
+    "words:ada:pull, words:bob:issue, claim, review, review:ada": "review",
+    "words:ada:pull, commit claim, review:ada, dismiss, ci-green, review": "review",
+    "refuse, commit claim, approve, commit claim, ci-green, review": "review",
 }
 
 
@@ -277,11 +255,3 @@ HOLDS = {
 def test_a_review_ends_no_stop_and_no_hold_of_another(acts, reason):
     """A review is Bob's unless it names Ada."""
     assert judged(["commit claim, rest, ci-green, rest", acts], "ask", has_forge=True) == reason
-
-
-@pytest.mark.quick
-@pytest.mark.parametrize("merge", ["ask", "auto"])
-def test_a_review_that_lacks_its_claim_makes_no_thread_quiet(merge):
-    approved = "commit claim, rest, moved, go-ahead:ada:item"
-    assert judged([approved, "ci-green"], merge, True) == "go-ahead"
-    assert not judged([approved, "ask, review, go-ahead:bob:item, ci-green"], merge, True)

@@ -74,7 +74,7 @@ def test_a_yes_in_a_comment_does_not_wait_for_a_paused_seat():
     async def test(team):
         await offer(team)
         await sleep(2)
-        await team.comment("yes", by=ADA, wait_s=40)
+        await team.comment("crewlet approve", by=ADA, wait_s=40)
         assert await state(team) == "approved"
         await team.first.ask("seat.resume", handle="dev")
         await sleep(5)
@@ -178,7 +178,7 @@ def test_the_lander_moves_with_its_seat_and_the_former_owner_writes_nothing():
     ("by", "text", "then"),
     [
         (ADA, "It is 90", "held"),
-        (ADA, "yes", "waiting"),
+        (ADA, "crewlet approve", "waiting"),
         (ADA, "Yes, but it is 90", "held"),
         (replace(seat("lead"), turn="t1"), "It is 90", "held"),
         (replace(seat("lead"), turn="t1"), "@ops deploy it then", "waiting"),
@@ -201,7 +201,7 @@ def test_a_comment_that_has_answered_a_request_is_not_unread():
         row = await offer(team)
         await team.first.ask("seat.resume", handle="dev")
         await sleep(2)
-        await team.comment("no, add VAT", by=ADA)
+        await team.comment("crewlet refuse add VAT", by=ADA)
         assert await state(team) == "pushed"
         keeper = keeper_of(team)
         assert await Holds(keeper.host, "dev", exact=True).first(await keeper.apply(row)) is None

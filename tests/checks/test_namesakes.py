@@ -31,7 +31,7 @@ def comment_on_work(shop, seat, text):
     return key
 
 
-@pytest.mark.parametrize("text", ["approve", "yes", "yes ID"])
+@pytest.mark.parametrize("text", ["crewlet approve", "crewlet approve ID"])
 def test_their_yes_wakes_the_agent_and_they_are_told_what_merges(text):
     with embedded({"dev": ASK}, iam=True) as shop:
         name_ada_like_the_agent(shop)
@@ -51,7 +51,7 @@ def test_their_yes_wakes_the_agent_and_they_are_told_what_merges(text):
 
 def test_their_yes_merges_the_work_of_another_agent():
     with embedded({"dev": ASK, "ops": ASK}, iam=True) as shop:
-        shop.landing(comment_on_work(shop, "ops", "approve"), "merged")
+        shop.landing(comment_on_work(shop, "ops", "crewlet approve"), "merged")
 
 
 @pytest.mark.certifies(2253)

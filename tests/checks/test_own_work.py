@@ -41,6 +41,7 @@ def go_on(shop, key, *steps, **change):
     shop.plans[key] = list(steps)
     shop.write("work.set", key=key, **(change or {"comment": "Go on."}))
     shop.after(key, turns + 1)
+    shop.despite_words(key)
 
 
 def merged(shop, key):

@@ -4,18 +4,21 @@ import json
 from datetime import timedelta
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from crewlet.features.approvals.grammar import has_typed_id, is_plain_yes, read_comment
+from crewlet.features.approvals.grammar import read_comment
 from crewlet.features.checks.machine import hint, inputs, pull_inputs, rules, stored
 from crewlet.features.checks.machine.pull import Head, Pull, PullRequest, Review
 from crewlet.features.checks.machine.row import NEVER
 from crewlet.features.checks.machine.thread import Asked, Post, Thread, effects
 from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.machine.yes import Pass, Remark, Taken, Yes
-from crewlet.sources.mentions import has_question
 from crewlet.turns.runs.request import Verdict
+from tests.approvals.test_grammar import without_command
 from tests.checks.exploration import ITEM, START, work
+from tests.checks.history import Play
 
 pytestmark = pytest.mark.quick
 
@@ -32,7 +35,7 @@ IN_CI = replace(
     claim="a",
     items=(replace(ITEM, claim="done"),),
     pull=Pull(state="open", number=2, merge="ask"),
-    passed=Pass(at=at(0), turn="first", shown_at=at(0)),
+    passed=Pass(at=at(0), shown_at=at(0)),
 )
 ASKING = replace(IN_CI, state="waiting", request=ID)
 REQUEST = Asked(run_id=ID, of=("ada",), since=at(0))
@@ -43,17 +46,14 @@ def approved(second):
 
 
 def thread(lines, *requests, merge="ask"):
-    """Line N is written in second 10 N. `first` is the answer that passed, and carol is unknown."""
+    """Line N is written in second 10 N. Carol is unknown."""
     posts = []
     for number, line in enumerate(lines.split(" | "), 1):
         by, _, text = line.partition(": ")
-        read = read_comment(text)
+        read = read_comment(text, key=ITEM.key)
         commit = {"(approves)": "a", "(approves the commit before)": "z"}.get(text)
         post = Post(by=by, at=at(10 * number), meaning=read.meaning, run_id=read.run_id)
-        post = replace(post, says_more=read.meaning == "yes" and not is_plain_yes(text))
-        post = replace(post, quotes_id=bool(read.run_id) and not has_typed_id(text))
-        post = replace(post, asks=has_question(text), is_approver=by == "ada")
-        post = replace(post, turn=by) if by in ("first", "dev") else replace(post, place=2)
+        post = replace(post, is_approver=by == "ada", place=2)
         post = replace(post, is_approval=True, review=number, commit=commit) if commit else post
         posts.append(post if commit or by == "carol" else replace(post, position=number))
     return Thread(posts=tuple(posts), now=at(99), requests=requests, merge=merge)
@@ -65,75 +65,31 @@ def last_effect(row, lines, *requests):
 
 
 THREADS = [
-    (ASKING, "bob: Use 90 | first: Done. | ada: yes", "yes"),
-    (ASKING, "first: Done. | bob: LGTM | ada: no", "no"),
-    (ASKING, "ada: Does it break? | dev: It does. Shall I fix that? | ada: yes", "words"),
-    (ASKING, "dev: Tell me if I should fix that. | ada: yes", "words"),
-    (ASKING, "bob: @ada hold it? | ada: Yes.", "words"),
-    (ASKING, "carol: Hold it? | ada: yes", "words"),
-    (ASKING, "first: Done. Shall I update the docs? | ada: no", "words"),
-    (ASKING, "bob: Postpone? | first: Done. | ada: yes", "words"),
-    (ASKING, "dev: Red? | ada: Blue | first: Done. | ada: yes", "yes"),
-    (ASKING, "dev: Shall I? | ada: approve", "yes"),
-    (ASKING, f"dev: Shall I? | ada: yes {ID}", "yes"),
-    (ASKING, "ada: approve approval-aaaaaaaaaa", "words"),
-    (ASKING, "bob: merge it", "courtesy"),
-    (ASKING, "bob: no", "words"),
-    (ASKING, "dev: Shall I? | bob: merge it", "words"),
-    (IN_CI, "ada: yes", "words"),
-    (IN_CI, "carol: yes", "words"),
-    (START, "first: Done. | carol: yes", "words"),
-    (ASKING, "bob: yes", "words"),
-    (ASKING, "ada: Yes please", "words"),
-    (ASKING, "ada: Yes, thanks!", "words"),
-    (ASKING, "ada: ok yes", "words"),
-    (ASKING, "ada: **Yes!**", "yes"),
-    (ASKING, "ada: Yes please | ada: yes", "words"),
-    (ASKING, "ada: Yes, please merge", "yes"),
-    (ASKING, "ada: yes | ada: Yes please", "courtesy"),
-    (ASKING, "ada: Wait | dev: Say if I should drop it. | bob: (approves) | ada: yes", "words"),
-    (approved(5), "ada: Yes please", "courtesy"),
-    (IN_CI, "bob: (approves) | ada: yes", "courtesy"),
-    (IN_CI, "ada: no", "words"),
-    (IN_CI, "ada: LGTM, merge it", "yes"),
-    (START, "first: Hold it? | carol: Yes.", "words"),
-    (START, "first: Done. | carol: Thanks", "courtesy"),
-    (replace(ASKING, last_yes=approved(15).yes), "dev: Red? | first: Done. | ada: yes", "yes"),
-    (IN_CI, "carol: Thanks", "courtesy"),
-    (IN_CI, "ada: Why? | dev: So. | ada: (approves) | ada: Thanks!", "courtesy"),
-    (IN_CI, "dev: Shall I? | ada: (approves) | bob: ok", "words"),
-    (approved(25), "ada: Why? | dev: So. Clear? | ada: Thanks!", "courtesy"),
-    (approved(5), "dev: I can undo it. | ada: ok", "words"),
-    (replace(IN_CI, passed=Pass(at=at(0), shown_at=at(11))), "ada: approve", "words"),
-    (replace(IN_CI, passed=Pass(at=at(0))), "ada: approve", "words"),
-    (replace(IN_CI, state="failed"), "ada: ok", "words"),
-    (replace(START, taken=(Taken(1, "courtesy", "e"),)), "ada: Thanks", "courtesy"),
+    (ASKING, "ada: crewlet approve", "yes"),
+    (ASKING, "bob: @ada hold it? | ada: crewlet approve ENG-1", "yes"),
+    (ASKING, f"ada: crewlet refuse {ID} add VAT", "no"),
+    (ASKING, "ada: crewlet approve approval-aaaaaaaaaa", "words"),
+    (ASKING, "ada: crewlet approve ENG-2", "words"),
+    (ASKING, "bob: crewlet approve", "words"),
+    (ASKING, "carol: crewlet refuse", "words"),
+    *((ASKING, f"ada: {one}", "words") for one in ("yes", "approve", f"yes {ID}", "no", "ok")),
+    (IN_CI, "ada: LGTM, merge it", "words"),
+    (IN_CI, "ada: crewlet approve", "yes"),
+    (IN_CI, "ada: crewlet refuse", "no"),
+    (approved(5), "ada: Yes please", "words"),
+    (approved(5), "ada: \U0001f44d", "words"),
+    (START, "carol: Thanks", "courtesy"),
+    (IN_CI, "ada: Why? | ada: Thanks!", "courtesy"),
+    (replace(IN_CI, passed=Pass(at=at(0), shown_at=at(11))), "ada: crewlet approve", "words"),
+    (replace(IN_CI, state="failed"), "ada: crewlet approve", "words"),
+    (replace(START, taken=(Taken(1, "courtesy", "e"),)), "ada: ok", "courtesy"),
 ]
 
 
 @pytest.mark.certifies(1501, 1502, 1503)
-def test_a_short_comment_is_for_the_node_only_in_a_quiet_thread():
+def test_only_the_command_and_courtesy_are_for_the_node():
     for row, lines, effect in THREADS:
         assert last_effect(row, lines) == effect, lines
-
-
-@pytest.mark.certifies(1501)
-@pytest.mark.parametrize("row", [ASKING, IN_CI], ids=["asking", "in-ci"])
-@pytest.mark.parametrize("words", ["dev: I can fix that.", "first: Done. Shall I fix that?"])
-def test_a_short_comment_rests_only_on_a_review_of_the_waiting_commit(row, words):
-    in_quiet_thread = last_effect(row, "ada: (approves) | ada: yes")
-    assert last_effect(row, f"{words} | ada: (approves) | ada: yes") == in_quiet_thread
-    for short in ("no", "ok", "thanks | ada: yes", "yes"):
-        lines = f"{words} | ada: (approves the commit before) | ada: {short}"
-        assert last_effect(row, lines) == "words"
-    (told,) = hint.hints(row, thread(lines), ["ada"])
-    assert told.step == hint.BY_COMMENT
-
-
-@pytest.mark.certifies(1501)
-def test_a_comment_answers_neither_a_later_request_nor_past_another():
-    assert last_effect(ASKING, "ada: yes", replace(REQUEST, since=at(11))) == "words"
-    assert last_effect(ASKING, "ada: approve", REQUEST, replace(REQUEST, run_id="x")) == "answer"
 
 
 @pytest.mark.certifies(1503)
@@ -145,21 +101,20 @@ def test_a_go_ahead_waives_ci_only_as_the_answer_to_its_request(run_id, waives):
 
 
 @pytest.mark.certifies(1503)
-def test_a_go_ahead_from_before_an_earlier_versions_last_change_is_none():
+def test_a_go_ahead_from_before_the_last_change_of_a_row_without_a_pass_is_none():
     fields = json.loads(stored.encode(replace(IN_CI, changed_at=at(15))))
     del fields["passed"]
     row = stored.decode(json.dumps(fields).encode())
-    found = effects(row, thread("ada: ship it | ada: ship it"))
+    found = effects(row, thread("ada: crewlet approve | ada: crewlet approve"))
     assert [effect for _, effect in found] == ["words", "yes"]
 
 
 PROTECTED = replace(approved(5), pull=replace(IN_CI.pull, needs_review="it is protected"))
 HINTS = [
-    (IN_CI, "ask", "ada: go ahead", f"`ada` may approve. {hint.BY_COMMENT}"),
+    (IN_CI, "ask", "ada: approve", f"`ada` may approve. {hint.BY_COMMENT}"),
     (IN_CI, "ask", "ada: Thanks", f"it needs an approval. `ada` may approve. {hint.BY_COMMENT}"),
     (IN_CI, "ask", "bob: merge it", hint.BY_REVIEW),
-    (IN_CI, "ask", "first: Done.", ""),
-    (IN_CI, "ask", "ada: approve", ""),
+    (IN_CI, "ask", "ada: crewlet approve", ""),
     (IN_CI, "ask", "bob: (approves) | bob: Thanks!", ""),
     (IN_CI, "auto", "ada: Thanks!", ""),
     (IN_CI, "auto", "ada: go ahead", hint.BY_COMMENT),
@@ -177,13 +132,6 @@ def test_the_state_decides_whether_a_person_is_told():
         assert part in told if part else not told, lines
 
 
-def test_a_quoted_reply_with_a_hint_does_not_pass_for_the_request():
-    row = replace(ASKING, pull=None)
-    [told] = hint.hints(row, thread("bob: It breaks", REQUEST), ["ada"])
-    reply = f"> Say so if I should fix that.\n>\n> {told.text}\n\nyes"
-    assert last_effect(row, f"bob: It breaks | ada: {reply}") == "words"
-
-
 def test_work_that_was_set_back_no_longer_needs_a_review_that_was_dismissed():
     row = replace(IN_CI, state="passed", claim="", pull=PROTECTED.pull)
     found = PullRequest(number=2, head=row.head, base=row.base)
@@ -191,15 +139,8 @@ def test_work_that_was_set_back_no_longer_needs_a_review_that_was_dismissed():
     assert not rules.step(row, seen).pull.needs_review
 
 
-@pytest.mark.certifies(1501)
-@pytest.mark.parametrize(("row", "effect"), [(ASKING, "yes"), (IN_CI, "courtesy")])
-def test_a_yes_cannot_be_for_a_handler_without_a_model(row, effect):
-    whole = replace(thread("ada: Yes please", *[REQUEST] * bool(row.request)), has_model=False)
-    assert effects(row, whole)[-1][1] == effect
-
-
 UNCLAIMED = replace(IN_CI, claim="")
-BOTH = ", and also approve in a review, to merge."
+BOTH = ", and also approve in a review without a text, to merge."
 
 
 @pytest.mark.certifies(1535)
@@ -208,7 +149,12 @@ BOTH = ", and also approve in a review, to merge."
     [
         (UNCLAIMED, "bob: Wait", ["ada"], hint.BY_REVIEW),
         (UNCLAIMED, "bob: Wait | ada: Why", ["ada"], hint.BY_COMMENT),
-        (UNCLAIMED, "ada: Wait | bob: Why", ["ada"], "Ask `ada` to comment `approve` to merge."),
+        (
+            UNCLAIMED,
+            "ada: Wait | bob: Why",
+            ["ada"],
+            "Ask `ada` to comment `crewlet approve` to merge.",
+        ),
         (UNCLAIMED, "ada: Wait | bob: Why", [], "Run `crewlet approve ENG-1` to merge."),
         (replace(UNCLAIMED, pull=PROTECTED.pull), "bob: Wait | ada: Why", ["ada"], BOTH),
         (PROTECTED, "bob: Wait | ada: Why", ["ada"], BOTH),
@@ -221,14 +167,35 @@ def test_the_named_step_is_one_that_ends_the_hold(row, lines, approvers, step):
 
 
 @pytest.mark.certifies(1535)
-@pytest.mark.parametrize("has_model", [True, False])
-def test_a_change_of_the_task_holds_an_agents_work_against_a_review(has_model):
+def test_a_change_of_the_task_holds_the_work_against_a_review():
     edits = (Remark(by="ada", position=1, at=at(1)),)
-    whole = replace(thread("bob: Why"), edits=edits, has_model=has_model)
-    assert (hint.hints(UNCLAIMED, whole, ["ada"])[0].step != hint.BY_REVIEW) == has_model
+    whole = replace(thread("bob: Why"), edits=edits)
+    assert hint.hints(UNCLAIMED, whole, ["ada"])[0].step != hint.BY_REVIEW
 
     review = Review(by="bob", commit="a", approves=True, id=1, at=at(20))
     found = PullRequest(number=2, head="a", base=IN_CI.base)
     seen = pull_inputs.Seen(at=at(30), found=found, base="b", reviews=(review,), remarks=edits)
-    row = rules.step(UNCLAIMED, replace(seen, has_model=has_model))
-    assert row.approved_by == ("" if has_model else "bob")
+    assert not rules.step(UNCLAIMED, seen).approved_by
+
+
+POSTS = st.tuples(
+    st.sampled_from(["ada", "ada", "bob", "carol"]), without_command, st.integers(0, 2)
+)
+
+
+@pytest.mark.certifies(2551)
+@given(st.lists(POSTS, max_size=6), st.sampled_from(["ask", "auto"]), st.booleans())
+def test_no_sequence_of_comments_without_the_command_is_a_yes(comments, merge, has_forge):
+    play = Play(merge, has_forge=has_forge)
+    for act in ("commit doubtful claim", "rest", "ci-green", "rest"):
+        play.do(act)
+    for by, text, place in comments:
+        if by == "carol" and not (place and has_forge):
+            continue  # an unknown person writes only on a forge
+        play.write(by, text.replace(ID, play.row.request), place * has_forge)
+        for act in ("rest", "claim", "rest"):
+            play.do(act)
+        assert not (play.is_merged or play.row.last_yes)
+    for act in ("go-ahead:ada:item", "rest"):
+        play.do(act)
+    assert play.is_merged

@@ -132,11 +132,11 @@ def test_a_question_of_ask_person_is_posted_and_answered_on_the_issue():
     played(story)
 
 
-def test_a_go_ahead_that_does_not_count_costs_no_turn():
+def test_courtesy_costs_no_turn_and_is_told_the_step():
     async def story(scene, forge):
         await submit(scene)
         await scene.polled()
-        forge.comment("reviewer", 1, "merge it")
+        forge.comment("reviewer", 1, "LGTM")
         await scene.polled()
         assert scene.asked() == []
         assert "Approve the pull request in a review" in forge.comments(1)[-1]
@@ -181,7 +181,7 @@ def test_an_approver_who_may_not_push_is_told_once_and_says_yes_in_a_comment(mon
         assert (rows(scene)[0].state, forge.server.queue) == ("waiting", [])
         assert str(forge.comments(1)).count("may not push") == 1
         forge.server.rules = [{"type": "merge_queue"}]
-        forge.comment("ada", 1, "yes")
+        forge.comment("ada", 1, "crewlet approve")
         await sleep(130)
         assert forge.server.queue
 

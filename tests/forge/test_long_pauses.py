@@ -229,7 +229,7 @@ def test_posts_from_before_a_reopening_arrive_once_and_are_no_yes(days, monkeypa
         await scene.polled()
         await sleep(400)
         forge.comment("ada", issue, STOP)
-        forge.comment("ada", issue, "approve")
+        forge.comment("ada", issue, "crewlet approve")
         forge.fault = expired
         await sleep(60)
         await scene.set("ENG-1", by=ADA, state="dropped")
@@ -239,8 +239,8 @@ def test_posts_from_before_a_reopening_arrive_once_and_are_no_yes(days, monkeypa
         await stop(scene, keep_copy=False)
         forge.fault = None
         await start(scene, after_days=days)
-        assert await said(scene) == ["ada wrote:\nQuoted", STOP, "approve"]
-        assert as_guest == {STOP: True, "approve": True}
+        assert await said(scene) == ["ada wrote:\nQuoted", STOP, "crewlet approve"]
+        assert as_guest == {STOP: True, "crewlet approve": True}
 
     as_guest = {}
     comment = Board.comment
@@ -500,6 +500,6 @@ def test_a_review_from_before_a_reopening_gives_its_words_and_no_approval():
         await start(scene, after_days=35)
         assert await said(scene) == [f"Approved, with these words:\n\n{STOP}"]
         link = await Forges(scene.host).links.of_item((await scene.item("ENG-1")).id)
-        assert ([one.review for one in link.copies], link.uncopied) == ([None], ())
+        assert link.uncopied == ()
 
     played(story)

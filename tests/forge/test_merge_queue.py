@@ -61,7 +61,7 @@ def test_it_stays_without_a_word_and_returns_after_a_new_yes():
         await decide(scene, "no")
         await sleep(70)
         assert forge.server.queue == []
-        forge.comment("ada", 1, "approve")
+        forge.comment("ada", 1, "crewlet approve")
         await sleep(200)
         assert forge.server.queue
         assert rows(scene)[0].is_under_way
@@ -133,7 +133,7 @@ def test_a_request_that_has_left_no_trace_is_repeated_after_a_new_yes():
         forge.server.queue, forge.server.queue_failure = [], ""
         await decide(scene, "no")
         await sleep(70)
-        forge.comment("ada", 1, "approve")
+        forge.comment("ada", 1, "crewlet approve")
         await sleep(200)
         assert forge.server.queue
 

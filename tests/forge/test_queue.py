@@ -51,7 +51,9 @@ def test_eight_merge_with_seven_updates_in_any_order_of_reads(seed):
             waits_in_queue = queue.waits_in_queue(
                 one.row, [other.row for other in waiting], one.now
             )
-            due = one.read(1, base=base, is_checked=one.checked == base, is_behind=waits_in_queue)
+            due = one.read(
+                1, base=base, is_checked=one.checked == base, waits_in_queue=waits_in_queue
+            )
             dues.append(due)
             if due == "check":
                 one.passes()
@@ -116,7 +118,7 @@ def test_a_dead_node_and_a_hanging_check_let_the_next_go():
         ("ask", {"required_approvals": 1}, 0),
         ("ask", {"found": {"mergeability": "blocked"}}, 0),
         ("auto", {"is_paused": True}, 0),
-        ("auto", {"is_behind": True}, 0),
+        ("auto", {"waits_in_queue": True}, 0),
         ("off", {}, 0),
         ("ask", {}, 1),
     ],

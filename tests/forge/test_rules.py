@@ -289,14 +289,15 @@ def test_an_agent_cannot_end_the_nodes_block_in_the_body():
 
 @pytest.mark.certifies(1313)
 @pytest.mark.parametrize("was_read", [True, False])
-def test_no_approval_from_before_a_closing_merges_the_reopened_work(was_read):
+def test_no_approval_merges_work_that_was_closed_and_reopened(was_read):
     story = Story("ask")
     reviews = tuple(replace(APPROVAL, by=by, id=id, at=story.now) for id, by in enumerate("ab"))
     story.read(reviews=reviews if was_read else (), jobs=(RUNNING,))
     story.give(pull_inputs.Ended(story.found(state="closed"), at=story.now))
     story.give(pull_inputs.Reopened(story.found()))
     assert story.read(reviews=reviews) == ""
-    assert story.read(reviews=(replace(APPROVAL, id=2, at=story.now),)) == "merge"
+    assert story.read(reviews=(replace(APPROVAL, id=2, at=story.now),)) == ""
+    assert story.row.state == "waiting"
 
 
 @pytest.mark.certifies(1313)

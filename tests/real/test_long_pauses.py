@@ -55,7 +55,7 @@ def test_nothing_merges_against_what_people_did_meanwhile(
         assert (said(team, objected[0], STOP), said(team, wanted[0], "Thanks!")) == (1, 1)
         assert len(team.filed()) == (4 if has_cursor else 3)
         assert ("forge_cursor_missing" in team.log.read_text()) != has_cursor
-        forge.comment("ada", objected[2], "approve")
+        forge.comment("ada", objected[2], "crewlet approve")
         team.until_state(objected[0], "done")
 
 
@@ -66,13 +66,13 @@ def test_an_approve_that_was_not_read_for_a_month_is_no_yes(forge):
         forge.status(head, "success")
         assert is_asked(team, key, pull)
         team.stop()
-        forge.comment("ada", pull, "approve")
+        forge.comment("ada", pull, "crewlet approve")
         time.sleep(MONTH_S * 35 / 30)
         team.start()
-        team.wait(lambda: said(team, key, "approve"))
+        team.wait(lambda: said(team, key, "crewlet approve"))
         assert is_asked(team, key, pull)
-        team.wait(lambda: "omment `approve` to merge." in forge.comments(pull)[-1])
-        forge.comment("ada", pull, "approve")
+        team.wait(lambda: "omment `crewlet approve` to merge." in forge.comments(pull)[-1])
+        forge.comment("ada", pull, "crewlet approve")
         team.until_state(key, "done")
 
 

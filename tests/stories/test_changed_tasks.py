@@ -1,10 +1,7 @@
 """`auto` asks if the task may have changed without its agent."""
 
-from datetime import timedelta
-
 import pytest
 
-from crewlet.features.checks.turn import review
 from tests.checks.shop import call, work
 from tests.forge.team import working
 from tests.stories.test_pull_requests import forge  # noqa: F401 - a fixture
@@ -42,15 +39,6 @@ def test_a_correction_of_a_goal_keeps_its_running_part_for_a_yes(shop, change):
     shop.reaches(key, "done")
 
 
-@pytest.mark.certifies(2283)
-def test_a_correction_asks_although_the_nodes_clock_is_ahead(shop, monkeypatch):
-    began = review.began
-    monkeypatch.setattr(review, "began", lambda log: began(log) + timedelta(minutes=1))
-    goal = shop.file("ada")
-    key = shop.file("dev", writes_on(shop, goal, comment=REQUIRED), *work(A), parent=goal)
-    assert f"its goal {goal}" in why_asked(shop, key)
-
-
 @pytest.mark.parametrize("change", [{"comment": "Thanks!"}, {"priority": "high"}])
 @pytest.mark.certifies(2283)
 def test_what_changes_no_task_asks_nothing(shop, change):
@@ -59,12 +47,14 @@ def test_what_changes_no_task_asks_nothing(shop, change):
     assert shop.after(key)["state"] == "done"
 
 
-def test_a_correction_that_the_last_turn_was_given_asks_nothing(shop):
+def test_a_correction_asks_although_the_last_turn_was_given_it(shop):
     goal = shop.file("ada")
     key = shop.file("dev", "I will begin soon.", parent=goal)
     shop.after(key)
     shop.write("work.comment", key=goal, text=REQUIRED)
-    assert reopen(shop, key, *work(A))["state"] == "done"
+    shop.plans[key] = work(A)
+    shop.write("work.set", key=key, priority="high", state="doing")
+    assert f"its goal {goal}" in why_asked(shop, key)
     assert REQUIRED in shop.requests[key][1]
 
 

@@ -1,12 +1,14 @@
-"""A coding task in a chat, with the doubles of Slack and Mattermost. Which `yes` merges it?"""
+"""A coding task in a chat, with the doubles of Slack and Mattermost. What merges it?"""
 
 import contextlib
 import json
+import re
 from itertools import count
 
 import pytest
 
 from crewlet.events import Trace
+from crewlet.features.approvals.wording import STILL_OPEN
 from tests.checks.embedded import embedded
 from tests.checks.shop import PUSH, run
 from tests.outbound.scene import slack
@@ -17,7 +19,7 @@ from tests.workspaces.conftest import sh
 pytestmark = [pytest.mark.real, pytest.mark.certifies(1509)]
 
 BREAKS = "You are right, it breaks the mobile client. Would you like me to fix that?"
-AS_IT_IS = "`approve` merges the work as it is"
+YES = "crewlet approve"
 
 
 class Chat:
@@ -55,16 +57,23 @@ class Chat:
         self.shop.wait(lambda: any(text in one.shown for one in posts) or self.is_merged())
         return not self.is_merged()
 
+    def step(self):
+        """The command as a person copies it from the node's reply."""
+        assert self.is_answered(STILL_OPEN)
+        (told,) = [one.shown for one in self.vendors.posts if STILL_OPEN in one.shown]
+        return re.search("Reply (`.*?`)", told)[1]
+
     def is_merged(self):
         return self.shop.has("dev", "a.txt")
 
 
 @contextlib.contextmanager
-def chatting(vendor, **dev):
+def chatting(vendor, merge="ask", **dev):
     vendors = Vendors()
     ada = {"slack_user_id": "UADA", "mattermost_user_id": "adaid"}
     dev |= {"contact": {"slack_user_id": "UDEV", "mattermost_user_id": "devid"}}
     dev |= {"tokens": {vendor: "${CHAT}"}, "workspace": {"repo": "dev", "push": ["refs/*"], **ASK}}
+    dev["workspace"]["merge"] = merge
     roles = [{"name": "Ada", "kind": "human", "contact": ada}, {"name": "Dev", "memory": False}]
     roles[1] |= dev
     with vendors.serving() as url, pytest.MonkeyPatch.context() as patch:
@@ -75,76 +84,54 @@ def chatting(vendor, **dev):
             yield Chat(shop, vendors, vendor)
 
 
+@pytest.mark.certifies(2552)
 @pytest.mark.parametrize("vendor", [pytest.param("slack", marks=pytest.mark.quick), "mattermost"])
-def test_a_yes_to_the_agents_question_goes_to_the_agent_each_time(vendor):
+def test_words_go_to_the_agent_and_are_told_the_step_once(vendor):
     with chatting(vendor) as chat:
         chat.offer("Done.", BREAKS, "I will fix it.", "I am at it.")
-        chat.say("Does this break the mobile client?")
-        assert chat.is_answered(BREAKS)
-        chat.say("Yes please")
-        assert chat.is_answered("I will fix it.")
-        assert chat.is_answered(AS_IT_IS)
-        chat.say("yes")
-        assert chat.is_answered("I am at it.")
+        for words, answer in [("yes", BREAKS), ("Yes please", "I will fix"), ("approve", "at it")]:
+            chat.say(words)
+            assert chat.is_answered(answer)
 
-        chat.say("approve")
+        chat.say(chat.step())
         chat.shop.wait(chat.is_merged)
+        assert len(chat.shop.requests[chat.task]) == 6
 
 
 @pytest.mark.certifies(2254)
-def test_a_yes_below_the_agents_copy_of_the_id_goes_to_the_agent():
+def test_a_yes_with_the_id_goes_to_the_agent():
     with chatting("mattermost") as chat:
-        chat.offer("Done.", "I can restrict it.", "I will.")
+        chat.offer("Done.", "I will.")
         (request,) = chat.shop.call("todo")
-        chat.say("Is it safe")
-        assert chat.is_answered("I can restrict it.")
-        chat.say(f"> I can restrict it. To merge, reply `yes {request['id']}`.\n\nyes")
+        chat.say(f"> To merge, reply `{YES} {request['id']}`.\n\nyes {request['id']}")
         assert chat.is_answered("I will.")
 
-        chat.say(f"yes {request['id']}")
-        chat.shop.wait(chat.is_merged)
 
-
-@pytest.mark.parametrize("vendor", ["slack", pytest.param("mattermost", marks=pytest.mark.quick)])
-def test_a_plain_yes_in_a_quiet_chat_merges_without_a_turn(vendor):
-    with chatting(vendor) as chat:
-        chat.offer()
-        chat.say("Yes.")
-        assert not chat.is_answered(AS_IT_IS)
-        assert len(chat.shop.requests[chat.task]) == 3
-
-
+@pytest.mark.certifies(2554)
 @pytest.mark.parametrize(
-    ("answer", "yes"),
+    ("messages", "merges"),
     [
-        ("Done. Let me know if I should restrict it first.", "Thanks, yes"),
-        ("Done. Shall I restrict it first?", "yes"),
-        ("It works. " * 500 + "Shall I restrict it first?", "yes"),
+        pytest.param([YES, "Wait, it needs a flag"], False, marks=pytest.mark.quick),
+        (["Wait, it needs a flag", YES], True),
+        ([YES, "Thanks!"], True),
     ],
-    ids=["offer", "question", "long"],
+    ids=["after", "before", "thanks"],
 )
-def test_a_yes_to_the_end_of_the_first_answer_goes_to_the_agent(answer, yes):
-    with chatting("slack") as chat:
-        chat.offer(answer, "I will restrict it.")
-        chat.say(yes)
-        assert chat.is_answered("I will restrict it.")
-        assert chat.is_answered(AS_IT_IS)
-
-        (request,) = chat.shop.call("todo")
-        chat.say(f"yes {request['id']}")
-        chat.shop.wait(chat.is_merged)
-
-
-@pytest.mark.quick
-def test_a_yes_does_not_overtake_words_that_wait_for_the_same_turn():
+def test_only_words_after_a_yes_end_it_although_both_wait_for_one_turn(messages, merges):
     with chatting("slack") as chat:
         chat.offer("Done.", "Understood.")
+        (first,) = chat.shop.call("todo")
         chat.shop.call("seat.pause", handle="dev")
-        chat.say("Wait, it needs a flag")
-        chat.say("yes")
+        for text in messages:
+            chat.say(text)
         chat.shop.wait(lambda: len(chat.shop.call("inbox.peek", handle="dev")) == 2)
         chat.shop.call("seat.resume", handle="dev")
-        assert chat.is_answered(AS_IT_IS)
+
+        def is_asked_again():
+            return any(one["id"] != first["id"] for one in chat.shop.call("todo"))
+
+        chat.shop.wait(lambda: chat.is_merged() or is_asked_again())
+        assert chat.is_merged() == merges
 
 
 @pytest.mark.parametrize("vendor", [pytest.param("slack", marks=pytest.mark.quick), "mattermost"])
@@ -167,16 +154,16 @@ def test_an_alert_reaches_the_model_with_its_title_fields_and_link(vendor):
 def test_an_attachment_merges_nothing(vendor):
     with chatting(vendor) as chat:
         chat.offer("Done.", "What is that?")
-        chat.say("", attachments=[{"text": "approve"}])
+        chat.say("", attachments=[{"text": YES}])
         assert chat.is_answered("What is that?")
 
 
 def test_a_yes_with_the_copy_that_slack_adds_merges():
     with chatting("slack") as chat:
         chat.offer()
-        section = {"type": "rich_text_section", "elements": [{"type": "text", "text": "yes"}]}
-        chat.say("yes", blocks=[{"type": "rich_text", "elements": [section]}])
-        assert not chat.is_answered(AS_IT_IS)
+        section = {"type": "rich_text_section", "elements": [{"type": "text", "text": YES}]}
+        chat.say(YES, blocks=[{"type": "rich_text", "elements": [section]}])
+        assert not chat.is_answered(STILL_OPEN)
 
 
 COMMIT = "git -c user.name=Dev -c user.email=dev@example.org commit -qm One"
@@ -193,8 +180,9 @@ async def adds_and_asks(turn):
     [{"python": f"{__name__}:adds_and_asks"}, {"command": ["sh", "-c", f"{ADD}; echo 'More?'"]}],
     ids=["python", "command"],
 )
-def test_any_yes_still_merges_the_work_of_a_handler_without_a_model(handler):
+def test_the_rules_hold_for_a_handler_without_a_model(handler):
     with chatting("slack", handler=handler) as chat:
         chat.offer()
         chat.say("Yes please")
-        assert not chat.is_answered(AS_IT_IS)
+        chat.say(chat.step())
+        chat.shop.wait(chat.is_merged)

@@ -63,7 +63,7 @@ def test_a_yes_to_the_agents_question_merges_nothing(shop):
     assert [one.endswith(BY_COMMENT) for one in replies] == [True, True]
     assert BY_COMMENT in shop.requests[key][-1]
 
-    ada_says(shop, key, "Yes, please merge.")
+    ada_says(shop, key, "`crewlet approve`")
     shop.reaches(key, "done")
     assert len(shop.requests[key]) == 6
 
@@ -73,12 +73,12 @@ def test_courtesy_wakes_no_agent_and_is_told_once_what_merges(shop):
     key = offered(shop)
     shop.write("work.set", key=key, followers={"add": ["lead"]})
     ada_says(shop, key, "Thanks @dev")
-    ada_says(shop, key, "approve", assistant=True)
+    ada_says(shop, key, "Nice work", assistant=True)
     shop.wait(lambda: len(shop.call("events", type="turn_trigger_skipped", last=20)) >= 4)
     assert str(shop.comments(key)).count(NOT_YET) == 1
     assert len(shop.requests[key]) == 4
     assert shop.waiting(key)
-    ada_says(shop, key, "yes")
+    ada_says(shop, key, "crewlet approve")
     shop.reaches(key, "done")
 
 
@@ -104,7 +104,7 @@ def test_courtesy_still_wakes_python_and_command_handlers(tmp_path):
         shop.write("work.set", key=key, followers={"add": ["lead"]})
         ada_says(shop, key, "Thanks!")
         shop.wait(lambda: "Thanks!" in heard.read_text())
-        ada_says(shop, key, "yes")  # it counts only if both comments were courtesy
+        ada_says(shop, key, "crewlet approve")
         shop.reaches(key, "done")
 
 
@@ -114,7 +114,7 @@ def test_only_words_end_a_yes_and_the_next_request_says_so(shop, text, merges):
     key = offered(shop, claim(), "I will wait.")
     shop.commit("dev", "echo two > b.txt")
     with shop.holding():
-        ada_says(shop, key, "approve")
+        ada_says(shop, key, "crewlet approve")
         shop.wait(shop.trials)
         ada_says(shop, key, text)
     shop.wait(lambda: shop.has("dev", "a.txt") or shop.waiting(key))
@@ -128,10 +128,10 @@ def test_only_words_end_a_yes_and_the_next_request_says_so(shop, text, merges):
 def test_a_go_ahead_merges_refused_work_of_a_paused_seat(shop, monkeypatch):
     monkeypatch.setattr(lander, "LOAD_S", 1.0)
     key = offered(shop)
-    ada_says(shop, key, "no")
+    ada_says(shop, key, "crewlet refuse")
     shop.landing(key, "declined")
     shop.call("seat.pause", handle="dev")
-    for text in ("Nice", "ship it"):
+    for text in ("Nice work", "crewlet approve"):
         ada_says(shop, key, text)
     shop.reaches(key, "done")
     assert len(shop.requests[key]) == 4
@@ -146,16 +146,16 @@ def test_a_yes_that_only_its_request_has_recorded_starts_no_turn(shop, monkeypat
         raise StoreUnavailable("the store did not answer")
 
     key = offered(shop)
-    monkeypatch.setattr(answers, "_is_taken_here", lambda run: True)  # as in 0.5.0
+    monkeypatch.setattr(answers, "_is_taken_here", lambda run: True)
     monkeypatch.setattr(answers, "decide", fail_before_the_ack)
-    ada_says(shop, key, "yes")
+    ada_says(shop, key, "crewlet approve")
     shop.wait(lambda: shop.call("events", type="turn_trigger_skipped") or shop.requests[key][4:])
     assert len(shop.requests[key]) == 4
     shop.reaches(key, "done")
 
 
 @pytest.mark.certifies(1501)
-def test_a_go_ahead_goes_to_an_open_question(shop):
+def test_a_sentence_goes_to_an_open_question(shop):
     ask = call("work_comment", key="ENG-1", text="Join b.txt into it, or not", ask="ada")
     key = offered(shop, ask, "Asked.", "Understood.")
     ada_says(shop, key, "Think of b.txt")
@@ -184,7 +184,7 @@ def test_a_yes_to_a_colleagues_question_merges_nothing(forge):
         assert first.endswith(BY_REVIEW)
         assert second.endswith(BY_COMMENT)
 
-        forge.comment("ada", pull, "@fixer approve")
+        forge.comment("ada", pull, "@fixer crewlet approve")
         team.until_state(key, "done")
 
 
@@ -203,7 +203,7 @@ def test_a_person_who_may_be_a_writer_stops_a_merge(forge, yes):
         if yes == "review":
             forge.approve("ada", pull)
         elif yes:
-            forge.comment("ada", pull, "approve")
+            forge.comment("ada", pull, "crewlet approve")
         place = pull if yes else issue
         forge.comment("reviewer", place, "Wait, please don't merge this yet")
         forge.status(head, "success")
@@ -212,7 +212,7 @@ def test_a_person_who_may_be_a_writer_stops_a_merge(forge, yes):
         team.wait(lambda: told(forge, place))
 
         next_second(team)
-        forge.comment("ada", pull, "approve")
+        forge.comment("ada", pull, "crewlet approve")
         forge.comment("triage", pull, "Do not merge")
         team.until_state(key, "done")
         assert len(team.requests[key]) == 4
@@ -220,8 +220,8 @@ def test_a_person_who_may_be_a_writer_stops_a_merge(forge, yes):
 
 GO_AHEADS = {
     "approval": ("ask", ["", "Thanks!"]),
-    "comment": ("ask", ["LGTM, merge it"]),
-    "auto": ("auto", ["Great, thanks @fixer"]),
+    "comment": ("ask", ["crewlet approve"]),
+    "auto": ("auto", ["Great work, thanks @fixer"]),
 }
 
 
@@ -233,7 +233,7 @@ def test_a_go_ahead_during_ci_and_courtesy_merge_without_a_turn(forge, name):
         key, _, pull, head = opened(team)
         for text in comments:
             (forge.comment if text else forge.approve)("ada", pull, text)
-        forge.comment("reviewer", pull, "LGTM \U0001f44d")
+        forge.comment("reviewer", pull, "LGTM")
         assert stays_open(team, pull)
         forge.status(head, "success")
         assert not is_asked(team, key, pull)
@@ -256,7 +256,7 @@ def test_thanks_after_a_discussion_and_an_approval_end_nothing(forge):
 
 
 @pytest.mark.certifies(1505)
-@pytest.mark.parametrize(("approvals", "text"), [(0, "ok"), (1, "merge it")])
+@pytest.mark.parametrize(("approvals", "text"), [(0, "Thanks"), (1, "crewlet approve")])
 def test_the_pull_request_shows_the_step_that_merges_it(forge, approvals, text):
     with working(forge, merge="ask", protection={"approvals": approvals}) as team:
         key, _, pull, head = opened(team)
@@ -268,7 +268,7 @@ def test_the_pull_request_shows_the_step_that_merges_it(forge, approvals, text):
         (sentence,) = told(forge, pull)
         assert sentence.endswith(BY_REVIEW if approvals else BY_COMMENT)
 
-        (forge.approve if approvals else forge.comment)("ada", pull, "approve")
+        (forge.approve if approvals else forge.comment)("ada", pull, "crewlet approve")
         team.until_state(key, "done")
         assert len(team.requests[key]) == 4
 
@@ -277,11 +277,11 @@ def test_the_pull_request_shows_the_step_that_merges_it(forge, approvals, text):
 def test_a_comment_that_is_edited_into_a_go_ahead_is_no_yes(forge):
     with working(forge, merge="ask") as team:
         key, _, pull, head = opened(team)
-        said = forge.api("ada", "POST", f"issues/{pull}/comments", {"body": "Nice"})
+        said = forge.api("ada", "POST", f"issues/{pull}/comments", {"body": "Nice work"})
         team.wait(lambda: told(forge, pull))
         for _ in range(3):  # an earlier edit is a part of the writing
             next_second(team)
-        forge.api("ada", "PATCH", f"issues/comments/{said['id']}", {"body": "approve"})
-        team.wait(lambda: "approve" in team.comments(key))
+        forge.api("ada", "PATCH", f"issues/comments/{said['id']}", {"body": "crewlet approve"})
+        team.wait(lambda: "crewlet approve" in team.comments(key))
         forge.status(head, "success")
         assert is_asked(team, key, pull)

@@ -38,7 +38,7 @@ def test_a_second_yes_does_not_end_the_first(shop):
     key = offered(shop)
     shop.commit("dev", "echo two > b.txt")
     with shop.holding():
-        for text in ("yes", "yes", "Yes please"):
+        for text in ("crewlet approve", "crewlet approve", "Thanks"):
             ada_says(shop, key, text)
         shop.wait(lambda: len(shop.call("events", type="turn_trigger_skipped")) == 3)
     shop.reaches(key, "done")
@@ -46,17 +46,20 @@ def test_a_second_yes_does_not_end_the_first(shop):
 
 
 @pytest.mark.certifies(1501)
-def test_yes_please_still_merges_the_work_of_a_python_handler():
+def test_only_the_command_merges_the_work_of_a_python_handler():
     with embedded({"dev": PYTHON}) as shop:
         key = offered(shop)
         ada_says(shop, key, "Yes please")
+        shop.wait(lambda: BY_COMMENT in str(shop.comments(key)) or shop.has("dev", "a.txt"))
+        assert not shop.has("dev", "a.txt")
+        ada_says(shop, key, "crewlet approve")
         shop.reaches(key, "done")
 
 
 @pytest.mark.certifies(1535)
 @pytest.mark.parametrize("by_request", [True, False], ids=["request", "commit"])
 @pytest.mark.parametrize("is_code", [False, True], ids=["agent", "python"])
-def test_a_refusal_ends_only_the_claim_of_a_model(is_code, by_request):
+def test_a_refusal_ends_the_claim(is_code, by_request):
     with embedded({"dev": PYTHON if is_code else ASK}) as shop:
         key = offered(shop)
         if by_request:
@@ -66,7 +69,7 @@ def test_a_refusal_ends_only_the_claim_of_a_model(is_code, by_request):
             shop.call("workspace.decide", handle="dev", of=key, commit=head, text="no")
         shop.landing(key, "declined")
         (row,) = shop.on_node(LandingStore(shop.host.store).open())
-        assert row.is_claimed == is_code
+        assert not row.is_claimed
 
 
 @pytest.mark.certifies(1501)
@@ -96,12 +99,12 @@ def test_a_colleagues_review_lifts_no_hold(forge, steps):
         (first,) = team.wait(lambda: told(forge, pull))
         next_second(team)
         forge.approve("reviewer", pull, "LGTM")
-        step = "Ask `ada` to comment `approve` to merge."
+        step = "Ask `ada` to comment `crewlet approve` to merge."
         team.wait(lambda: told(forge, pull)[-1].endswith(step) or forge.pull(pull)["merged"])
         assert stays_open(team, pull)
         assert "I'm holding this" in first
 
-        forge.comment("ada", pull, "approve")
+        forge.comment("ada", pull, "crewlet approve")
         team.until_state(key, "done")
         assert team.work(key)["reason"] == "ada said yes"
 
@@ -117,7 +120,7 @@ def test_the_node_does_not_void_the_approval_that_its_advice_needs(forge):
         assert forge.requested(pull) == []
         assert team.wait(lambda: told(forge, pull))[-1].endswith(BY_COMMENT)
 
-        forge.comment("ada", pull, "approve")
+        forge.comment("ada", pull, "crewlet approve")
         team.until_state(key, "done")
 
 
@@ -130,6 +133,6 @@ def test_a_reviewer_is_told_when_the_turn_ends_without_a_reply(forge):
         (sentence,) = team.wait(lambda: told(forge, pull), 60)
         assert sentence.startswith("This is not merged yet")
 
-        forge.comment("ada", pull, "approve")
+        forge.comment("ada", pull, "crewlet approve")
         forge.status(head, "success")
         team.until_state(key, "done")

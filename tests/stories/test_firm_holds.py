@@ -44,8 +44,8 @@ def advice(team, pull, objector):
 
 def merges_by_approve(team, key, pull, objector="ada"):
     assert is_asked(team, key, pull)
-    assert re.search("omment `approve` to merge.$", advice(team, pull, objector))
-    team.forge.comment("ada", pull, "approve")
+    assert re.search("omment `crewlet approve` to merge.$", advice(team, pull, objector))
+    team.forge.comment("ada", pull, "crewlet approve")
     team.until_state(key, "done")
     assert team.work(key)["reason"] == "ada said yes"
 
@@ -163,9 +163,11 @@ def test_no_later_commit_ends_a_stop(forge, stop, merge):
         if merge == "ask":
             review(team, pull)
         assert is_asked(team, key, pull)
-        team.wait(lambda: "comment `approve` merges it" in forge.standing(issue))
-        team.wait(lambda: str(told(forge, pull)[-1:]).endswith("omment `approve` to merge.']"))
-        forge.comment("ada", pull, "approve")
+        team.wait(lambda: "comment `crewlet approve` merges it" in forge.standing(issue))
+        team.wait(
+            lambda: str(told(forge, pull)[-1:]).endswith("omment `crewlet approve` to merge.']")
+        )
+        forge.comment("ada", pull, "crewlet approve")
         team.until_state(key, "done")
 
 
@@ -176,7 +178,7 @@ def test_an_approve_ends_a_hold_also_for_the_next_commit(forge):
         forge.comment("ada", pull, WAIT)
         team.landing(key, "passed")
         next_second(team)
-        forge.comment("ada", pull, "approve")
+        forge.comment("ada", pull, "crewlet approve")
         team.landing(key, "submitted")
         forge.status(head, "failure")
         team.ci(key)
@@ -227,7 +229,7 @@ def test_the_advice_names_the_colleague_whose_request_for_changes_stands(forge):
         team.after(key, 2)
         forge.status(head, "success")
         team.until_waits(key, "a new review")
-        forge.comment("ada", pull, "approve")
+        forge.comment("ada", pull, "crewlet approve")
         step = "Ask `reviewer` to approve in a review to merge."
         team.wait(lambda: told(forge, pull)[-1].endswith(step), 30)
         review(team, pull)

@@ -41,6 +41,8 @@ def test_a_correction_during_the_last_request_is_read_before_the_merge(shop, ver
     correction = meanwhile(shop, verb, **{field: "The price is 90"})
     key = shop.file("dev", *PRICED, correction, *work("echo 90 > price.txt"))
     shop.after(key, 2)
+    assert prices(shop) == []
+    shop.despite_words(key)
     assert prices(shop) == ["90"]
     assert "set the state to done again" in shop.requests[key][4]
 
@@ -65,8 +67,8 @@ def test_a_correction_of_the_lead_during_the_check_is_read_before_the_merge(shop
 def test_words_that_were_read_after_the_claim_need_a_new_claim(shop, then, state):
     doubt = meanwhile(shop, "work.comment", then=run("true"), text="Is it really 80?")
     key = shop.file("dev", *PRICED, doubt, "Done.", *then)
-    item = shop.after(key)
-    assert item["state"] == state
+    shop.after(key)
+    assert shop.despite_words(key)["state"] == state
     assert shop.has("dev", "price.txt") == (state == "done")
     assert bool(shop.waiting(key)) == (state == "review")
 

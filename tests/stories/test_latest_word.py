@@ -58,7 +58,7 @@ def test_a_later_word_ends_an_approval_until_the_next(forge, stop):
         forge.approve("reviewer", pull, "LGTM, thanks!")
         if stop != "issue":  # no review ends a refusal, or the words of another person
             assert stays_open(team, pull)
-            forge.comment("ada", pull, "approve")
+            forge.comment("ada", pull, "crewlet approve")
         team.until_state(key, "done")
         assert len(team.requests[key]) == 6
 
@@ -92,7 +92,7 @@ def test_another_writer_is_told_once_that_only_a_review_is_their_yes(forge):
     with working(forge, merge="ask") as team:
         key, _, pull, head = opened(team)
         for _ in range(2):
-            forge.comment("reviewer", pull, "approve")
+            forge.comment("reviewer", pull, "crewlet approve")
             team.after_reads(pull)
         forge.status(head, "success")
         assert is_asked(team, key, pull)
@@ -162,9 +162,9 @@ def test_a_yes_that_is_read_late_answers_no_later_request(forge):
         forge.fault = None
         team.wait(lambda: "Nothing is left" in str(forge.comments(pull)) or team.on_main("a.txt"))
         assert stays_open(team, pull)
-        assert "Comment `approve`" in forge.comments(pull)[-1]
+        assert "Comment `crewlet approve`" in forge.comments(pull)[-1]
 
-        forge.comment("ada", pull, "approve")
+        forge.comment("ada", pull, "crewlet approve")
         team.until_state(key, "done")
         assert team.on_main("a.txt") == "two"
 

@@ -37,14 +37,14 @@ def test_their_approve_merges_only_once_they_are_enabled(forge, login=LOGIN):
         with_kim(team, login)
         key, pull = offered(team)
         team.text("iam", "set", "kim", "--disable")
-        forge.comment(login, pull, "approve")
+        forge.comment(login, pull, "crewlet approve")
         forge.approve(login, pull)
         assert stays_unmerged(team, pull)
         assert team.filed() == [key]  # no person is asked to give the account a role
         team.text("iam", "set", "kim", "--enable")
         assert stays_unmerged(team, pull)
         next_second(team)
-        forge.comment(login, pull, "approve")
+        forge.comment(login, pull, "crewlet approve")
         team.until_state(key, "done")
 
 

@@ -66,7 +66,7 @@ def test_without_merge_a_lapsed_claim_closes_no_item():
 
 @pytest.mark.quick
 @pytest.mark.certifies(1312)
-def test_an_experiment_in_a_chat_is_merged_only_once_it_is_claimed(shop):
+def test_an_experiment_in_a_chat_is_merged_by_no_later_sentence(shop):
     task = shop.task(*unclaimed(A), FINISH, "Finished.")
     say(shop, task)
     assert not shop.has("dev", "a.txt")
@@ -74,9 +74,10 @@ def test_an_experiment_in_a_chat_is_merged_only_once_it_is_claimed(shop):
     assert "A push merges nothing" in shop.requests[task][0]
     assert len(shop.requests[task]) == 3
 
-    say(shop, "Keep it")
-    assert shop.has("dev", "a.txt")
-    assert shop.call("todo") == []
+    say(shop, "Finish it")
+    assert not shop.has("dev", "a.txt")
+    shop.text("approve", shop.call("todo")[0]["id"])
+    shop.wait(lambda: shop.has("dev", "a.txt"))
 
 
 @pytest.mark.certifies(1312)

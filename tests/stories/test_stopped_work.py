@@ -52,8 +52,8 @@ def chase_of(shop, key):
 
 def merges_only_as_told(team, key, pull):
     assert stays_open(team, pull)
-    team.wait(lambda: "omment `approve` to merge." in str(told(team.forge, pull)[-1:]))
-    team.forge.comment("ada", pull, "approve")
+    team.wait(lambda: "omment `crewlet approve` to merge." in str(told(team.forge, pull)[-1:]))
+    team.forge.comment("ada", pull, "crewlet approve")
     team.until_state(key, "done")
     assert team.work(key)["reason"] == "ada said yes"
 
@@ -103,7 +103,7 @@ def test_the_first_approve_after_the_chases_question_merges(forge, keys, way):
         key, pull = held(team, "It waits for 1.4.")
         chase_of(team, key)
         if way == "comment":
-            forge.comment("ada", pull, "approve")
+            forge.comment("ada", pull, "crewlet approve")
         else:
             team.text("approve", key)
         team.wait(lambda: team.item(key)["state"] != "doing" or len(team.requests[key]) > 7)
@@ -179,9 +179,9 @@ def test_auto_asks_if_the_agent_claims_what_a_person_has_set_back(forge):
         forge.status(head, "success")
         assert is_asked(team, key, pull)
         assert len(team.requests[key]) == 6
-        team.wait(lambda: "comment `approve` merges it" in forge.standing(issue))
+        team.wait(lambda: "comment `crewlet approve` merges it" in forge.standing(issue))
         assert forge.requested(pull) == []
-        forge.comment("ada", issue, "approve")
+        forge.comment("ada", issue, "crewlet approve")
         team.until_state(key, "done")
 
 
@@ -195,8 +195,8 @@ def test_a_go_ahead_after_the_chase_merges_only_what_was_offered():
         assert chase_of(shop, draft)["commit"] == ""
         assert chase_of(shop, key)["commit"] == shop.branch(key)["head"]
         assert "done or review may merge it" in shop.requests[key][-1]
-        ada_says(shop, draft, "approve")
-        ada_says(shop, key, "approve")
+        ada_says(shop, draft, "crewlet approve")
+        ada_says(shop, key, "crewlet approve")
         shop.reaches(key, "done")
         shop.after(draft, 3)
         assert not shop.has("dev", "b.txt")

@@ -115,7 +115,7 @@ def test_a_move_while_ci_runs_ends_the_claim_and_the_review(forge, by):
         next_second(team)
         forge.approve("reviewer", pull)
         assert stays_open(team, pull)
-        forge.comment("ada", pull, "approve")
+        forge.comment("ada", pull, "crewlet approve")
         team.until_state(key, "done")
 
 
@@ -177,7 +177,7 @@ def test_work_that_is_set_back_needs_approve_also_after_its_holders_review(forge
         assert rests(team, key)
         assert stays_open(team, pull)
 
-        forge.comment("ada", pull, "approve")
+        forge.comment("ada", pull, "crewlet approve")
         team.wait(lambda: team.item(key)["state"] == "done", 60)
         assert team.work(key)["reason"] == "ada said yes"
 

@@ -43,7 +43,7 @@ def why_asked(shop, key):
 def reopen(shop, key, *steps):
     turns = len(shop.events(key, "agent_turn_completed"))
     shop.plans[key] = list(steps)
-    shop.write("work.set", key=key, state="doing", comment="Once more.")
+    shop.write("work.set", key=key, state="doing")
     return shop.after(key, turns + 1)
 
 
@@ -110,7 +110,8 @@ def test_a_part_of_a_dropped_goal_starts_only_after_a_yes(shop):
     assert f"{step}, {key}" in json.dumps(said)
 
     shop.write("work.comment", key=key, text="yes", answers=1)
-    assert shop.after(key)["state"] == "done"
+    shop.after(key)
+    assert shop.despite_words(key)["state"] == "done"
     assert "Raise the price of tea" in shop.requests[key][0]
 
 

@@ -178,11 +178,12 @@ class Notifier(NotifyHook):
     async def still_open(
         self, run: Run, request: Request, person: str, event_id: str, *, is_namesake: bool = False
     ) -> None:
-        """Tell an approver that their message was not taken for an answer."""
+        """Tell a person that their message was no answer. A guest's `person` is empty."""
         words = partial(
             wording.only_by_command if is_namesake else wording.still_open, run, request
         )
-        for receipt in await self._post(run, words, f"{event_id} {run.run_id}", (person,)):
+        people = [person] if person else []
+        for receipt in await self._post(run, words, f"{event_id} {run.run_id}", people):
             if not receipt.posted:
                 log.warning("person_not_notified", seat=run.handle, error=receipt.reason)
 

@@ -28,10 +28,7 @@ async def take(keeper: Keeper, run: Run) -> None:
         row = await upgrade.row_of_request(keeper, run, asked)
         if verdict is not None:
             heard = await Holds(keeper.host, keeper.seat, exact=True).heard_before(row, verdict)
-            has_model = keeper.host.is_agent_or_program(keeper.seat)
-            decided = inputs.Decided(
-                asked.commit, asked.base, verdict, run.run_id, heard, has_model
-            )
+            decided = inputs.Decided(asked.commit, asked.base, verdict, run.run_id, heard)
             row = await keeper.apply(row, decided)
         if row.request == run.run_id and row.state in ("waiting", "approved"):
             return
@@ -51,7 +48,7 @@ async def take_all(keeper: Keeper) -> None:
 
 
 async def _decline_if_unasked(keeper: Keeper, row: Landing) -> None:
-    """An operator or an earlier version has ended the request."""
+    """The request has ended without a verdict for the row, as by an operator."""
     run = await keeper.host.runs.find(keeper.seat, row.request)
     if row.effects or (run is not None and not run.told):
         return
@@ -70,7 +67,7 @@ async def take_ahead(keeper: Keeper) -> None:
 
 
 async def take_published(keeper: Keeper) -> None:
-    """Take the answers that an earlier version has put into the mailbox, which may be paused."""
+    """Take the stored answers that wait in the mailbox, which may be paused."""
     for run in await keeper.host.runs.all(keeper.seat):
         if not (run.told and run.end and run.request and run.request.waits_for_lander):
             continue

@@ -58,7 +58,7 @@ async def hints_on(
 
 
 async def has_several(host: Host, row: Landing, item_id: str, key: str) -> bool:
-    """Whether `approve` on the item could also mean another branch or another request."""
+    """Whether a yes on the item could also mean another branch or another request."""
     rows = await LandingStore(host.store).of_item(item_id)
     return any(one.id != row.id and is_waiting(one) for one in rows) or any(
         run.origin.conversation_identity == f"{TRACKER}:{key}"

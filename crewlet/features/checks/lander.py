@@ -28,6 +28,7 @@ from crewlet.features.checks.hints import tell_on_items
 from crewlet.features.checks.keeper import Keeper, is_in_turn
 from crewlet.features.checks.leftovers import Leftovers, has_mail, is_idle
 from crewlet.features.checks.machine import inputs, pull_inputs, retries
+from crewlet.features.checks.machine.person_rules import waits_only_for_goal
 from crewlet.features.checks.machine.row import ENDED, PAUSED, Landing, Mender
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.features.checks.merge import Merger
@@ -126,13 +127,16 @@ class Lander:
         if row.state in ENDED:
             return
         row = await self._after_moves(row)
+        holds = Holds(self._host, self._seat, exact=False)
         is_moved = spec is not None and not is_same_repo(self._host, spec.repo, row.repo)
         if spec is None or is_moved or (row.check and not spec.check):
             await keeper.apply(row, inputs.Withdrawn())
         elif lost := await self._lost(row):
             await keeper.apply(row, inputs.Withdrawn(lost))
-        elif remarks := await Holds(self._host, self._seat, exact=False).since_yes(row):
+        elif remarks := await holds.since_yes(row):
             await keeper.apply(row, inputs.Remarked(remarks))
+        elif waits_only_for_goal(row) and not await holds.on_goal(row):
+            await keeper.apply(row, inputs.GoalApproved())
         elif row.state == "waiting":
             await self._hold(row)
         elif (asked := row.open_review) and asked.reviewer == spec.reviewer:
@@ -148,8 +152,7 @@ class Lander:
             async with self._keeper.alone(row) as apply:
                 row = await apply(None)  # a turn may have claimed it again since the look began
                 for move in () if is_in_turn(self._keeper, row) else row.moves:
-                    has_model = self._host.is_agent_or_program(row.seat)
-                    row = await apply(inputs.MovedBack(move, has_model))
+                    row = await apply(inputs.MovedBack(move))
         return await take_moves(self._keeper, row)
 
     async def _lost(self, row: Landing) -> tuple[str, ...]:

@@ -27,7 +27,7 @@ async def take_moves(keeper: Keeper, row: Landing, *, exact: bool = False) -> La
     async with keeper.alone(row) as apply:
         row = await apply(None)  # a turn may have read the move since, and claimed again
         for move in await moves_of(keeper.host, row, exact=exact):
-            row = await apply(MovedBack(move, keeper.host.is_agent_or_program(row.seat)))
+            row = await apply(MovedBack(move))
     return row
 
 

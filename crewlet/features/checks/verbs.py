@@ -93,8 +93,7 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     try:
         row = await upgrade.row_of_branch(keeper, work.branch, args.of.upper(), repo)
         heard = await Holds(host, args.handle, exact=True).heard_before(row, verdict)
-        has_model = host.is_agent_or_program(args.handle)
-        decided = Decided(args.commit, row.base, verdict, heard=heard, has_model=has_model)
+        decided = Decided(args.commit, row.base, verdict, heard=heard)
         await keeper.apply(row, decided)
     except LogRefusal as error:
         raise refused(error) from None

@@ -7,7 +7,7 @@ from typing import Final
 
 from crewlet.agents.log_store import digest_of
 from crewlet.company import Company
-from crewlet.features.approvals.grammar import read_comment
+from crewlet.features.approvals.grammar import has_words
 from crewlet.features.forge.markup import as_code, printable, within
 from crewlet.features.forge.shown import as_shown, visible
 from crewlet.features.tracker.fields import MAX_TITLE
@@ -106,15 +106,10 @@ def words_of(*posts: Payload) -> str:
     return within(redacted_for_storage(text), COMMENT_BYTES).strip()
 
 
-def is_bare(approval: str, names: Collection[str] = ()) -> bool:
-    """Whether the text of an approving review asks nothing of the agent."""
-    return not approval.strip() or read_comment(approval, names).meaning not in ("words", "no")
-
-
 def _with_place(post: Payload) -> str:
     text = fields.text(post, "body")
     if post.get("state") == "approved":
-        return "" if is_bare(text) else f"Approved, with these words:\n\n{text}"
+        return f"Approved, with these words:\n\n{text}" if has_words(text) else ""
     if post.get("state") == "changes_requested":
         return f"Changes requested.\n\n{text}".strip()
     if not (path := fields.short(post, "path")):

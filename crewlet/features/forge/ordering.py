@@ -8,9 +8,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from crewlet.features.approvals.grammar import has_words
 from crewlet.features.checks.machine.pull_inputs import Seen
 from crewlet.features.checks.machine.row import Landing
-from crewlet.features.forge.issues import is_bare
+from crewlet.features.checks.machine.yes import Remark
 from crewlet.features.forge.links import Copy, Links
 
 SAME_CLOCK_S: Final = 2.0
@@ -40,13 +41,13 @@ async def dated(seen: Seen, row: Landing, links: Links, skew: timedelta) -> Seen
     return replace(seen, remarks=tuple(remarks), reviews=tuple(reviews), past_approvals=tuple(past))
 
 
-def without_uncopied(seen: Seen, names: Collection[str] = ()) -> Seen:
-    """At a merge, an approval whose words never reached the agent is no yes, as after an edit."""
+def with_uncopied(seen: Seen, names: Collection[str]) -> Seen:
+    """Add the words of approvals that the item lacks, as before their copy or after an edit."""
     copied = {one.review for one in seen.remarks}
     approvals = (one for one in seen.reviews if one.approves and not one.is_agents)
-    unread = [one for one in approvals if not is_bare(one.text, names) and one.id not in copied]
-    if not unread:
-        return seen
-    doubt = f"The agent has not read what {unread[0].by} wrote in a review, so a person decides."
-    others = tuple(one for one in seen.reviews if one not in unread)
-    return replace(seen, reviews=others, doubt=seen.doubt or doubt)
+    words = (
+        Remark(by=one.person or one.by, position=0, at=one.at, read_at=one.at, review=one.id)
+        for one in approvals
+        if one.id not in copied and has_words(one.text, names)
+    )
+    return replace(seen, remarks=(*seen.remarks, *words))

@@ -30,7 +30,7 @@ async def placed(visit: Visit, seen: Seen) -> Seen:
     if not is_in_queue:
         return seen
     waits_in_queue = await _waits_in_queue(visit)
-    return replace(seen, is_behind=waits_in_queue, at=visit.host.clock.now())
+    return replace(seen, waits_in_queue=waits_in_queue, at=visit.host.clock.now())
 
 
 async def is_overtaken(visit: Visit) -> bool:

@@ -14,8 +14,6 @@ from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.snapshot import head_of, pull_of
 from crewlet.wording import counted
 
-KEPT_CURRENT: Final = "keeps this comment current"
-
 _OPERATOR: Final = "**Waiting for the person who runs crewlet.** `crewlet report` says why."
 _WORKING: Final = "**In progress.**"
 _OTHER_WORK: Final = "**Waiting for other work** that must be finished first."
@@ -120,5 +118,5 @@ def comment_of(state: str, key: str, omitted: int) -> str:
     if omitted:
         others = f"{counted(omitted, 'comment')} of bots or of people with no known right to push"
         parts.append(f"The agent was not given {others}. Quote one to pass it on.")
-    parts.append(f"<sub>crewlet has taken this as {key}, and {KEPT_CURRENT}.</sub>")
+    parts.append(f"<sub>crewlet has taken this as {key}, and keeps this comment current.</sub>")
     return "\n\n".join(parts)

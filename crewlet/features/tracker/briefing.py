@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from crewlet.agents.prompt import Told
 from crewlet.company import Company
-from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.tracker.lookup import item_of
 from crewlet.sources.native import PART, UNBLOCKED, UNCLAIMED
 from crewlet.turns.contract.turn import Turn, state_of
@@ -38,22 +37,11 @@ def item_told(
             f"Running parts do not see a comment on {key} or an edit of it until their next turn. "
             "If one changes a part, comment on that part."
         )
-        if seats := [one for one in around.part_seats if _has_auto(company, one)]:
-            sentences.append(
-                f"If a person has edited {key}, or commented more than thanks, a part that "
-                f"{' or '.join(seats)} has begun is now merged only after a person's yes, unless "
-                "it gets another turn. Say so in your answer to that person."
-            )
     if people := people or company.approvers_of(handle):
         sentences.append(
             f'To ask a person, call `work_comment` with ask "{people[0]}", and end your turn.'
         )
     return Told(" ".join(filter(None, sentences)), notes.data)
-
-
-def _has_auto(company: Company, handle: str) -> bool:
-    spec = company.workspaces.get(handle)
-    return spec is not None and spec.merge == "auto" and is_agent_or_program(company, handle)
 
 
 def _task(company: Company, turn: Turn, key: str) -> str:

@@ -7,8 +7,9 @@ from typing import Final
 
 from crewlet.agents.prompt import Told
 from crewlet.company import Company
-from crewlet.features.tracker.goal_words import is_reply, words_among
+from crewlet.features.tracker.goal_words import words_among
 from crewlet.features.tracker.surroundings import Addition, Drop, Surroundings
+from crewlet.sources.mentions import has_question
 from crewlet.turns.contract.branch import listed
 
 ROOM_CHARS: Final = 4000
@@ -57,7 +58,8 @@ def _added(one: Addition) -> str:
     if act.field != "comment":
         field = "title" if act.field == "title" else "description"
         return f"{start} changed the {field} of {one.goal}. {one.text}"
-    question = f"\nThe comment before it: {one.before}" if is_reply(one) else ""
+    is_reply = one.is_answer or has_question(one.before)
+    question = f"\nThe comment before it: {one.before}" if is_reply else ""
     return f"{start} wrote on {one.goal}:\n{one.text}{question}"
 
 

@@ -40,6 +40,9 @@ if TYPE_CHECKING:
 Amend: TypeAlias = "Callable[[Delivery, StoredWakes, Tables], Delivery]"
 """Completes a delivery from the log's rows. The stored wakes must be equal in all releases."""
 
+Listener: TypeAlias = Callable[[Delivery], Awaitable[None]]
+"""Gets each delivery at least once, also one for no seat. If it raises, the feed tries again."""
+
 BATCH: Final = 64
 
 RETAINED_FOR: Final = timedelta(hours=1)
@@ -77,6 +80,7 @@ class WakeFeed:
         self.name = name
         self.replica: Replica | None = None
         self.amend: Amend | None = None
+        self.listeners: list[Listener] = []
         self.changed = asyncio.Event()
         self._company = company
         self._queue = queue
@@ -135,6 +139,8 @@ class WakeFeed:
             if not lease.may_settle(self._clock.monotonic()):
                 return sent, AGAIN_S
             delivery = await self._delivery_of(replica, row)
+            for listener in self.listeners:
+                await listener(delivery)
             if concerns_a_seat(self.name, delivery, self._company()):
                 await self._publish(delivery, moment(row.at_us))
                 if isinstance(keeping := self._published(delivery), Awaitable):

@@ -14,7 +14,7 @@ from crewlet.broker.coordination.store import Store
 from crewlet.broker.queue import Publisher
 from crewlet.company import Company
 from crewlet.features.feature import Run
-from crewlet.features.wakes.feed import Amend, WakeFeed
+from crewlet.features.wakes.feed import Amend, Listener, WakeFeed
 from crewlet.sources.native import NAMES, Delivery
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.service import StateLogService
@@ -60,6 +60,9 @@ class WakeSingleton:
 
     def amend_with(self, source: str, amend: Amend) -> None:
         self._feeds[source].amend = amend
+
+    def listen_to(self, source: str, listener: Listener) -> None:
+        self._feeds[source].listeners.append(listener)
 
     async def has_published_all(self) -> bool:
         return all([await feed.has_published_all() for feed in self._feeds.values()])

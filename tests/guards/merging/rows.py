@@ -29,7 +29,6 @@ FAILURE = finding("failed", "a", reason="check")
 REQUEST = "approval-0123456789"
 YES = Yes(by="ada", commit="a", at=at(100), heard=5)
 BY_REVIEW = Yes(by="ada", commit="a", at=at(100), review=7)
-WITH_WORDS = replace(BY_REVIEW, has_words=True)
 CHAT = Source(conversation="slack:a", posts=True)
 PULL = Pull(
     state="open",
@@ -44,7 +43,7 @@ PASSED = replace(
     PUSHED,
     state="passed",
     work=replace(PUSHED.work, check=PASS),
-    passed=Pass(at=at(10), turn="first", shown_at=at(10)),
+    passed=Pass(at=at(10), shown_at=at(10)),
 )
 UNCLAIMED = replace(PASSED, items=(ITEM,), claim="")
 HELD = replace(PASSED, state="held", hold=HOLD, claim="")

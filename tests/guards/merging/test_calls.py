@@ -18,6 +18,8 @@ from crewlet.turns.contract.turn import state_of
 from crewlet.turns.runs.runs import Runs
 from tests.approvals.office import MERGE, approvals, in_office
 
+YES = "crewlet approve"
+
 
 def test_a_call_that_is_too_long_to_show_is_refused(monkeypatch):
     monkeypatch.setattr(module, "LARGEST_QUESTION", len("{}"))
@@ -129,7 +131,7 @@ def test_a_question_is_asked_once_and_its_answer_is_never_made_up():
     in_office(test, handler)
 
 
-@pytest.mark.parametrize(("comments", "is_taken"), [(["yes"], True), (["Docs too", "yes"], False)])
+@pytest.mark.parametrize(("comments", "is_taken"), [([YES], True), (["Docs too", YES], False)])
 def test_a_yes_to_a_paused_seat_overtakes_no_other_words(comments, is_taken):
     async def test(office):
         await office.say("bob", "@dev merge it")
@@ -152,7 +154,7 @@ def test_a_yes_from_before_the_request_approves_nothing():
 
     async def test(office):
         await office.say("bob", "@dev merge it")
-        await office.say("ada", "@dev yes", wait_s=20)
+        await office.say("ada", f"@dev {YES}", wait_s=20)
         assert not office.made and await office.waiting()
 
     in_office(test, slow)
@@ -163,7 +165,7 @@ def test_a_no_during_an_outage_of_the_store_is_not_lost(monkeypatch):
         await office.say("bob", "@dev merge it")
         with monkeypatch.context() as patch:
             patch.setattr(Runs, "decide", AsyncMock(side_effect=StoreUnavailable("down")))
-            await office.say("ada", "no, not today")
+            await office.say("ada", "crewlet refuse not today")
         await sleep(5)
         assert ["not today" in one for one in office.told] == [True]
 

@@ -6,6 +6,7 @@ from functools import partial
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
+import pytest
 from msgspec.structs import replace
 
 from actors.system import run_virtual
@@ -17,7 +18,6 @@ from crewlet.features.checks.machine.yes import Pass, Remark, Taken
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.people.items import ItemWriter
 from crewlet.features.checks.people.threads import thread_of
-from crewlet.features.checks.store import LandingStore
 from crewlet.features.tracker.lookup import note_id
 from crewlet.features.tracker.queries import ItemHistory, start_of
 from crewlet.features.tracker.schema import token
@@ -39,7 +39,7 @@ class Board:
         self.holds = Holds(self.host, "dev", exact=True)
 
     async def new(self, **fields):
-        await self.team.new(wait_s=0, assignee="dev", **fields)
+        await self.team.new(wait_s=0, **{"assignee": "dev", **fields})
         self.count += 1
         self.key = f"ENG-{self.count}"
         item = Item(self.key, (await self.team.item(self.key)).id, "done", await self.position())
@@ -104,10 +104,9 @@ def test_the_reads_before_a_merge_are_never_stale():
             state_logs=spied,
             store=board.host.store,
             company=board.host.company,
-            is_agent_or_program=lambda handle: True,
         )
         holds = Holds(host, "dev", exact=True)
-        for read in (holds.lost, holds.finished_goals, holds.doubt, holds.on_items):
+        for read in (holds.lost, holds.finished_goals, holds.doubt, holds.on_goal, holds.on_items):
             await read(row)
         assert spy.called and all(one.kwargs == {"surface": "seat"} for one in spy.await_args_list)
 
@@ -207,7 +206,7 @@ def test_each_word_for_the_agent_holds_the_work_until_it_is_read(monkeypatch):
         await board.say(OPS, "Today", answers=2)
         await board.set(ADA, state="doing")
         words = [await board.say(OPS, "80", answers=1), await board.set(LEAD, title="Mend it")]
-        words.append(await board.say(ADA, "Thanks"))
+        words.append(await board.say(ADA, "Fine"))
         assert await holds.words(item.key, item.read) == words
         assert [await holds.comment_at(item.key, one) for one in words[1:]] == ["", "5"]
         assert await holds.comment_at(item.key, words[2] + 1) == ""
@@ -247,21 +246,20 @@ def test_only_what_a_person_writes_after_a_yes_ends_it():
         heard = await board.say(ADA, "Is it 90")
         row = replace(row, yes=replace(YES, heard=heard, at=board.host.clock.now()))
         await board.say(ADA, "Thanks")
-        await board.say(ADA, "approve")
+        await board.say(ADA, "crewlet approve")
         await board.say(LEAD, "Wait")
         await board.set(ADA, state="review")
         words = [await board.say(ADA, "Wait"), await board.set(ADA, title="Mend it")]
         for pull, found in [(None, words), (replace(PULL, state="wanted"), words), (PULL, [])]:
             assert [one.position for one in await holds.since_yes(replace(row, pull=pull))] == found
 
-        for text, effect, is_yes, is_bare in [
-            ("yes", "yes", True, True),
-            (f"yes {REQUEST}", "answer", True, False),
-            ("no", "answer", False, False),
+        for text, effect, is_yes in [
+            ("crewlet approve", "yes", True),
+            (f"crewlet approve {REQUEST}", "answer", True),
+            ("crewlet refuse", "answer", False),
         ]:
             taken = (Taken(await board.say(ADA, text), effect, "e"),)
-            last = (await holds.remarks(replace(row, taken=taken)))[-1]
-            assert (last.is_yes, last.is_bare) == (is_yes, is_bare)
+            assert (await holds.remarks(replace(row, taken=taken)))[-1].is_yes == is_yes
 
     on_board(test)
 
@@ -269,14 +267,14 @@ def test_only_what_a_person_writes_after_a_yes_ends_it():
 def test_a_yes_that_is_taken_late_has_not_heard_the_words_after_it():
     async def test(board, holds):
         row = await board.new()
-        own = await board.say(ADA, "approve")
+        own = await board.say(ADA, "crewlet approve")
         await board.say(ADA, "Wait")
         last = await board.say(LEAD, "Why?")
         written = datetime.fromisoformat((await holds.record(board.key)).changes[-1].at)
         command = Verdict(answer="yes", by="ada", at=written)
         comment = replace(command, event_id="e")
         await sleep(2)
-        await board.say(ADA, "approve")
+        await board.say(ADA, "crewlet approve")
         for change, verdict, heard in [
             ({}, command, last),
             ({}, replace(command, answer="no"), 0),
@@ -290,7 +288,7 @@ def test_a_yes_that_is_taken_late_has_not_heard_the_words_after_it():
     on_board(test)
 
 
-def test_auto_merges_over_no_words_on_the_pull_request(monkeypatch):
+def test_auto_merges_over_no_words_of_a_person_who_may_be_a_writer(monkeypatch):
     posts = []
 
     async def with_the_forges_posts(*args):
@@ -302,7 +300,7 @@ def test_auto_merges_over_no_words_on_the_pull_request(monkeypatch):
         for change, doubt in [
             ({"meaning": "courtesy"}, ""),
             ({"place": 0}, ""),
-            ({"position": 9}, sentences.DISCUSSED),
+            ({"position": 9}, ""),
             ({}, sentences.unknown_wrote("carol")),
         ]:
             posts[:] = [replace(post, **change)]
@@ -316,15 +314,32 @@ def test_auto_merges_over_no_words_on_the_pull_request(monkeypatch):
     on_board(test)
 
 
-def test_thanks_for_the_seats_own_waiting_work_do_not_hold_it():
+def test_thanks_hold_no_work():
     async def test(board, holds):
-        for owner, is_held in [("dev", False), ("ops", True)]:
-            row = await board.new()
-            stored = replace(row, work=replace(row.work, seat=owner, branch=owner))
-            await LandingStore(board.host.store).write(None, stored, 0)
-            position = await board.say(ADA, "Thanks")
-            assert bool(await holds.first(row)) == is_held
-            assert await holds.comment_at(board.key, position) == "1"
+        row = await board.new()
+        position = await board.say(ADA, "Thanks")
+        assert await holds.first(row) is None and await holds.remarks(row) == []
+        assert await holds.comment_at(board.key, position) == "1"
         assert await holds.comment_at(board.key, await board.say(LEAD, "@ops look")) == "2"
+
+    on_board(test)
+
+
+@pytest.mark.certifies(2553)
+def test_what_is_written_until_an_agent_has_the_item_is_its_task():
+    async def test(board, holds):
+        row = await board.new(assignee="ada")
+        await board.say(ADA, "It must be 90")
+        await board.set(ADA, title="Mend it")
+        await board.set(ADA, assignee="ops", comment="Over to you")
+        assert await holds.remarks(row) == []
+        words = await board.say(ADA, "Wait")
+        await board.set(ADA, assignee="dev")
+        assert [one.position for one in await holds.remarks(row)] == [words]
+
+        row = await board.new(assignee="ops")
+        words = await board.say(ADA, "Wait")
+        await board.set(ADA, assignee="dev")
+        assert [one.position for one in await holds.remarks(row)] == [words]
 
     on_board(test)

@@ -23,7 +23,6 @@ from tests.guards.merging.rows import (
     SUBMITTED,
     UNCLAIMED,
     WAITING,
-    WITH_WORDS,
     WITHDRAWN,
     YES,
     expect,
@@ -133,7 +132,7 @@ def test_an_answer_claims_only_what_the_agent_has_called_finished():
         expect(step(replace(PUSHED, claim="z"), replace(answered(), claim=claiming)), claim=claim)
     expect(step(APPROVED, answered("")), items=(DONE,))
     expect(step(APPROVED, answered("review")), claims={"ENG-1": "review"})
-    for row in (PASSED, replace(PASSED, yes=WITH_WORDS), replace(APPROVED, state="merged")):
+    for row in (PASSED, replace(APPROVED, state="merged")):
         expect(step(row, answered("")), claims={}, state=row.state)
 
 

@@ -28,7 +28,6 @@ from tests.guards.merging.rows import (
     SUBMITTED,
     UNCLAIMED,
     WAITING,
-    WITH_WORDS,
     WITHDRAWN,
     YES,
     at,
@@ -69,7 +68,7 @@ def test_a_yes_that_arrives_again_or_late_undoes_no_later_word():
     for row, seconds, by in [
         (APPROVED, 99, "ada"),
         (APPROVED, 100, "bob"),
-        (replace(HELD, yes=WITH_WORDS), 99, "bob"),
+        (replace(HELD, yes=replace(YES, commit="z")), 99, "bob"),
     ]:
         heard = inputs.Heard(TAKEN, said("yes", seconds, by="bob"))
         expect(step(row, heard), approved_by=by, taken=(TAKEN,))
@@ -130,7 +129,7 @@ def test_if_their_order_is_in_doubt_the_words_end_the_yes():
         return remark(seconds, position=position, is_copied=True, **more)
 
     on_item = remark(100, position=5, is_yes=True)
-    copied, bare = copy(60, 5, is_yes=True), copy(60, 5, is_yes=True, is_bare=True)
+    copied = copy(60, 5, is_yes=True)
     for yes, others, words, ends in [
         (YES, [], copy(96, 6), False),
         (YES, [], copy(97, 6), True),
@@ -139,14 +138,11 @@ def test_if_their_order_is_in_doubt_the_words_end_the_yes():
         (YES, [copy(60, 4, is_yes=True)], copy(70, 6), False),
         (YES, [on_item], remark(50), True),
         (YES, [on_item], copy(50, 6), False),
-        (YES, [replace(on_item, is_bare=True)], copy(50, 6), True),
         (YES, [copied], copy(60, 0), True),
         (YES, [copied], copy(60, 4), False),
         (YES, [copied], copy(60, 5), False),
         (YES, [copied], copy(60, 6), True),
         (YES, [copied], copy(59, 6), False),
-        (YES, [bare], copy(59, 4), False),
-        (YES, [bare], copy(59, 5), False),
         (BY_REVIEW, [], copy(100, 9, review=6), False),
         (BY_REVIEW, [], copy(101, 9, review=6), True),
         (replace(BY_REVIEW, at=at(100.5)), [], remark(100), True),
@@ -163,7 +159,6 @@ def test_moving_the_item_back_ends_the_claim_and_an_earlier_yes():
     for row in (PUSHED, FAILED, DECLINED):
         expect(step(row, back), state=row.state, claims={}, refused_at=at(100))
         expect(step(row, back), needs_person=sentences.STOPPED, stopped_by=back.move.by)
-        expect(step(row, replace(back, has_model=False)), needs_person="")
     expect(step(replace(PUSHED, items=(SECOND,)), back), needs_person="")
     both = replace(WAITING, items=(DONE, replace(SECOND, claim="done")))
     expect(step(both, back), "EndRequest", state="held", claims={"ENG-2": "done"})

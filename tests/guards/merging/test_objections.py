@@ -3,7 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.objections import objections, standing
 from crewlet.features.checks.machine.pull import Objections, PullRequest, Review, Veto
 from crewlet.features.checks.machine.pull_inputs import Seen
@@ -26,9 +25,9 @@ def seen(**facts):
 
 
 @pytest.mark.certifies(2250)
-def test_words_stand_from_the_opening_until_their_writer_approves():
+def test_words_stand_until_their_writer_approves_without_words():
     for words, approvals, stands in [
-        (remark(19), [], False),
+        (remark(19), [], True),
         (remark(20), [], True),
         (remark(50, is_yes=True), [], False),
         (remark(50, is_drop=True), [], False),
@@ -36,10 +35,9 @@ def test_words_stand_from_the_opening_until_their_writer_approves():
         (WAIT, [approval(50)], True),
         (WAIT, [approval(49), approval(51)], False),
         (WAIT, [approval(51, "ada")], True),
-        (remark(50, review=3), [approval(50)], False),
+        (remark(50, review=3), [approval(50)], True),
     ]:
         assert bool(standing(OPEN, [words], approvals)) == stands, (words, approvals)
-    assert not standing(replace(OPEN, pull=None), [WAIT], [])
 
 
 @pytest.mark.certifies(2250)
@@ -52,17 +50,15 @@ def test_a_go_ahead_ends_only_the_words_before_it():
 def test_no_review_is_a_yes_while_words_stand_and_none_comes_back():
     expect(read(OPEN, ADAS, remarks=(WAIT,)), yes=None, pull__used_reviews=(7,))
     expect(read(REVIEWED, ADAS, remarks=(WAIT,)), yes=None)
-    expect(read(OPEN, ADAS, remarks=(WAIT,), has_model=False), approved_by="ada")
     expect(read(OPEN, ADAS, remarks=(WAIT,), approved=(approval(60),)), approved_by="ada")
     expect(read(read(OPEN, ADAS, remarks=(WAIT,)), ADAS, BOBS, remarks=(WAIT,)), approved_by="bob")
 
 
 @pytest.mark.certifies(2250)
-def test_auto_asks_after_any_words_to_a_model():
+def test_auto_asks_after_any_words():
     lifted = {"remarks": (WAIT,), "approved": (approval(60),)}
-    assert facts_of(OPEN, seen(**lifted)).doubt == sentences.DISCUSSED
-    assert facts_of(OPEN, seen(**lifted, has_model=False)).doubt == ""
-    assert facts_of(OPEN, seen(remarks=(remark(19),))).doubt == ""
+    assert facts_of(OPEN, seen(**lifted)).has_words
+    assert facts_of(OPEN, seen(remarks=(remark(19),))).has_words
 
 
 @pytest.mark.certifies(2251)
@@ -70,19 +66,18 @@ def test_whose_reviews_would_give_a_yes():
     bob, both = ("bob",), ("ada", "bob")
     two = [remark(40, "ada"), WAIT]
     stopped = replace(OPEN, refused_at=at(60), stopped_by="ada")
-    for row, remarks, approvals, has_claim, expected in [
-        (OPEN, [], [], False, ((), (), False)),
-        (OPEN, [WAIT], [], False, (bob, bob, False)),
-        (OPEN, [WAIT], [approval(60)], False, ((), bob, False)),
-        (OPEN, [WAIT], [approval(60)], True, ((), (), False)),
-        (OPEN, two, [], True, (both, both, False)),
-        (OPEN, two, [], False, (both, both, True)),
-        (OPEN, [remark(50, position=0)], [], True, (bob, bob, True)),
-        (stopped, [], [], False, (("ada",), (), True)),
-        (replace(stopped, stopped_by=""), [], [], False, ((), (), True)),
-        (replace(OPEN, stopped_by="ada"), [], [], False, ((), (), False)),
+    for row, remarks, approvals, expected in [
+        (OPEN, [], [], ((), (), False)),
+        (OPEN, [WAIT], [], (bob, bob, False)),
+        (OPEN, [WAIT], [approval(60)], ((), (), False)),
+        (OPEN, two, [], (both, both, False)),
+        (OPEN, [remark(50, position=0, is_copied=True)], [], (bob, bob, True)),
+        (OPEN, [remark(50, position=0, read_at=at(50))], [], (bob, bob, False)),
+        (stopped, [], [], (("ada",), (), True)),
+        (replace(stopped, stopped_by=""), [], [], ((), (), True)),
+        (replace(OPEN, stopped_by="ada"), [], [], (("ada",), (), True)),
     ]:
-        found = objections(row, remarks, approvals, has_claim=has_claim)
+        found = objections(row, remarks, approvals)
         assert (found.by, found.reviewers, found.needs_approver) == expected, (remarks, approvals)
 
 
@@ -92,7 +87,6 @@ def test_a_read_notes_what_the_advice_needs():
     row = with_needs(OPEN, seen(reviews=(veto,), remarks=(WAIT,)))
     expect(row, pull__vetoes=(Veto("bob", is_disabled=True),), pull__objections__by=("bob",))
     assert "b0b" not in row.pull.needs_review
-    expect(with_needs(OPEN, seen(remarks=(WAIT,), has_model=False)), pull__objections=Objections())
     off = with_pull(OPEN, merge="off")
     expect(with_needs(off, seen(remarks=(WAIT,))), pull__objections=Objections())
 

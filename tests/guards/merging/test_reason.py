@@ -8,15 +8,14 @@ from crewlet.features.checks.machine.row import PAUSED, Hold, Move
 from tests.checks.exploration import HOLD
 from tests.guards.merging.rows import (
     APPROVED,
+    BY_REVIEW,
     CHAT,
     DONE,
     FAILURE,
-    HELD,
     PASS,
     PASSED,
     SECOND,
     UNCLAIMED,
-    WITH_WORDS,
     YES,
     at,
 )
@@ -47,14 +46,13 @@ def test_nothing_is_merged_without_a_claim_or_a_yes_for_this_commit():
 
 
 def test_only_a_later_plain_yes_merges_work_that_its_agent_is_taking_back():
-    for yes, moved, merges in [(None, 99, 0), (YES, 99, 1), (YES, 100, 0), (WITH_WORDS, 99, 0)]:
+    for yes, moved, merges in [(None, 99, 0), (YES, 99, 1), (YES, 100, 0), (BY_REVIEW, 99, 0)]:
         moves = (Move("ENG-2", "dev", at(0)), Move("ENG-1", "dev", at(moved)))
         assert isinstance(ruled(replace(PASSED, yes=yes, moves=moves)), Merge if merges else Hold)
 
 
 def test_on_a_forge_a_yes_merges_over_no_hold_that_its_giver_has_not_seen():
     assert ruled(PASSED, hold=HOLD) == HOLD
-    assert ruled(replace(HELD, yes=WITH_WORDS), hold=HOLD) == HOLD
     assert ruled(APPROVED, hold=HOLD) == YES_MERGES
     for seen, then in [("", HOLD), ("blocked", HOLD), (HOLD.code, YES_MERGES)]:
         row = replace(PASSED, yes=replace(YES, despite=seen))
@@ -70,7 +68,7 @@ def test_a_pause_stops_auto_but_no_person():
 def test_auto_merges_no_doubtful_work_and_says_why():
     ended = replace(PASSED, yes_ended="Bob wrote.")
     assert ruled(ended, doubt="Odd.") == Offer("Bob wrote. Odd.")
-    assert ruled(ended, doubt=sentences.DISCUSSED) == Offer("Bob wrote.")
+    assert ruled(ended, has_words=True) == Offer("Bob wrote.")
     assert ruled(PASSED, doubt="Odd.") == Offer("Odd.")
     assert ruled(PASSED, found=replace(PASS, doubt="Odd.")) == Offer()
     assert ruled(replace(PASSED, needs_person="Asked.")) == Offer("Asked.")

@@ -4,19 +4,16 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.features.checks.machine import sentences
-from crewlet.features.checks.machine.approvals import MAX_USED, may_be_held, with_reviews
+from crewlet.features.checks.machine.approvals import MAX_USED, with_reviews
 from crewlet.features.checks.machine.pull import PullRequest, Review
 from crewlet.features.checks.machine.pull_inputs import Seen
-from crewlet.features.checks.machine.row import Move
 from crewlet.features.checks.machine.snapshot import with_pull
 from crewlet.features.checks.machine.yes import Pass
 from tests.checks.exploration import ITEM, work
 from tests.guards.merging.rows import (
     BY_REVIEW,
     DONE,
-    PULL,
     SUBMITTED,
-    WITH_WORDS,
     YES,
     at,
     expect,
@@ -49,7 +46,8 @@ def test_an_approval_that_has_ended_does_not_return():
     expect(read(read(SUBMITTED, past_approvals=(ADAS,)), ADAS), yes=None)
     expect(read(REVIEWED, past_approvals=(ADAS,)), pull__used_reviews=(7,))
     expect(read(replace(SUBMITTED, refused_at=at(100)), ADAS), yes=None)
-    expect(read(replace(SUBMITTED, refused_at=at(99)), ADAS), approved_by="ada")
+    freed = replace(SUBMITTED, refused_at=at(98), go_ahead=replace(YES, at=at(99)))
+    expect(read(freed, ADAS), approved_by="ada")
     full = with_pull(SUBMITTED, used_reviews=(1,) * MAX_USED)
     expect(read(full, ADAS), pull__used_reviews=(*[1] * (MAX_USED - 1), 7))
     assert read(full, past_approvals=(ADAS,)) == full
@@ -67,19 +65,20 @@ def test_auto_merges_over_no_words_after_an_approval_however_that_has_ended():
     expect(read(replace(SUBMITTED, yes=replace(YES, heard=9)), **past), needs_person="")
 
 
-def test_an_approval_with_words_waits_for_the_agents_claim():
+@pytest.mark.certifies(1315)
+def test_an_approval_with_words_is_no_yes_and_holds_the_work():
     own = (remark(100, "ada", review=7),)
-    expect(read(REVIEWED, ADAS, remarks=own), yes=WITH_WORDS, approved_by="ada")
-    row = read(LAPSED, ADAS, remarks=own)
-    expect(row, yes=WITH_WORDS, approved_by="")
-    expect(read(row, ADAS, replace(BOBS, at=at(99)), remarks=own), yes=WITH_WORDS)
+    for row in (REVIEWED, SUBMITTED):
+        expect(read(row, ADAS, remarks=own), yes=None)
+        expect(read(row, ADAS, BOBS, remarks=own), yes=None)
+    expect(read(SUBMITTED, ADAS, remarks=own), needs_person="")
+    expect(read(SUBMITTED, replace(ADAS, id=9, at=at(101)), remarks=own), approved_by="ada")
 
 
 def test_an_approval_moves_resting_work_on_and_no_other():
     for state in ("passed", "reviewing", "declined"):
         row = replace(LAPSED, state=state, items=(ITEM,), yes_ended="Bob wrote.")
-        expect(read(row, ADAS, has_model=False), state="submitted", items=(DONE,), yes_ended="")
-        expect(read(row, ADAS), state=state, items=(ITEM,))
+        expect(read(row, ADAS), state="submitted", items=(DONE,), yes_ended="")
     expect(read(replace(SUBMITTED, state="failed"), ADAS), state="failed")
     expect(read(replace(SUBMITTED, state="reviewing", work=work("a")), ADAS), state="reviewing")
 
@@ -87,29 +86,15 @@ def test_an_approval_moves_resting_work_on_and_no_other():
 def test_a_review_lifts_its_authors_hold_and_no_other():
     wait = (remark(50),)
     expect(read(LAPSED, ADAS, remarks=wait), approved_by="")
-    expect(read(LAPSED, ADAS, BOBS, remarks=wait), approved_by="bob")
+    expect(read(LAPSED, ADAS, BOBS, remarks=wait), approved_by="ada")
     expect(read(LAPSED, replace(BOBS, by="b0b", person="bob"), remarks=wait), approved_by="b0b")
 
 
-def test_whose_words_and_refusals_may_be_a_hold():
-    row = with_pull(replace(LAPSED, passed=Pass(at=at(50.5))), first_try=at(20.5))
-    own = remark(60, "ada")
-    for change, remarks, is_held in [
-        ({}, [], False),
-        ({}, [remark(60, is_yes=True)], False),
-        ({}, [remark(19)], False),
-        ({}, [remark(20)], True),
-        ({}, [own], False),
-        ({}, [remark(49), own], True),
-        ({"pull": replace(PULL, first_try=at(55))}, [remark(50)], True),
-        ({"pull": None}, [remark(1)], True),
-        ({"passed": None, "changed_at": at(40)}, [remark(49), own], True),
-        ({"refused_at": at(19)}, [], False),
-        ({"refused_at": at(20)}, [], True),
-        ({"refused_at": at(70)}, [own], True),
-        ({"refused_at": at(40)}, [own], True),
-        ({"items": (ITEM,)}, [], True),
-        ({"items": (ITEM,)}, [own], True),
-        ({"moves": (Move("ENG-1", "dev", at(70)),)}, [], True),
+def test_no_review_ends_a_stop_also_from_before_the_opening():
+    row = with_pull(SUBMITTED, first_try=at(20.5))
+    for change, by in [
+        ({"refused_at": at(19)}, "ada"),
+        ({"refused_at": at(19), "stopped_by": "bob"}, ""),
+        ({"refused_at": at(20)}, ""),
     ]:
-        assert may_be_held(replace(row, **change), "ada", remarks) == is_held, (change, remarks)
+        expect(read(replace(row, passed=Pass(at=at(50)), **change), ADAS), approved_by=by)

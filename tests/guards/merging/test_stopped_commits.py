@@ -3,7 +3,6 @@
 from msgspec.structs import replace
 
 from crewlet.features.checks.machine import inputs, pull_inputs, sentences
-from crewlet.features.checks.machine.hint import is_discussed
 from crewlet.features.checks.machine.pull import Pull, PullRequest, ReviewRequest
 from crewlet.features.checks.machine.reason import Facts, Offer, ruling
 from crewlet.features.checks.machine.row import Move
@@ -41,7 +40,6 @@ def test_no_later_commit_is_claimed_until_an_approver_has_said_yes():
 
 
 def test_other_work_is_claimed_as_usual():
-    expect(step(SET_BACK, answered("done", has_model=False)), claim="a")
     unseen = replace(SET_BACK, passed=Pass(at=at(10)))
     for pull, claim in [
         (None, "a"),
@@ -53,7 +51,7 @@ def test_other_work_is_claimed_as_usual():
         (Pull(was_closed=True), ""),
     ]:
         expect(step(replace(unseen, pull=pull), CLAIM), claim=claim)
-    expect(step(replace(SET_BACK, claim="a"), CLAIM), claim="a")  # as 0.6.1 has stored it
+    expect(step(replace(SET_BACK, claim="a"), CLAIM), claim="a")
 
 
 def test_a_closing_is_a_stop_however_soon_it_comes():
@@ -78,16 +76,15 @@ def test_a_go_ahead_from_before_a_closing_makes_auto_ask_even_before_it_is_taken
         )
         judged = effects(row, Thread(posts=(post,), now=at(100), merge="auto"))
         assert judged == [(post, effect)]
-        assert is_discussed(row, judged) == (effect == "words")
 
 
 def test_the_status_comment_names_a_review_only_if_one_helps():
     offered = with_pull(step(SET_BACK, CLAIM), review_request=ReviewRequest("a", 0, (), ("bob",)))
     for state in ("waiting", "declined"):
         row = replace(offered, state=state)
-        assert of_open("review", row).endswith("An approver's comment `approve` merges it.")
+        assert of_open("review", row).endswith("An approver's comment `crewlet approve` merges it.")
         for change in ({"claim": "a"}, {"refused_at": None}, {"yes": YES}):
             assert "review" in of_open("review", replace(row, **change))
     protected = with_pull(replace(offered, state="waiting"), needs_review="it is protected")
     assert "review,** and for an approver's comment" in of_open("review", protected)
-    assert "`approve`" not in of_open("review", with_pull(protected, merge="off"))
+    assert "crewlet approve" not in of_open("review", with_pull(protected, merge="off"))

@@ -1,14 +1,14 @@
-"""In a fleet with earlier releases, no node finds more consent in a row than was given."""
+"""No stored row opens with more consent than was given."""
 
 import json
 
+import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine.snapshot import with_head, with_pull
+from crewlet.features.checks.machine.snapshot import with_head
 from crewlet.features.checks.machine.stored import decode, encode
 from crewlet.features.checks.machine.transitions import with_check
 from crewlet.features.checks.machine.yes import Pass
-from tests.checks.exploration import SOURCE
 from tests.guards.merging.rows import (
     BY_REVIEW,
     CHAT,
@@ -19,56 +19,62 @@ from tests.guards.merging.rows import (
     MERGED,
     PASS,
     PASSED,
-    PULL,
     PUSHED,
     SECOND,
     SUBMITTED,
     UNCLAIMED,
     WAITING,
-    WITH_WORDS,
     YES,
     at,
     expect,
+    remark,
 )
 
 
-def rewritten(row, **flags):
-    """As a node of 0.4.0 stores it in second 100."""
+def with_flags(row, pull=None, **flags):
+    """As 0.4.0 has stored it in second 100."""
     fields = json.loads(encode(replace(row, changed_at=at(100))))
+    fields.get("pull", {}).update(pull or {})
     known = fields.keys() - {"claim", "yes", "refused_at", "passed"}
     return decode(json.dumps({key: fields[key] for key in known} | flags).encode())
 
 
 def test_a_restart_changes_no_row():
-    for row in (PUSHED, HELD, DECLINED, FAILED, MERGED, replace(SUBMITTED, yes=WITH_WORDS)):
+    in_chat = replace(PUSHED, chat="slack:a", asked_at=at(1), said=(remark(2),), has_outsider=True)
+    for row in (in_chat, HELD, DECLINED, FAILED, MERGED, replace(SUBMITTED, yes=BY_REVIEW)):
         assert decode(encode(row)) == row
 
 
+@pytest.mark.certifies(2557)
+def test_a_review_that_rested_on_the_agents_claim_is_no_yes():
+    fields = json.loads(encode(replace(SUBMITTED, yes=BY_REVIEW)))
+    fields["yes"]["has_words"] = True
+    assert decode(json.dumps(fields).encode()) == SUBMITTED
+
+
+@pytest.mark.certifies(1317)
 def test_a_yes_keeps_its_limits():
-    yes = replace(YES, despite="blocked", waives="slow")
-    row = replace(SUBMITTED, yes=yes, claim="", items=(replace(DONE, read=5), SECOND))
-    expect(rewritten(with_head(row, waiver="slow")), yes=yes)
-    expect(rewritten(with_head(row, waiver="red")), yes=None)
-    expect(rewritten(replace(SUBMITTED, yes=BY_REVIEW)), yes=None, claim="a")
+    row = with_head(replace(SUBMITTED, items=(replace(DONE, read=5), SECOND)), waiver="slow")
+    row = with_flags(row, {"outranked": "blocked"}, approved_by="ada")
+    expect(row, yes=replace(YES, despite="blocked", waives="slow"))
+    expect(with_flags(SUBMITTED), yes=None, claim="a")
 
 
+@pytest.mark.certifies(1317)
 def test_no_claim_appears():
-    expect(rewritten(HELD), claim="")
-    expect(rewritten(UNCLAIMED, must_claim=False), claim="")
-    expect(rewritten(replace(MERGED, source=CHAT), must_claim=False), claim="")
+    expect(with_flags(HELD, must_claim=True, approved_by="ada"), claim="", yes=None)
+    expect(with_flags(UNCLAIMED), claim="")
+    expect(with_flags(replace(MERGED, source=CHAT)), claim="")
 
 
 def test_no_refusal_is_forgotten_or_invented():
-    refused = replace(DECLINED, pull=PULL)
-    for row in (refused, with_pull(SUBMITTED, used_reviews=(7,)), replace(PUSHED, send_backs=1)):
-        expect(rewritten(row), refused_at=at(100))
-    for row in (SUBMITTED, replace(refused, yes=YES)):
-        expect(rewritten(row), refused_at=None)
+    declined = {"head": {"commit": "a", "is_declined": True}}
+    expect(with_flags(SUBMITTED, declined), refused_at=at(100))
+    expect(with_flags(replace(PUSHED, send_backs=1)), refused_at=at(100))
+    expect(with_flags(SUBMITTED), refused_at=None)
 
 
 def test_no_comment_counts_for_an_offer_that_may_have_come_later():
-    expect(rewritten(PASSED), passed=Pass(at=at(100), turn="t"))
-    for began, turn in [(10, "t"), (11, "")]:
-        row = replace(WAITING, source=replace(SOURCE, began=at(began)))
-        row = rewritten(with_check(row, replace(PASS, at=at(10))))
-        expect(row, passed=Pass(at=at(10), turn=turn, shown_at=at(100)))
+    expect(with_flags(PASSED), passed=Pass(at=at(100)))
+    row = with_flags(with_check(WAITING, replace(PASS, at=at(10))))
+    expect(row, passed=Pass(at=at(10), shown_at=at(100)))

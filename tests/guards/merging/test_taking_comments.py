@@ -1,4 +1,4 @@
-"""How a person's short comment gets from the mailbox of a paused seat to the work that waits."""
+"""How a person's command gets from the mailbox of a paused seat to the work that waits."""
 
 from asyncio import sleep
 from datetime import timedelta
@@ -28,11 +28,11 @@ async def after(team, row, text, by=ADA):
 
 def test_refused_work_is_merged_only_by_an_approvers_go_ahead():
     async def test(team):
-        row = await after(team, await offer(team), "no")
+        row = await after(team, await offer(team), "crewlet refuse")
         assert row.state == "declined"
-        assert not (await after(team, row, "approve", ROOT)).yes
+        assert not (await after(team, row, "crewlet approve", ROOT)).yes
         assert not (await after(team, row, "yes")).yes
-        assert (await after(team, row, "approve")).approved_by == "ada"
+        assert (await after(team, row, "crewlet approve")).approved_by == "ada"
 
     in_shop(test)
 
@@ -44,7 +44,7 @@ def test_a_go_ahead_that_may_mean_two_branches_merges_neither():
         keeper = keeper_of(team)
         other = replace(row, work=replace(row.work, branch="other"), state="declined", request="")
         await keeper.apply(replace(START, work=other.work), inputs.Adopted(other))
-        assert not (await after(team, row, "approve")).yes
+        assert not (await after(team, row, "crewlet approve")).yes
         assert not (await keeper.apply(other)).yes
 
     in_shop(test)
@@ -64,7 +64,7 @@ def test_a_no_is_not_lost_if_one_of_its_writes_fails(write, monkeypatch):
     async def test(team):
         row = await offer(team)
         await sleep(2)
-        await team.comment("no", by=ADA, wait_s=0.1)
+        await team.comment("crewlet refuse", by=ADA, wait_s=0.1)
         with monkeypatch.context() as patch, pytest.raises(StoreUnavailable):
             patch.setattr(comments, "LEFT_TO_SEAT", timedelta(0))
             patch.setattr(owner, name, down)
@@ -84,5 +84,16 @@ def test_a_yes_does_not_count_once_its_request_has_expired():
         run = await runs.get("dev", row.request)
         with pytest.raises(IllegalInput, match="expired"):
             await decide(runs, run, Verdict(answer="yes", by="ada", at=run.request.expires_at))
+
+    in_shop(test)
+
+
+@pytest.mark.certifies(2550)
+def test_a_refusal_in_a_comment_needs_no_request_and_keeps_its_reason():
+    async def test(team):
+        row = await after(team, await offer(team), "crewlet refuse")
+        row = await after(team, row, 'crewlet refuse ENG-1 "Add VAT"')
+        assert (row.state, row.send_backs, row.stopped_by) == ("pushed", 1, "ada")
+        assert (await team.item("ENG-1")).comments[-1].text.endswith("back:\n\n> Add VAT")
 
     in_shop(test)

@@ -34,6 +34,7 @@ class World:
     spec, base, head, found = SPEC, "m", "a", PASS
     lost = remarks = moves = goals = missing = ()
     hold, doubt, is_paused, notice, replayed = None, "", False, "", ""
+    on_goal, words = "", ()
 
     def __init__(self, monkeypatch, row, *, in_turn=False, **facts):
         self.row, self.steps, self.reports, self.during, self.own = row, [], [], {}, {}
@@ -44,7 +45,6 @@ class World:
             clock=SimpleNamespace(now=lambda: at(now())),
             workspaces=lambda: None,
             is_paused=self._reader("is_paused"),
-            is_agent_or_program=lambda handle: True,
             state_logs=None,
         )
         for name in (
@@ -119,6 +119,7 @@ class World:
             return self.remarks if row.yes else ()
 
         facts = {"lost": "lost", "doubt": "doubt", "first": "hold", "finished_goals": "goals"}
+        facts |= {"on_goal": "on_goal", "remarks": "words"}
         readers = {name: self._reader(fact) for name, fact in facts.items()}
         return SimpleNamespace(since_yes=since_yes, **readers)
 

@@ -7,7 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.features.checks.machine import sentences
-from crewlet.features.checks.machine.inputs import Decided, Heard, Remarked, Stale
+from crewlet.features.checks.machine.inputs import Decided, GoalApproved, Heard, Remarked, Stale
 from crewlet.features.checks.machine.leftover_rules import with_pass
 from crewlet.features.checks.machine.row import ENDED, Comment, Hold, Landing, SetState, Wake
 from crewlet.features.checks.machine.snapshot import head_of
@@ -39,7 +39,7 @@ def decided(row: Landing, given: Decided) -> Landing:
     row = replace(row, needs_person=row.needs_person or sentences.ASKED_BEFORE)
     if verdict.answer == "yes":
         return _accepted(row, given)
-    return _refused(replace(row, claim="") if given.has_model else row, verdict)
+    return _refused(replace(row, claim=""), verdict)
 
 
 def heard(row: Landing, given: Heard) -> Landing:
@@ -47,8 +47,11 @@ def heard(row: Landing, given: Heard) -> Landing:
     row = replace(row, taken=(*others, given.taken)[-MAX_TAKEN:])
     if given.decided is None:
         return row
-    has_later_yes = row.approved_by and row.yes and row.yes.at > given.decided.verdict.at
-    return row if has_later_yes else decided(row, given.decided)
+    verdict = given.decided.verdict
+    yes = row.yes if row.approved_by else None
+    if verdict.answer == "no":  # no review ends a refusal
+        yes = row.go_ahead
+    return row if yes and yes.at > verdict.at else decided(row, given.decided)
 
 
 def remarked(row: Landing, given: Remarked) -> Landing:
@@ -56,6 +59,21 @@ def remarked(row: Landing, given: Remarked) -> Landing:
     if new.yes == row.yes or new.state not in ("approved", "submitted"):
         return new
     return held(new, Hold("check", "a new yes, because a person wrote after the last"))
+
+
+def goal_approved(row: Landing, given: GoalApproved) -> Landing:
+    """The request ends and the claim stays, so `auto` decides again."""
+    if not waits_only_for_goal(row):
+        raise Stale(f"the work is {row.state}")
+    if row.has_pull:
+        return submitted(row)
+    return replace(entered(row, "held"), hold=Hold("check", "its check"))
+
+
+def waits_only_for_goal(row: Landing) -> bool:
+    """Each other reason to ask about claimed work lasts, or is a trouble with CI."""
+    is_asked = row.state == "waiting" and row.is_claimed and bool(row.claims)
+    return is_asked and not (row.needs_person or head_of(row).waiver)
 
 
 def _accepted(row: Landing, given: Decided) -> Landing:

@@ -104,6 +104,7 @@ class Seen(Input, frozen=True, kw_only=True):
     is_paused: bool = False
     spoken: int = 0
     doubt: str = ""
+    on_goal: str = ""
     retries: int = 0
     has_new_settings: bool = False
     bots: tuple[BotReview, ...] = ()
@@ -113,17 +114,10 @@ class Seen(Input, frozen=True, kw_only=True):
     demands: tuple[str, ...] = ()
     """What else may keep the forge from merging, by the base's rules."""
     is_rebased: bool = False
-    is_behind: bool = False
-    """The released name of `waits_in_queue`. It says nothing about the base."""
+    waits_in_queue: bool = False
+    """Another pull request goes first in the node's queue."""
     left_queue: str = ""
     """Why it is no longer in the forge's own merge queue."""
-    has_model: bool = True
-    """An `agent` or a `program` has done the work."""
-
-    @property
-    def waits_in_queue(self) -> bool:
-        """Whether another pull request goes first in the node's queue."""
-        return self.is_behind
 
     @property
     def lacks_approval(self) -> bool:

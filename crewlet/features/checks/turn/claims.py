@@ -83,9 +83,7 @@ class Claims(StateGate):
             may_go_on = row.is_open or row.pull is not None  # a closed one can be reopened
             if row.seat == handle and may_go_on and row.is_stopped_by(key):
                 with suppress(Stale):  # a new assignee has taken the row
-                    await keeper.apply(
-                        row, TakingBack(move, self._host.is_agent_or_program(handle))
-                    )
+                    await keeper.apply(row, TakingBack(move))
 
     async def closed(self, key: str) -> str:
         item = await read_item(self._host.state_logs, key, stale=True)

@@ -12,7 +12,7 @@ from crewlet.agents.job import job_of
 from crewlet.agents.prompt import Told
 from crewlet.agents.tools.limits import cut
 from crewlet.broker.queue.decode import event_of
-from crewlet.features.approvals.grammar import read_decision
+from crewlet.features.approvals.grammar import read_answer
 from crewlet.features.checks.git.diff import diff_of
 from crewlet.features.checks.git.trial import workspaces_of
 from crewlet.features.checks.machine import sentences
@@ -105,7 +105,7 @@ def verdict_in(comments: Sequence[CommentView], asked: Opinion) -> Opinion | Non
         return replace(asked, verdict="none")
     is_yes = answer.choice == question.options[0]
     if not answer.choice and not answer.turn:
-        is_yes = read_decision(answer.text).answer == "yes"
+        is_yes = read_answer(answer.text).answer == "yes"
     own = (one for one in replies if one.by == answer.by and one.number <= answer.number)
     reason = cut("\n\n".join(one.text for one in own), sentences.REASON_CHARS)
     return replace(asked, verdict="yes" if is_yes else "no", by=answer.by, reason=reason)
