@@ -215,3 +215,21 @@ def test_stopping_a_client_ends_its_watch_and_its_consumer_expires(tmp_path: Pat
             await asyncio.gather(client.stop(), peer.stop())
 
     asyncio.run(asyncio.wait_for(play(), 30))
+
+
+def test_a_watch_forgets_deleted_keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def play() -> None:
+        async with connected(tmp_path) as client:
+            store, heard = client.store, list[Entry]()
+            await store.put(LEASES, "kept", b"x")
+            watching = await store.watch(LEASES, "", heard.append)
+            for number in range(30):
+                await store.put(LEASES, f"timer.{number}", b"x")
+                await store.delete(LEASES, f"timer.{number}")
+            await until(lambda: len(heard) == 61)
+            newest = {f"timer.{number}" for number in range(25, 30)}
+            assert watching._inner._reported.revisions.keys() == {"kept", *newest}
+            await watching.close()
+
+    monkeypatch.setattr("crewlet.broker.coordination.reported.DELETED_KEPT", 5)
+    asyncio.run(asyncio.wait_for(play(), 30))

@@ -17,6 +17,7 @@ import structlog
 
 from actors.ports import NotLive, Unavailable
 from actors.tasks import cancel_and_wait
+from crewlet.broker.coordination.reported import Reported
 from crewlet.broker.coordination.store import Bucket, Entry, Heard
 from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.api import Api, ApiError
@@ -71,7 +72,7 @@ class JetStreamWatch:
         self._head = len(names.keys_of(bucket, ""))
         self._open = True
         self._made = ""
-        self._reported: dict[str, int] = {}
+        self._reported = Reported()
         self._pass: _Pass | None = None
         self._left: list[_Pass] = []
         self._task: asyncio.Task[None] | None = None
@@ -239,8 +240,8 @@ class JetStreamWatch:
 
     def _all_gone(self) -> None:
         """The stream was deleted and created again: report every known key as deleted."""
-        reported = self._reported
-        self._reported = {}
+        reported = self._reported.revisions
+        self._reported = Reported()
         for key, revision in reported.items():
             self._say(Entry(key, b"", revision, gone=True))
 
@@ -256,11 +257,11 @@ class JetStreamWatch:
             one.held.append(entry)
 
     def _tell(self, entry: Entry) -> None:
-        if not self._open or entry.revision < self._reported.get(entry.key, 0):
+        if not self._open or self._reported.is_outdated(entry):
             return  # closed by its listener, or an old value from a replica that lags
-        if entry.gone and entry.key not in self._reported:
+        if entry.gone and entry.key not in self._reported.revisions:
             return  # the listener never knew this key
-        self._reported[entry.key] = entry.revision
+        self._reported.add(entry)
         self._say(entry)
 
     def _say(self, entry: Entry) -> None:
