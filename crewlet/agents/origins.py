@@ -1,31 +1,44 @@
 """Finds a turn's log. A colleague's answer or the end of a run belongs to the turn that caused it.
 
-That turn leaves a small row, `HANDLE.origin.DIGEST`, when it asks or is suspended.
+That turn leaves a small row, `HANDLE.DIGEST`, when it asks or is suspended.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from datetime import datetime, timedelta
+from typing import Final
+
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from crewlet.agents.insiders import RUN_EVENTS
 from crewlet.agents.log_store import digest_of, encoded
-from crewlet.broker.coordination.store import CONVERSATIONS, Store
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Entry, Store
+from crewlet.broker.coordination.sweep import Rule, erase_ended
 from crewlet.events import types
 from crewlet.turns.context import conversation_in
 from crewlet.turns.contract.turn import Turn
 
+ORIGINS: Final = Bucket("origins", log=OWNERSHIP)
+
+KEPT: Final = timedelta(days=30)
+"""The least time. A row stays for as long as its run or its question is open."""
+
 
 class Origin(Struct, frozen=True):
-    """The name of a log, and whether only insiders woke the turn that caused a later one."""
+    """The name of a log, and whether only insiders woke the turn that caused a later one.
+
+    A stored one has the time of its write."""
 
     conversation: str
     insiders: bool = False
+    at: datetime | None = None
 
 
-async def save_origin(store: Store, handle: str, cause: str, origin: Origin) -> None:
+async def save_origin(store: Store, handle: str, cause: str, origin: Origin, at: datetime) -> None:
     """`cause` is the id of a channel or of a suspended turn. Raises StoreUnavailable."""
-    await store.put(CONVERSATIONS, _key(handle, cause), encoded(origin))
+    await store.put(ORIGINS, _key(handle, cause), encoded(structs.replace(origin, at=at)))
 
 
 async def origin_of(store: Store, turn: Turn) -> Origin:
@@ -43,8 +56,22 @@ async def origin_of(store: Store, turn: Turn) -> Origin:
 
 async def saved_origin(store: Store, handle: str, cause: str) -> Origin | None:
     """Raises StoreUnavailable."""
-    entry = await store.get(CONVERSATIONS, _key(handle, cause))
+    entry = await store.get(ORIGINS, _key(handle, cause))
     return None if entry is None else msgspec.json.decode(entry.value, type=Origin)
+
+
+async def erase_ended_origins(store: Store, open_ids: Collection[str], now: datetime) -> None:
+    """Raises StoreUnavailable."""
+    digests = set(map(_digest, open_ids))
+
+    async def is_open(entry: Entry) -> bool:
+        return entry.key.partition(".")[2] in digests
+
+    await erase_ended(store, Rule(ORIGINS, KEPT, _saved_at, is_open), now)
+
+
+def _saved_at(entry: Entry) -> datetime | None:
+    return msgspec.json.decode(entry.value, type=Origin).at
 
 
 def log_of_event(id: str) -> str:
@@ -53,4 +80,8 @@ def log_of_event(id: str) -> str:
 
 
 def _key(handle: str, cause: str) -> str:
-    return f"{handle}.origin.{digest_of(cause.encode(errors='replace'))}"
+    return f"{handle}.{_digest(cause)}"
+
+
+def _digest(cause: str) -> str:
+    return digest_of(cause.encode(errors="replace"))

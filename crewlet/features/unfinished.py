@@ -20,14 +20,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from crewlet.agents.log_store import digest_of
-from crewlet.broker.coordination.store import LEDGER, UNFINISHED, Entry, Store, update_row
+from crewlet.broker.coordination.store import UNFINISHED, Entry, Store, update_row
 from crewlet.events import Trace
 
 MAX_NAMED: Final = 10
 MAX_COUNTED: Final = 1000
 TRIES: Final = 50
 
-_STARTS: Final = replace(UNFINISHED, age_s=LEDGER.age_s)
+_STARTS: Final = replace(UNFINISHED, age_s=7 * 24 * 3600.0)
 
 How: TypeAlias = Literal["gave_up", "check_failed", "unpushed", "at_limit"]
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import contextmanager, suppress
+from datetime import datetime
 from typing import Final
 
 from actors.ports import BrokerError, Receipt
@@ -20,6 +21,7 @@ from crewlet.events.ids import is_named
 from crewlet.node.core import NodeCore
 from crewlet.node.progress import WATCHED, Progress, TaskTracker, final_row, ids_in
 from crewlet.node.task_rows import TaskRow, TaskRows
+from crewlet.turns.cancelled import SAME_TASK
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.ledger import Ledger, Worked
 from crewlet.turns.turn_events import inquiry_state
@@ -58,11 +60,16 @@ class Waiter:
         self.worked: Worked | None = None
         """The ledger's row of a named task, if this node has written or read it."""
 
-    def stored(self, handle: str, receipt: Receipt) -> None:
+    def is_before_task(self, event: Event) -> bool:
+        """Whether the event is about an earlier task with the same id."""
+        at = None if self.task is None else self.task.at
+        return at is not None and event.timestamp + SAME_TASK < at
+
+    def stored(self, handle: str, receipt: Receipt, at: datetime) -> None:
         """Take the result of the caller's own send."""
         if not (self.is_late or receipt.duplicate):
             self.is_new = True
-            self.task = TaskRow(handle, receipt.position)
+            self.task = TaskRow(handle, receipt.position, at=at)
 
 
 class Answers:
@@ -71,7 +78,7 @@ class Answers:
     def __init__(self, core: NodeCore, ledger: Ledger) -> None:
         self._core = core
         self._ledger = ledger
-        self._tasks = TaskRows(core.broker.store)
+        self._tasks = TaskRows(core.broker.store, core.clock)
         self._inquiries = InquiryStore(core.broker.store)
         self._waiters: dict[str, list[Waiter]] = {}
         self._expected: dict[str, Waiter] = {}
@@ -168,7 +175,7 @@ class Answers:
 
     def _hear(self, topic: str, event: Event) -> None:
         for waiter in [one for id in ids_in(event) for one in self._waiters.get(id, ())]:
-            if row := waiter.tracker.progress(event):
+            if not waiter.is_before_task(event) and (row := waiter.tracker.progress(event)):
                 waiter.rows.put_nowait(row)
                 if row.outcome == "suspend":
                     for id in (row.turn_id, *waiter.tracker.messages):
@@ -211,7 +218,7 @@ class Answers:
         if row := final_row(task, worked):
             waiter.worked = worked
             waiter.rows.put_nowait(row)
-        elif worked is not None:  # the seat waits, or an older release has finished the turn
+        elif worked is not None:  # the seat waits
             waiter.tracker.resumes_as(worked.turn_id)
             self._index(waiter, worked.turn_id)
             await self._read_events(waiter)
@@ -228,7 +235,9 @@ class Answers:
                     self._index(waiter, id)
 
     async def _confirmed(self, waiter: Waiter, heard: Progress) -> Progress | None:
-        """The recorded end outranks an event, which may be of a second turn or an old failure."""
+        """Only the rows end a named task. They are written before the event.
+
+        The event may be of a second turn, of an old failure, or of an earlier task with this id."""
         task = waiter.task
         known = None if task is None else final_row(task, waiter.worked)
         if known is not None and known.outcome == "ack":  # a failure may have been replayed since
@@ -237,9 +246,8 @@ class Answers:
             if task is None or heard.outcome == "dead_letter":
                 task = await self._tasks.get(waiter.event_id)
             if task is None:
-                return heard
+                return None
             worked = await self._ledger.with_result(task.handle, waiter.event_id)
         except StoreUnavailable:  # the next round reads the rows again
             return None
-        is_outdated = (task.replayed or task.cancelled) and heard.outcome == "dead_letter"
-        return final_row(task, worked) or (None if is_outdated else heard)
+        return final_row(task, worked)

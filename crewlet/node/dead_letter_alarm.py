@@ -28,11 +28,10 @@ from crewlet.errors import CrewletError
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import DeadLetterStored, TaskAssigned
 from crewlet.events.ids import derived_id, new_span
-from crewlet.node.dead_letters import SEARCHED, event_of, row_of
+from crewlet.node.dead_letters import SEARCHED, event_of, row_of, summary_of
 from crewlet.node.task_rows import TaskRows
 from crewlet.turns.ledger import Ledger
 from crewlet.turns.reflect_outbox import send_unsent
-from crewlet.wording import counted
 
 CURSOR: Final = "dead_letters.announced"
 
@@ -126,13 +125,10 @@ class DeadLetterAlarm:
         row = row_of(letter)
         dead = event_of(letter)
         id = derived_id(types.DEAD_LETTER_STORED, letter.id, letter.at.isoformat())
-        summary = (
-            f"{row.handle or row.topic}: {row.type or 'a message'} became dead letter {row.id} "
-            f"after {counted(row.deliveries, 'attempt')}: {row.reason}"
-        )
+        summary = summary_of(letter)
         continues: tuple[str, ...] = ()
         if dead is not None and row.handle and letter.mailbox == topics.inbox_of(row.handle):
-            tasks = TaskRows(self._broker.store)
+            tasks = TaskRows(self._broker.store, self._clock)
             await tasks.mark_dead(row.handle, dead, summary)
             waiting = await tasks.waiting_on(row.handle, dead)
             continues = tuple(one for one in waiting if one != dead.id)

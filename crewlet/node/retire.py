@@ -62,7 +62,9 @@ class Retirement:
         leases: LeaseStore,
         cache: LeaseCache,
         erasers: Sequence[Callable[[str], Awaitable[None]]],
+        end_tasks: Callable[[str], Awaitable[None]],
     ) -> None:
+        self._end_tasks = end_tasks
         self._erasers = erasers
         self._core = core
         self._fleet = fleet
@@ -185,6 +187,7 @@ class Retirement:
         if seat_lease is None:
             return
         try:
+            await self._end_tasks(handle)  # without a time limit: the inbox may be long
             async with asyncio.timeout(WORK_S):
                 # Read under the seat's lease, when no turn can add anything.
                 holds = (await self._removed.of(handle, known.record)).holds

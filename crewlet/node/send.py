@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 
 from msgspec import UNSET
 
-from actors.ports import NotLive, Receipt
+from actors.ports import NotLive, Receipt, Unavailable
 from crewlet import topics
 from crewlet.broker.queue import Published
 from crewlet.broker.queue.decode import CONVERSATION_IDENTITY, PARTITION_KEY
@@ -21,6 +21,7 @@ from crewlet.events.bodies.tasks import DUE_AT, EXPIRES_AT, SENT_AT, TASK_ID, ta
 from crewlet.events.ids import is_named, named_id, new_id
 from crewlet.node.core import NodeCore
 from crewlet.node.ingress import check_storage
+from crewlet.node.task_ids import TaskIds
 from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.task_arguments import check_handle, check_task
 
@@ -110,8 +111,9 @@ async def store_task(core: NodeCore, handle: str, task: Event, within_s: float) 
 
 
 async def _publish_once(core: NodeCore, handle: str, task: Event, within_s: float) -> Published:
-    rows = TaskRows(core.broker.store)
-    if row := await _until_answered(lambda: rows.get(task.id)):
+    rows = TaskRows(core.broker.store, core.clock)
+    ids = TaskIds(core.broker)
+    if row := await _until_answered(lambda: ids.take(task.id, core.clock.now())):
         return Published(task.stamped(core.node_id), Receipt(row.position, duplicate=True))
     if DUE_AT in task.payload:
         return await _delay(core, rows, handle, task)
@@ -129,8 +131,7 @@ async def _delay(core: NodeCore, rows: TaskRows, handle: str, task: Event) -> Pu
     # The node that publishes it records it, so the stored event names no node.
     timer, is_new = await _until_answered(lambda: core.timers.add_task(handle, task))
     row = TaskRow(handle, id=timer.id, due_at=timer.at)
-    delay_s = max(0.0, (timer.at - core.clock.now()).total_seconds())
-    await _until_answered(lambda: rows.add(task.id, row, delay_s))
+    await _until_answered(lambda: rows.add(task.id, row))
     return Published(task.stamped(core.node_id), Receipt(0, duplicate=not is_new))
 
 
@@ -144,7 +145,7 @@ async def _until_answered(call: Callable[[], Awaitable[T]]) -> T:
     while True:
         try:
             return await call()
-        except StoreUnavailable as error:
+        except (StoreUnavailable, Unavailable) as error:
             if isinstance(error.__cause__, NotLive):
                 raise error.__cause__ from None
         await asyncio.sleep(RETRY_S)

@@ -14,9 +14,8 @@ from typing import Final
 import msgspec
 from msgspec import Struct, structs
 
-from crewlet.broker.coordination.archive import KeepsReplaced
+from actors.ports import Clock
 from crewlet.broker.coordination.store import TASKS, Conflict, Entry, Store, update_row
-from crewlet.errors import StoreUnavailable
 from crewlet.events import Event
 from crewlet.events.ids import is_named
 from crewlet.turns.inquiry_store import InquiryStore
@@ -29,7 +28,8 @@ class TaskRow(Struct, frozen=True, omit_defaults=True):
     """`dead_letter` is the summary of its dead letter, until a person has `replayed` that.
 
     `id` is the sender's own. `due_at` is set while the task is delayed. A task is never both
-    `cancelled` and a dead letter."""
+    `cancelled` and a dead letter. `at` is when it was sent, released or replayed, and `position`
+    its place in the inbox."""
 
     handle: str
     position: int = 0
@@ -38,29 +38,32 @@ class TaskRow(Struct, frozen=True, omit_defaults=True):
     id: str = ""
     due_at: datetime | None = None
     cancelled: bool = False
+    at: datetime | None = None
 
 
 class TaskRows:
     """Rows by event id. Every method raises StoreUnavailable."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, clock: Clock) -> None:
         self._store = store
+        self._clock = clock
 
     async def get(self, event_id: str) -> TaskRow | None:
         return decoded_row(await self._store.get(TASKS, event_id))
 
-    async def add(self, event_id: str, row: TaskRow, delay_s: float = 0.0) -> None:
-        """An existing row stays. The row's seven days begin after `delay_s`."""
-        bucket = structs.replace(TASKS, age_s=delay_s + (TASKS.age_s or 0)) if delay_s else TASKS
+    async def add(self, event_id: str, row: TaskRow) -> None:
+        """An existing row stays."""
+        value = msgspec.json.encode(structs.replace(row, at=self._clock.now()))
         with suppress(Conflict):
-            await self._store.create(bucket, event_id, msgspec.json.encode(row))
+            await self._store.create(TASKS, event_id, value)
 
     async def mark_released(self, handle: str, event_id: str, position: int, id: str) -> None:
         """A delayed task is in the inbox."""
+        now = self._clock.now()
         await self._update(
             handle,
             event_id,
-            lambda row: structs.replace(row, position=position, id=id, due_at=None),
+            lambda row: structs.replace(row, position=position, id=id, due_at=None, at=now),
         )
 
     async def mark_cancelled(self, handle: str, event_id: str) -> bool:
@@ -76,7 +79,11 @@ class TaskRows:
         await self._change(handle, message, dead_letter=summary, replayed=False)
 
     async def mark_replayed(self, handle: str, message: Event) -> None:
-        await self._change(handle, message, dead_letter="", replayed=True)
+        await self._change(handle, message, dead_letter="", replayed=True, at=self._clock.now())
+
+    async def mark_stored(self, handle: str, message: Event, position: int) -> None:
+        """The copy of a replay is in the inbox."""
+        await self._change(handle, message, position=position)
 
     async def waiting_on(self, handle: str, message: Event) -> tuple[str, ...]:
         """The ids of the tasks that this message is or resumes, or whose answer waits for it."""
@@ -96,30 +103,14 @@ class TaskRows:
         self, handle: str, event_id: str, change: Callable[[TaskRow], TaskRow | None]
     ) -> TaskRow:
         """`change` returns None to leave the row as it is."""
-        replaced: Entry | None = None
 
         def apply(entry: Entry | None) -> tuple[TaskRow, bool]:
-            nonlocal replaced
-            replaced = entry
-            before = decoded_row(entry) or TaskRow(handle)
+            before = decoded_row(entry) or TaskRow(handle, at=self._clock.now())
             after = change(before)
             return after or before, after is not None
 
         what = f"the task {event_id}"
-        updated = await update_row(self._store, TASKS, event_id, apply, tries=TRIES, what=what)
-        if updated.written and replaced is not None:
-            await self._erase_late_row(replaced)
-        return updated.value
-
-    async def _erase_late_row(self, replaced: Entry) -> None:
-        """A start gives a late task a row without an id, for a year. On a stream without rollups
-        it would return after a week, and turn away each new task with that id."""
-        store, row = self._store, decoded_row(replaced)
-        if row is None or row.due_at is None or row.id or not isinstance(store, KeepsReplaced):
-            return
-        with suppress(StoreUnavailable):  # the next start erases it
-            if len(await store.writes(TASKS, replaced.key)) > 1:
-                await store.erase(TASKS, replaced.key, replaced.revision)
+        return (await update_row(self._store, TASKS, event_id, apply, tries=TRIES, what=what)).value
 
 
 def decoded_row(entry: Entry | None) -> TaskRow | None:

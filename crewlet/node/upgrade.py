@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
+from crewlet.agents import upgrade as agents
 from crewlet.agents.transcripts import upgrade as transcripts
 from crewlet.broker.upgrade import Step
 from crewlet.node.features import FEATURE_STEPS
+from crewlet.node.tasks.upgrade import ages, timers
 
 STEPS: Final[tuple[Step, ...]] = (
+    timers.REMOVE_RETURNED,  # first, because it concludes from the rows that have expired
+    ages.REMOVE_AGES,
     transcripts.MOVE_LOGS,
+    agents.KEEP_OPEN_TURNS,
     *FEATURE_STEPS,
 )

@@ -1,4 +1,4 @@
-"""Keeps the messages of cancelled tasks known for as long as a conversation's log may have them.
+"""Keeps the messages of cancelled tasks known for as long as a log or a branch has their work.
 
 A task can be cancelled while its turn waits for a person or a retry. Its log then has open calls,
 which the conversation's next turn must not make. Nor may `auto` merge its branch, or those of the
@@ -7,17 +7,21 @@ colleagues that it has asked.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from datetime import datetime, timedelta
 from typing import Final
 
 import msgspec
 
-from crewlet.broker.coordination.store import CONVERSATIONS, OWNERSHIP, Bucket, Store
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Entry, Store
+from crewlet.broker.coordination.sweep import Rule, erase_ended
 from crewlet.events.ids import is_derived
-from crewlet.turns.ledger import key_of_digest, ledger_key
+from crewlet.turns.ledger import key_of_digest, ledger_digest, ledger_key
 
-CANCELLED: Final = Bucket("cancelled", age_s=CONVERSATIONS.age_s, log=OWNERSHIP)
+CANCELLED: Final = Bucket("cancelled", log=OWNERSHIP)
+
+KEPT: Final = timedelta(days=30)
+"""The least time. It covers the colleagues' work, which only their channels tie to the task."""
 
 SAME_TASK: Final = timedelta(days=1)
 """Allows for the nodes' clocks. A turn that began later has a new task with the same id."""
@@ -52,4 +56,18 @@ async def _is_noted(store: Store, key: str, began: datetime | None) -> bool:
     entry = await store.get(CANCELLED, key)
     if entry is None:
         return False
-    return began is None or began < msgspec.json.decode(entry.value, type=datetime) + SAME_TASK
+    return began is None or began < _cancelled_at(entry) + SAME_TASK
+
+
+async def erase_cancelled(store: Store, needed: Collection[str], now: datetime) -> None:
+    """Erase the old notes of all messages but the `needed` ones. Raises StoreUnavailable."""
+    digests = set(map(ledger_digest, needed))
+
+    async def is_needed(entry: Entry) -> bool:
+        return entry.key.partition(".")[2] in digests
+
+    await erase_ended(store, Rule(CANCELLED, KEPT, _cancelled_at, is_needed), now)
+
+
+def _cancelled_at(entry: Entry) -> datetime:
+    return msgspec.json.decode(entry.value, type=datetime)

@@ -19,7 +19,8 @@ import structlog
 from msgspec import Struct, structs
 
 from actors.delivery import Fence
-from crewlet.broker.coordination.store import LEDGER, Conflict, KeyListing, Store, Unwritten
+from crewlet.broker.coordination.archive import discard
+from crewlet.broker.coordination.store import LEDGER, Conflict, Entry, KeyListing, Store, Unwritten
 from crewlet.errors import StoreUnavailable
 from crewlet.events.ids import is_named
 from crewlet.turns.ledger_keys import LedgerKeys
@@ -32,6 +33,7 @@ REREAD_S: Final = 3.0
 PAUSE_S: Final = 0.25
 
 _RESUMED: Final = "resumed:"
+_BEGUN: Final = "begun:"
 
 log = structlog.get_logger(__name__)
 
@@ -64,7 +66,7 @@ class Worked(Struct, frozen=True, omit_defaults=True):
 
 
 class Ledger:
-    """Rows keyed by seat and event id, kept for seven days. The first writer wins."""
+    """Rows keyed by seat and event id, which a sweep erases. The first writer wins."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -121,13 +123,7 @@ class Ledger:
 
     async def _row(self, seat: str, event_id: str) -> Worked | None:
         entry = await self._store.get(LEDGER, ledger_key(seat, event_id))
-        if entry is None:
-            return None
-        try:
-            return msgspec.json.decode(entry.value, type=Worked)
-        except msgspec.MsgspecError:
-            log.error("ledger_row_unreadable", seat=seat, key=entry.key)
-            return None
+        return None if entry is None else decoded_worked(entry)
 
     async def record(
         self,
@@ -203,6 +199,21 @@ class Ledger:
         """Delete a row, so that an event that an operator replays is handled again."""
         await self._store.delete(LEDGER, ledger_key(seat, event_id))
 
+    async def erase_before(self, seat: str, task: str, before: datetime) -> None:
+        """Erase a task's rows, but none of a later task with its id. The result goes last."""
+        for id in (begun_key(task), task, resumed_key(task)):
+            entry = await self._store.get(LEDGER, ledger_key(seat, id))
+            if entry and (row := decoded_worked(entry)) and row.completed_at <= before:
+                await discard(self._store, LEDGER, entry.key, entry.revision)
+
+
+def decoded_worked(entry: Entry) -> Worked | None:
+    try:
+        return msgspec.json.decode(entry.value, type=Worked)
+    except msgspec.MsgspecError:
+        log.error("ledger_row_unreadable", key=entry.key)
+        return None
+
 
 def _add_result(rows: list[Worked], result: Result, instead: Mapping[str, Result | None]) -> None:
     """An answer can have 1 MiB, so only one row of a turn holds it."""
@@ -223,14 +234,29 @@ def resumed_key(event_id: str) -> str:
     return _RESUMED + event_id
 
 
+def begun_key(event_id: str) -> str:
+    """The ledger id for the start of a task that can expire."""
+    return _BEGUN + event_id
+
+
+def message_of(ledger_id: str) -> str:
+    """The event id in a `resumed_key` or a `begun_key`. Any other id is returned as it is."""
+    return ledger_id.removeprefix(_RESUMED).removeprefix(_BEGUN)
+
+
 def message_key(message: str) -> str:
     """The ledger id of a message identity such as `slack:C9:1718.002`; empty for an empty one."""
     return f"message:{message}" if message else ""
 
 
 def ledger_key(seat: str, event_id: str) -> str:
-    """The store key of a row. Event ids are arbitrary text, so they are hashed."""
-    return key_of_digest(seat, hashlib.sha256(event_id.encode()).hexdigest()[:32])
+    """The store key of a row."""
+    return key_of_digest(seat, ledger_digest(event_id))
+
+
+def ledger_digest(event_id: str) -> str:
+    """Event ids are arbitrary text, so they are hashed."""
+    return hashlib.sha256(event_id.encode()).hexdigest()[:32]
 
 
 def key_of_digest(seat: str, digest: str) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Iterable
+from functools import cached_property
 from typing import Final
 
 from msgspec import Struct
@@ -32,8 +33,12 @@ class LedgerKeys:
     """
 
     def __init__(self) -> None:
-        self._bits = bytearray(BITS // 8)
         self._tenures: dict[str, _Tenure] = {}
+
+    @cached_property
+    def _bits(self) -> bytearray:
+        """A ledger that is only read needs none."""
+        return bytearray(BITS // 8)
 
     def add(self, keys: Iterable[str]) -> None:
         for key in keys:

@@ -2,16 +2,19 @@
 
 For a seat with a reader, the event is stored before the ledger's write, and is published and
 deleted after it. If the node dies in between, the turn's messages come again, and their ledger row
-names the stored event. No ledger row names that of a fenced turn, so it expires unsent.
+names the stored event. No ledger row names that of a fenced turn, so a sweep erases it unsent.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Container
 from contextlib import suppress
+from datetime import datetime
 from typing import Final
 
 import structlog
+from msgspec import Struct, structs
 
 from actors.consumer.leased_mailbox import is_leased
 from actors.delivery import Ack, Defer, FreeDefer, Nak, ReceivedMessage
@@ -19,7 +22,8 @@ from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError, NotLive
 from actors.retry import retry_until_answered
 from crewlet import topics
-from crewlet.broker.coordination.store import LEDGER, OWNERSHIP, Bucket, Store
+from crewlet.broker.coordination.archive import discard
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
 from crewlet.broker.queue import Publisher
 from crewlet.errors import CrewletError, PublishUnknown, StoreUnavailable
 from crewlet.events import Event, decode, encode
@@ -33,8 +37,10 @@ from crewlet.turns.contract.turn import Abandon, Answered, Outcome
 from crewlet.turns.ledger import Worked
 from crewlet.turns.services import Services
 
-UNSENT: Final = Bucket("unsent", age_s=LEDGER.age_s, log=OWNERSHIP)
+UNSENT: Final = Bucket("unsent", log=OWNERSHIP)
 """The `turn_completed` events that are not published yet. They need no further stream."""
+
+_TOMBSTONES: Final = structs.replace(UNSENT, age_s=24 * 3600.0)
 
 PUBLISH_S: Final = 10.0
 AGAIN_S: Final = 1.0
@@ -43,6 +49,14 @@ NOT_KEPT: Final = "could not store the finished turn for its reflection"
 NOT_SENT: Final = "could not publish the finished turn for its reflection"
 
 log = structlog.get_logger(__name__)
+
+
+class _Message(Struct, frozen=True):
+    id: str
+
+
+class _Turn(Struct, frozen=True):
+    events: tuple[_Message, ...] = ()
 
 
 class ReflectOutbox:
@@ -153,6 +167,15 @@ async def send_unsent(store: Store, queue: Publisher, handle: str, row: Worked) 
         raise StoreUnavailable(NOT_SENT)
 
 
+async def erase_unsent(store: Store, open_ids: Container[str], before: datetime) -> None:
+    """Erase the old events whose messages will not come again. Raises StoreUnavailable."""
+    for entry in await store.list(UNSENT):
+        event = decode(entry.value)
+        is_open = any(one.id in open_ids for one in event.value("turn", _Turn, _Turn()).events)
+        if event.timestamp < before and not is_open:
+            await discard(store, UNSENT, entry.key, entry.revision)
+
+
 async def _publish(store: Store | None, queue: Publisher, handle: str, event: Event) -> bool:
     """Publish the event and delete its row. False if a later try may still succeed."""
     try:
@@ -163,8 +186,8 @@ async def _publish(store: Store | None, queue: Publisher, handle: str, event: Ev
     except (BrokerError, CrewletError) as error:
         log.error("turn_not_reflected", seat=handle, id=event.id, error=str(error))
     if store is not None:
-        with suppress(StoreUnavailable):  # the row expires
-            await store.delete(UNSENT, _key(handle, event.id))
+        with suppress(StoreUnavailable):  # a sweep erases the row
+            await store.delete(_TOMBSTONES, _key(handle, event.id))
     return True
 
 

@@ -105,17 +105,20 @@ async def test_a_replaced_prefix_is_what_a_rerun_reads(seat):
 
 
 @on_seat
-async def test_a_log_lasts_30_days_from_the_start_of_its_latest_turn(seat):
+async def test_a_log_lasts_30_days_from_the_end_of_its_latest_turn(seat):
     await (await seat.open("a")).log.end("first")
     await asyncio.sleep(29 * DAY_S)
     await seat.die_in(await seat.open("b"), call("comment"))
     await asyncio.sleep(29 * DAY_S)
     again = await seat.open("b")
     assert (await again.call(call("comment"))).unknown and "first" in shown(again)
-    await asyncio.sleep(2 * DAY_S)
+    await again.log.end("second")
+    await asyncio.sleep(31 * DAY_S)
     assert len((await seat.open("c")).log.messages) == 1
-    assert len((await seat.open("c", "d")).log.messages) == 2
-    await asyncio.sleep(30 * DAY_S)
+    last = await seat.open("c", "d")
+    assert len(last.log.messages) == 2
+    await last.log.end("third")
+    await asyncio.sleep(31 * DAY_S)
     assert not await stored(seat)
 
 

@@ -10,10 +10,11 @@ from datetime import timedelta
 
 import pytest
 
-from actors.system import run_virtual
+from actors.system import LoopClock, run_virtual
 from crewlet.agents.memory.log_lines import lines_of
+from crewlet.agents.transcripts.interrupted import INTERRUPTED
 from crewlet.agents.transcripts.listing import conversations_by_digest, logs_page, turns_page
-from crewlet.agents.transcripts.sweeper import Sweeper
+from crewlet.agents.transcripts.sweeper import Sweeper, erase_ended_turns
 from crewlet.agents.transcripts.transcript import key_of
 from crewlet.agents.transcripts.upgrade import MOVE_LOGS
 from crewlet.broker.coordination.archive import OPEN_TURNS, TRANSCRIPTS
@@ -241,7 +242,7 @@ async def test_a_migration_keeps_unknown_rows_and_the_age_of_each_turn(seat):
     assert await keys(seat) == []
 
 
-@pytest.mark.certifies(402)
+@pytest.mark.certifies(402, 2700)
 @on_seat
 async def test_the_retention_ends_finished_turns_and_spares_unfinished_ones(seat):
     seat.restart(timedelta(hours=2))
@@ -250,10 +251,43 @@ async def test_the_retention_ends_finished_turns_and_spares_unfinished_ones(seat
         await seat.die_in(await seat.open("b", conversation=conversation), call("comment"))
     await swept(seat)
     await turn(seat, "c", conversation="superseded")
-    await asyncio.sleep(3 * 3600)
+    await asyncio.sleep(100 * DAY_S)
+    assert await erase_ended_turns(seat.store, {"b"}, now()) >= {"b"}
     assert await lines(seat) == []
-    assert (await (await seat.open("b", conversation="unfinished")).call(call("comment"))).unknown
-    assert (await seat.open("c", conversation="superseded")).log.answer == "answer to c"
+    assert "answer to c" not in str(await lines(seat, "superseded"))
+    for conversation in ("unfinished", "superseded"):
+        again = await seat.open("b", conversation=conversation)
+        assert (await again.call(call("comment"))).unknown
+        await again.log.end("done")
+    await asyncio.sleep(70)
+    assert await seat.store.names(INTERRUPTED, "") == []
+    assert "done" in str(await lines(seat, "superseded"))
+
+
+@pytest.mark.certifies(2700)
+@on_seat
+async def test_the_rows_of_a_turn_outlast_a_node_that_dies_before_their_fold(seat):
+    await seat.die_in(await seat.open("b"), call("comment"))
+    await asyncio.sleep(400 * DAY_S)
+    assert await erase_ended_turns(seat.store, set(), now()) >= {"b"}
+    assert (await (await seat.open("b")).call(call("comment"))).unknown
+
+
+@pytest.mark.certifies(2700)
+@on_seat
+async def test_an_interrupted_turn_without_open_work_lasts_as_a_finished_one(seat):
+    seat.restart(timedelta(days=2))
+    await seat.die_in(await seat.open("b"), call("comment"))
+    await swept(seat)
+    await asyncio.sleep(DAY_S)
+    assert await erase_ended_turns(seat.store, set(), now()) >= {"b"}  # its cancel must stay
+    await asyncio.sleep(2 * DAY_S)
+    assert await erase_ended_turns(seat.store, set(), now()) == set()
+    assert await lines(seat) == []
+
+
+def now():
+    return LoopClock(asyncio.get_running_loop()).now()
 
 
 async def all_pages(seat, limit):

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import ANY, AsyncMock
 
 import pytest
 
@@ -12,7 +12,7 @@ from actors.delivery import Ack, Defer, Fence, FreeDefer, Nak, Partition, Receiv
 from actors.fleet.lease import Fenced, SeatLease, Session
 from actors.ports import NoMailbox
 from actors.system import LoopClock
-from crewlet.broker.coordination.store import LEASES, lease_key
+from crewlet.broker.coordination.store import LEASES, LEDGER, TASKS, lease_key
 from crewlet.broker.memory import MemoryBroker
 from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.events import Event, Trace, encode, types
@@ -94,7 +94,7 @@ class Host:
         self.store = Flaky(client.store)
         self.clock = LoopClock(asyncio.get_running_loop(), START)
         self.ledger, self.timers = Ledger(self.store), TimerRows(self.store)
-        self.rows = TaskRows(self.store)
+        self.rows = TaskRows(self.store, self.clock)
         self.open, self.inbox, self.sent, self.told, self.ran = [], [], [], [], []
         self.seats, self.no_mailbox = {"dev": True, "ops": True}, set()
         self.runs = SimpleNamespace(of=lambda handle: self.open)
@@ -159,6 +159,12 @@ class Host:
 
     async def write(self, id, result=None):
         await self.ledger.record("dev", [id], turn_id="t1", node="n1", at=START, result=result)
+
+    async def forget(self):
+        """As a sweep does."""
+        for bucket in (LEDGER, TASKS):
+            for key in await self.keys(bucket):
+                await self.store.delete(bucket, key)
 
     async def reason(self, id=A):
         row = await self.ledger.with_result("dev", id)
@@ -441,6 +447,7 @@ async def test_a_task_that_takes_a_cancelled_id_a_week_later_can_be_cancelled_to
     host = await Host.start()
     await host.cancel(by="ann")
     await asyncio.sleep(8 * DAY)
+    await host.forget()
     await host.cancel(by="bob")
     await host.serve(host.work(task("a", 8 * DAY)))
     assert (host.ran, await host.reason()) == ([], "cancelled by bob")
@@ -522,20 +529,21 @@ async def test_a_cancel_does_not_drop_a_task_that_takes_its_id_a_week_later(sent
         ("", HOUR + 60, False),
         ("still in the inbox", 8 * DAY, True),
         ("has an open run", 8 * DAY, True),
-        ("has asked a colleague", 5 * DAY, True),
-        ("has asked a colleague", 6.5 * DAY, False),
-        ("has suspended", 5 * DAY, True),
-        ("has suspended", 6.5 * DAY, False),
+        ("has asked a colleague", 9 * DAY, True),
+        ("has asked a colleague, and is forgotten", 8 * DAY, False),
+        ("has suspended", 9 * DAY, True),
     ],
 )
 @virtual
 async def test_a_cancel_is_kept_while_a_message_of_its_task_may_come(story, after_s, is_kept):
     host = await Host.start()
-    if story == "has asked a colleague":
+    if story.startswith("has asked"):
         await host.ask_colleague(A)
     if story == "has suspended":
         await host.write(A)
     await host.cancel()
+    if story.endswith("forgotten"):
+        await host.forget()
     host.inbox = [SimpleNamespace(at=START)] if story == "still in the inbox" else []
     host.open = [run_for(A)] if story == "has an open run" else []
     await asyncio.sleep(after_s)
@@ -641,7 +649,8 @@ async def test_delayed_tasks_are_released_at_their_times_also_among_many_cancell
             await host.timers.delete(timer.key)
         await asyncio.sleep(10)
     assert host.sent == [(2.5, "a"), (5, "b"), (7, "c")]
-    assert (await host.keys(TIMERS), await host.rows.get(A)) == ([], TaskRow("dev", 7, id="a"))
+    assert await host.keys(TIMERS) == []
+    assert await host.rows.get(A) == TaskRow("dev", 7, id="a", at=ANY)
 
 
 @pytest.mark.parametrize("trouble", ["watch", "get", "mailbox", "lease"])
@@ -715,7 +724,7 @@ async def test_a_delayed_task_of_a_removed_seat_fails_and_leaves_no_timer(seats)
     await host.timers.add_task("dev", task("a", 1))
     await host.timers.add_expiry("dev", task("b", 0, 1))
     host.seats, host.no_mailbox = seats, {"dev"}
-    async with host.scheduler():
+    async with host.scheduler(AsyncMock(return_value=True)):
         await asyncio.sleep(2)
     assert await host.reason() == "its seat was removed from the company"
     assert await host.keys(TIMERS) == []

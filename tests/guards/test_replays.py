@@ -61,7 +61,11 @@ async def test_a_repeated_replay_neither_loses_nor_doubles_the_message(is_worked
         uses = iter(range(count))
         try:
             await replay(
-                Mortal(bench.client, uses), Mortal(bench.ledger, uses), "e1", dry_run=False
+                Mortal(bench.client, uses),
+                Mortal(bench.ledger, uses),
+                bench.clock,
+                "e1",
+                dry_run=False,
             )
             break
         except Killed:
@@ -72,7 +76,7 @@ async def test_a_repeated_replay_neither_loses_nor_doubles_the_message(is_worked
             await bench.client.delete(INBOX)
             await bench.client.ensure(INBOX)
         await asyncio.sleep(pause_s)
-        row = await replay(bench.client, bench.ledger, letter.id, dry_run=False)
+        row = await replay(bench.client, bench.ledger, bench.clock, letter.id, dry_run=False)
         waiting = await bench.client.peek(INBOX, 9)
         assert len(waiting) == (0 if was_sent and is_worked else 1), count
         assert await bench.ledger.has("dev", "e1") != bool(waiting)
@@ -91,16 +95,20 @@ async def test_any_dead_letter_is_listed_and_can_be_replayed(mailbox, body):
     expected = ("e1", "task_assigned", False) if body == TASK else ("", "", True)
     assert (shown["event_id"], shown["type"], isinstance(shown["event"], str)) == expected
     assert shown["handle"] == handle
-    assert (await replay(bench.client, bench.ledger, letter.id, dry_run=False)).replayed
+    assert (
+        await replay(bench.client, bench.ledger, bench.clock, letter.id, dry_run=False)
+    ).replayed
     assert [one.body for one in await bench.client.peek(mailbox, 9)] == [body]
 
 
 @virtual
 async def test_a_replay_whose_copy_is_stored_already_says_so():
     bench, letter = await with_letter(SHARED)
-    row = await replay(bench.client, bench.ledger, letter.id, dry_run=True)
+    row = await replay(bench.client, bench.ledger, bench.clock, letter.id, dry_run=True)
     await bench.client.publish(SHARED.topic, TASK, message_id=row.message_id)
-    assert not (await replay(bench.client, bench.ledger, letter.id, dry_run=False)).replayed
+    assert not (
+        await replay(bench.client, bench.ledger, bench.clock, letter.id, dry_run=False)
+    ).replayed
     assert len(await bench.client.peek(SHARED, 9)) == 1
 
 
@@ -118,7 +126,9 @@ async def test_a_dry_run_or_a_wrong_id_changes_nothing(id, dry_run, note):
     await with_letter(SHARED, b"no event", bench)
     await complete(bench, "e1")
     await complete(bench, "e2")
-    row = await replay(bench.client, bench.ledger, id, dry_run=dry_run, seats=["ops", "dev"])
+    row = await replay(
+        bench.client, bench.ledger, bench.clock, id, dry_run=dry_run, seats=["ops", "dev"]
+    )
     assert note in row.note and not row.replayed
     assert len(await bench.client.dead_letters(9)) == 2 and await bench.ledger.has("dev", "e1")
 
@@ -135,8 +145,8 @@ def test_neither_an_answered_thread_nor_a_callers_id_keeps_the_old_failure():
         await complete(node, message_key(message))
         talk.work = done
         for letter in await node.broker.dead_letters(9):
-            await replay(node.broker, node.ledger, letter.id, dry_run=False)
-        assert not (await TaskRows(node.broker.store).get(sent.event.id)).dead_letter
+            await replay(node.broker, node.ledger, node.clock, letter.id, dry_run=False)
+        assert not (await TaskRows(node.broker.store, node.clock).get(sent.event.id)).dead_letter
         await asyncio.sleep(10)
         assert len(talk.turns) == 4
 
@@ -151,10 +161,14 @@ async def test_another_waiting_message_is_not_taken_for_the_copy():
         await bench.client.publish(INBOX.topic, other, message_id="other")
         try:
             await replay(
-                Mortal(bench.client, iter(range(count))), bench.ledger, "e1", dry_run=False
+                Mortal(bench.client, iter(range(count))),
+                bench.ledger,
+                bench.clock,
+                "e1",
+                dry_run=False,
             )
             break
         except Killed:
-            await replay(bench.client, bench.ledger, letter.id, dry_run=False)
+            await replay(bench.client, bench.ledger, bench.clock, letter.id, dry_run=False)
         assert [one.body for one in await bench.client.peek(INBOX, 9)] == [other, TASK], count
     assert count > 2

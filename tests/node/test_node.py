@@ -112,13 +112,13 @@ def test_a_dead_letter_is_replayed_once_with_a_new_count() -> None:
         sent = await node.send("dev", "hello")
         (letter,) = await dead(node)
         broken[0] = False
-        would = await replay(node.broker, node.ledger, letter.id, dry_run=True)
+        would = await replay(node.broker, node.ledger, node.clock, letter.id, dry_run=True)
         assert not would.replayed and await dead(node, 1)
-        done = await replay(node.broker, node.ledger, letter.id, dry_run=False)
+        done = await replay(node.broker, node.ledger, node.clock, letter.id, dry_run=False)
         assert done.replayed
         await asyncio.sleep(5)
         assert seen[25:] == [(1, sent.event.id)], "one new turn, counted from one"
-        again = await replay(node.broker, node.ledger, letter.id, dry_run=False)
+        again = await replay(node.broker, node.ledger, node.clock, letter.id, dry_run=False)
         assert not again.replayed and "replayed" in again.note
         await asyncio.sleep(60)
         assert len(seen) == 26

@@ -51,7 +51,7 @@ async def dead_lettered(scene: Talk, count: int = 1) -> list[DeadLetter]:
 async def replay_id(scene: Talk, id: str, *, dry_run: bool = False) -> ReplayRow:
     node = scene.node
     seats = [seat.handle for seat in node.company.seats]
-    return await replay(node.broker, node.ledger, id, dry_run=dry_run, seats=seats)
+    return await replay(node.broker, node.ledger, node.clock, id, dry_run=dry_run, seats=seats)
 
 
 def event_id(letter: DeadLetter) -> str:

@@ -5,20 +5,18 @@ import contextlib
 import os
 import signal
 from datetime import UTC, datetime
-from unittest.mock import AsyncMock
 
 import pytest
+from structlog.testing import capture_logs
 
 from crewlet import Node
 from crewlet.broker.coordination.leases import BucketLeases
-from crewlet.broker.coordination.store import OWNERSHIP, TASKS, Bucket
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream import store as jetstream_store
 from crewlet.broker.jetstream.rewind import STREAM
 from crewlet.company import parse_company
 from crewlet.errors import StoreUnavailable
-from crewlet.events.ids import named_id
-from crewlet.node.task_rows import TaskRows
+from crewlet.node.tasks import sweep
 from crewlet.node.tasks.cancels import CANCELS, forget_seat
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS
@@ -87,6 +85,7 @@ def play(tmp_path, monkeypatch, test, factor=DAY_S, **options):
         desk = Desk(tmp_path, **options)
         monkeypatch.setattr(clock, "FACTOR", factor)
         speed_up(monkeypatch, desk.clock)
+        monkeypatch.setattr(sweep, "LOOK_S", 0.2)
         async with desk.node:
             await test(desk)
 
@@ -135,14 +134,8 @@ async def never(timers, key):
     await asyncio.Event().wait()
 
 
-@pytest.mark.certifies(2401)
-@pytest.mark.parametrize("has_rollups", [True, False], ids=["rollups", "no rollups"])
-def test_a_late_task_that_is_cancelled_never_runs_and_frees_its_id(
-    tmp_path, monkeypatch, has_rollups
-):
-    if not has_rollups:
-        monkeypatch.setattr(jetstream_store, "ROLLUP", "Ignored")
-
+@pytest.mark.certifies(2704)
+def test_a_late_task_that_is_cancelled_never_runs_and_frees_its_id(tmp_path, monkeypatch):
     async def test(desk):
         await stop_until_a_task_is_late(desk)
         with monkeypatch.context() as patch:
@@ -162,7 +155,25 @@ def test_a_late_task_that_is_cancelled_never_runs_and_frees_its_id(
     play(tmp_path, monkeypatch, test)
 
 
-@pytest.mark.certifies(2401)
+@pytest.mark.certifies(2704)
+def test_a_stop_just_after_a_long_sleep_of_the_machine_drops_no_late_task(tmp_path, monkeypatch):
+    async def test(desk):
+        await desk.run_all_that_is_due()
+        await desk.node.send("desk", "late", id="a", delay_s=DAY_S)
+        with monkeypatch.context() as patch:
+            patch.setattr(Timers, "_act", never)
+            await desk.on_day(10)
+            await desk.node.stop()
+        with capture_logs() as logs:
+            await desk.node.start()
+        await desk.run_all_that_is_due()
+        assert desk.texts == ["late"]
+        assert not [one for one in logs if "timer" in one["event"]]
+
+    play(tmp_path, monkeypatch, test)
+
+
+@pytest.mark.certifies(2704)
 def test_a_late_task_outlasts_a_run_that_was_too_short_to_release_it(tmp_path, monkeypatch):
     async def test(desk):
         await desk.run_all_that_is_due()
@@ -180,46 +191,6 @@ def test_a_late_task_outlasts_a_run_that_was_too_short_to_release_it(tmp_path, m
         await desk.node.start()
         await desk.run_all_that_is_due()
         assert desk.texts == ["late"]
-
-    play(tmp_path, monkeypatch, test)
-
-
-async def run_a_late_task_and_wait_nine_days(desk):
-    await stop_until_a_task_is_late(desk)
-    await desk.node.start()
-    await desk.reaches("a", "done")
-    await desk.on_day(2.5)
-    await desk.on_day(11)
-
-
-@pytest.mark.certifies(2401)
-def test_a_late_task_that_an_earlier_release_has_run_stays_ended(tmp_path, monkeypatch):
-    monkeypatch.setattr(jetstream_store, "ROLLUP", "Ignored")
-    monkeypatch.setattr(TaskRows, "_erase_late_row", AsyncMock())
-
-    async def test(desk):
-        await run_a_late_task_and_wait_nine_days(desk)
-        await desk.restart()
-        assert desk.texts == ["late"]
-        writes = await desk.node.broker.store.writes(TASKS, named_id("desk", "a"))
-        assert all(write.entry.gone for write in writes)
-
-    play(tmp_path, monkeypatch, test)
-
-
-@pytest.mark.certifies(2401)
-def test_the_id_of_a_late_task_is_free_after_a_week_without_rollups_too(tmp_path, monkeypatch):
-    monkeypatch.setattr(jetstream_store, "ROLLUP", "Ignored")
-
-    async def test(desk):
-        await run_a_late_task_and_wait_nine_days(desk)
-
-        async def has_no_row():
-            return await desk.node.broker.store.get(TASKS, named_id("desk", "a")) is None
-
-        await eventually(has_no_row, WITHIN_S)
-        await desk.node.request("desk", "new", id="a", timeout_s=WITHIN_S)
-        assert desk.texts == ["late", "new"]
 
     play(tmp_path, monkeypatch, test)
 
@@ -266,7 +237,7 @@ def test_a_reflected_turn_leaves_no_event_below_its_tombstone(tmp_path, monkeypa
     play(tmp_path, monkeypatch, test, factor=1, reflect=reflect)
 
 
-@pytest.mark.certifies(2401)
+@pytest.mark.certifies(2704)
 def test_a_start_removes_the_cancelled_timers_that_a_killed_broker_brings_back(
     tmp_path, monkeypatch
 ):

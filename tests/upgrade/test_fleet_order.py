@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from crewlet import Client
-from crewlet.node.tasks.returned import MARGIN
+from crewlet.node.tasks.upgrade.returned import MARGIN
 from tests.end_to_end.commands import crewlet, nats_server, node_file
 from tests.end_to_end.harness import until
 from tests.released.checkout import checkout

@@ -8,5 +8,5 @@
 
 A log is its last segment and the open rows after it. To *fold* is to append those rows as segments.
 That changes nothing for a reader, so any node may do it at any time, without the fence. The open
-rows are erased later.
+rows are erased later. `interrupted` keeps a turn that is folded before its end.
 """

@@ -19,13 +19,12 @@ from crewlet.agents.log_store import Numbered, StoredLog
 from crewlet.agents.rows import Row
 from crewlet.agents.transcripts.transcript import (
     ERASE_AFTER_S,
-    OPEN_FOR,
     Erasure,
     Keeping,
     Transcript,
     key_of,
 )
-from crewlet.broker.coordination.archive import Archive
+from crewlet.broker.coordination.plain_archive import archive_of
 from crewlet.broker.coordination.store import Conflict, Store
 from crewlet.errors import StoreUnavailable
 
@@ -69,15 +68,14 @@ class Transcripts:
         self,
         store: Store,
         clock: Clock,
-        retention: timedelta = OPEN_FOR,
+        retention: timedelta = timedelta(days=30),
         on_rows: Callable[[str], None] | None = None,
     ) -> None:
         self._on_rows = on_rows
         self.store = store
         self.retention = retention
         self._clock = clock
-        assert isinstance(store, Archive)
-        self.keeping = Keeping(store, clock, retention)
+        self.keeping = Keeping(archive_of(store), clock, retention)
         self._ended: dict[str, tuple[float, Transcript]] = {}
         self._erasures: deque[tuple[float, Erasure]] = deque()
         self._tasks = Tasks()

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
+from datetime import datetime
 from typing import Final
 
 import msgspec
@@ -12,11 +13,13 @@ import structlog
 
 from actors.ports import Unavailable
 from crewlet.agents.log_store import LOST, FencedValues
+from crewlet.agents.transcripts.interrupted import erase_ended_copies, ids_in
 from crewlet.agents.transcripts.service import Transcripts
 from crewlet.agents.transcripts.span import Span, span_decoder
 from crewlet.agents.transcripts.transcript import Keeping, Transcript, positions_in
 from crewlet.broker.coordination.archive import OPEN_TURNS, Archive
-from crewlet.broker.coordination.store import Conflict
+from crewlet.broker.coordination.plain_archive import archive_of
+from crewlet.broker.coordination.store import Conflict, Store
 from crewlet.errors import StoreUnavailable
 
 FIRST_S: Final = 5.0
@@ -70,6 +73,19 @@ async def _tolerantly(work: Awaitable[None]) -> None:
         log.info("fold_postponed", reason=str(error))
     except msgspec.MsgspecError as error:
         log.warning("conversation_log_unreadable", error=str(error))
+
+
+async def erase_ended_turns(store: Store, open_ids: Collection[str], now: datetime) -> set[str]:
+    """Erase the copies of interrupted turns whose work has ended. Raises StoreUnavailable.
+
+    Return the ids in the turns that a later turn may still continue."""
+    store = archive_of(store)
+    ids: set[str] = set()
+    for key in await store.names(OPEN_TURNS, ""):  # first, because a fold moves them to a copy
+        for position in positions_in([key]):
+            span = await open_span(store, key.rpartition(".")[0], position)
+            ids |= set() if span is None else ids_in(span)
+    return ids | await erase_ended_copies(store, open_ids, now)
 
 
 async def open_logs(store: Archive, prefix: str) -> dict[str, int]:

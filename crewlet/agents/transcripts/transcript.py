@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections.abc import AsyncIterator, Callable, Iterable
 from datetime import datetime, timedelta
 from typing import Final
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from actors.failpoints import reached
 from actors.fleet.lease import Fence
@@ -21,6 +21,7 @@ from crewlet.agents.log_store import (
     encoded,
 )
 from crewlet.agents.rows import Row
+from crewlet.agents.transcripts.interrupted import Copies
 from crewlet.agents.transcripts.segments import Segment, Segments
 from crewlet.agents.transcripts.span import Span, joined, raw, span_decoder, turns_of
 from crewlet.broker.coordination.archive import OPEN_TURNS, Archive
@@ -37,19 +38,13 @@ broker refuses a second write of a key for at least a minute."""
 
 SHORT: Final = 10
 
-OPEN_FOR: Final = timedelta(days=30)
-"""The least time for which an unfinished turn is kept, whatever the retention."""
-
 
 class Keeping(Struct, frozen=True):
-    """Where logs are stored, and for how long after a turn has finished."""
+    """Where logs are stored, and for how long after a turn was folded."""
 
     store: Archive
     clock: Clock
     retention: timedelta
-
-    def until(self, turn: Span, since: datetime) -> datetime:
-        return since + (self.retention if turn.ended else max(self.retention, OPEN_FOR))
 
 
 class Erasure(Struct, frozen=True):
@@ -92,8 +87,8 @@ class Transcript:
         self._on_end = on_end
         self.key = key_of(handle, conversation)
         self._segments = Segments(store, self.key)
-        age_s = max(keeping.retention, OPEN_FOR).total_seconds()
-        self._open = FencedValues(store, replace(OPEN_TURNS, age_s=age_s), fence)
+        self._copies = Copies(store, self.key)
+        self._open = FencedValues(store, OPEN_TURNS, fence)
         self._folded: Segment | None = None
         self._known: Span | None = None
         """The rows from the start of the last folded turn on."""
@@ -119,7 +114,12 @@ class Transcript:
         self._fresh_until = self._keeping.clock.monotonic() + FRESH_S
         self._folded = folded = await self._segments.last()
         known = await self._rows_before_open()
-        listed = [] if known else positions_in(await self._store.names(OPEN_TURNS, f"{self.key}."))
+        listed: list[int] = []
+        if known is None:
+            naming = self._store.names(OPEN_TURNS, f"{self.key}.")
+            names, copies = await asyncio.gather(naming, self._copies.read())
+            listed = positions_in(names)
+            known = copies[-1] if copies and folded is None else None
         self.last = known.last if known else folded.label.last if folded else 0
         while known or listed:
             key = f"{self.key}.{self.last + 1}"
@@ -201,7 +201,7 @@ class Transcript:
     async def _fold_rows(self, known: Span | None) -> None:
         keeping = self._keeping
         for turn in turns_of(known):
-            await self._fold_turn(turn, keeping.until(turn, keeping.clock.now()))
+            await self._fold_turn(turn, keeping.clock.now() + keeping.retention)
 
     def _lacks(self, span: Span) -> bool:
         """Whether the span reaches beyond the last segment."""
@@ -209,6 +209,7 @@ class Transcript:
 
     async def _fold_turn(self, turn: Span, until: datetime) -> None:
         if self._lacks(turn):
+            await self._copies.follow(turn)
             reached("fold_before_segment")
             now = self._keeping.clock.now()
             self._folded = await self._segments.append(turn, self._folded, until, now)

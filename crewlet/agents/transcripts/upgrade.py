@@ -25,7 +25,7 @@ from msgspec.structs import replace
 from crewlet.agents.log_store import FencedValues, started_at
 from crewlet.agents.transcripts.span import Span, raw
 from crewlet.agents.transcripts.transcript import Keeping, Transcript
-from crewlet.broker.coordination.archive import Archive
+from crewlet.broker.coordination.plain_archive import archive_of
 from crewlet.broker.coordination.store import CONVERSATIONS, Entry, Store
 from crewlet.broker.upgrade import Step, Upgrade
 
@@ -92,7 +92,7 @@ class _Moved(Transcript):
             label = self._folded.label if self._folded else None
             first = label.first if label and label.log_id == old.log_id else 0
             async for turn in _turns(self._old, old, first):
-                await self._fold_turn(turn, self._keeping.until(turn, turn.starts[-1][1]))
+                await self._fold_turn(turn, turn.starts[-1][1] + self._keeping.retention)
         await super()._fold_rows(known)
 
 
@@ -141,8 +141,7 @@ async def _move(keeping: Keeping, entry: Entry) -> None:
 
 
 async def _move_logs(upgrade: Upgrade) -> None:
-    store = upgrade.store
-    assert isinstance(store, Archive)
+    store = archive_of(upgrade.store)
     keeping = Keeping(store, upgrade.clock, timedelta(hours=upgrade.settings.log_retention_hours))
     heads: list[Entry] = []
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from datetime import datetime
 from typing import Final
 
 import msgspec
@@ -16,7 +15,6 @@ from actors.failpoints import reached
 from actors.fleet.lease import NODE, SEAT, WORKER, Lease, LeaseConflict, LeaseListener
 from actors.ports import Unavailable
 from crewlet import topics
-from crewlet.broker.coordination.archive import KeepsReplaced
 from crewlet.broker.coordination.store import LEASES, Conflict, Entry, Store, Watch, lease_key
 from crewlet.broker.coordination.store import Heard as EntryListener
 from crewlet.errors import StoreUnavailable
@@ -56,7 +54,7 @@ class BucketLeases:
         """The lease according to the leader, or None if it is absent or unreadable."""
         with _lease_errors():
             entry = await self._store.get(LEASES, lease_key(resource))
-        return None if entry is None else _lease(entry)
+        return None if entry is None else lease_of(entry)
 
     async def is_current(self, mailbox: Mailbox, epoch: int) -> bool:
         """Whether the lease of the mailbox's seat has this epoch."""
@@ -70,14 +68,14 @@ class BucketLeases:
         with _lease_errors():
             for kind in (*_HELD, NODE):
                 entries = await self._store.list(LEASES, _prefix(kind))
-                found += [lease for entry in entries if (lease := _lease(entry)) is not None]
+                found += [lease for entry in entries if (lease := lease_of(entry)) is not None]
         return found
 
     async def nodes(self) -> Sequence[Lease]:
         """The node rows that can be read, without the cost of reading every seat's row."""
         with _lease_errors():
             entries = await self._store.list(LEASES, _prefix(NODE))
-        return [lease for entry in entries if (lease := _lease(entry)) is not None]
+        return [lease for entry in entries if (lease := lease_of(entry)) is not None]
 
     async def write(self, lease: Lease) -> Lease:
         """Write the lease if `lease.revision` is still current, else raise LeaseConflict."""
@@ -102,7 +100,7 @@ class BucketLeases:
             if entry.gone:
                 log.error("lease_row_deleted", key=entry.key)
                 heard(_gone(entry))
-            elif (lease := _lease(entry)) is not None:
+            elif (lease := lease_of(entry)) is not None:
                 heard(lease)
 
         return self._watch(on_entry)
@@ -110,24 +108,6 @@ class BucketLeases:
     async def _watch(self, on_entry: EntryListener) -> Watch:
         with _lease_errors():
             return await self._store.watch(LEASES, "", on_entry)
-
-
-async def last_held_at(store: KeepsReplaced, resource: str) -> datetime | None:
-    """The broker's last time at which a seat or singleton is known to have had an owner.
-
-    Raises StoreUnavailable."""
-    writes = await store.writes(LEASES, lease_key(resource))
-    if not writes or (lease := _lease(writes[-1].entry)) is None:
-        return None
-    if lease.released:
-        return writes[-1].at
-    # A peer may end a dead node's session days later, and the node's next session holds nothing.
-    renewals = [
-        write.at
-        for write in await store.writes(LEASES, lease_key(NODE + lease.node))
-        if (row := _lease(write.entry)) and row.epoch == lease.session and not row.released
-    ]
-    return max([writes[-1].at, *renewals])
 
 
 def _gone(entry: Entry) -> Lease:
@@ -150,7 +130,7 @@ def _value(lease: Lease) -> bytes:
     return msgspec.json.encode(row)
 
 
-def _lease(entry: Entry) -> Lease | None:
+def lease_of(entry: Entry) -> Lease | None:
     """Decode a lease, ignoring unknown fields. An unreadable row is logged and gives None."""
     kind, _, name = entry.key.partition(".")
     resource = f"{kind}:{name}"

@@ -65,9 +65,9 @@ OWNERSHIP: Final = "ownership"
 LEASES: Final = Bucket("leases", log=OWNERSHIP)
 """Node sessions, and the seat and singleton leases held under them (docs/internals/adr/0009)."""
 
-LEDGER: Final = Bucket("ledger", age_s=7 * 24 * 3600.0, log=OWNERSHIP)
-"""The completion ledger. Rows outlast 25 deliveries of 30 minutes each. It shares the log of the
-leases, so the server can refuse a completion from a node that has lost the seat."""
+LEDGER: Final = Bucket("ledger", log=OWNERSHIP)
+"""The completion ledger. A sweep erases its rows (docs/internals/adr/0040). It shares the log of
+the leases, so the server can refuse a completion from a node that has lost the seat."""
 
 CONVERSATIONS: Final = Bucket("conversations", age_s=30 * 24 * 3600.0, log=OWNERSHIP)
 """The seats' conversation logs. They share the log of the leases, so the server can refuse a row
@@ -125,7 +125,7 @@ LANDINGS: Final = Bucket("landings", log=OWNERSHIP)
 MERGES: Final = Bucket("merges", age_s=90 * 24 * 3600.0, log=OWNERSHIP)
 """The merges that the nodes have made, by day."""
 
-TASKS: Final = Bucket("tasks", age_s=LEDGER.age_s, log=OWNERSHIP)
+TASKS: Final = Bucket("tasks", log=OWNERSHIP)
 """The tasks that were sent with an id (docs/internals/adr/0037). They need no further stream."""
 
 UNFINISHED: Final = Bucket("unfinished", age_s=30 * 24 * 3600.0, log=OWNERSHIP)

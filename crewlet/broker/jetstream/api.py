@@ -33,7 +33,6 @@ STREAM_EXISTS: Final = 10058
 MESSAGE_MISSING: Final = 10037
 NOT_FOR_ACCOUNT: Final = 10039
 SUBJECTS_TAKEN: Final = 10065
-ROLLUP_REFUSED: Final = 10111
 NOT_YET: Final = (10005, 10008, 10009, 10023, 10074)
 """The cluster has too few members for the request; more may be starting."""
 

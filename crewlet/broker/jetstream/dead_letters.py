@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Sequence
+from datetime import UTC, datetime
 from typing import Final
 
 from actors.delivery import Delivery, Mailbox
@@ -47,6 +48,12 @@ class DeadLetters:
         """The newest `limit`, newest first."""
         stored = await self._history.last(names.DLQ, topics.ALL_DEAD_LETTERS, limit)
         return [letter for one in reversed(stored) if (letter := _letter(one)) is not None]
+
+    async def oldest_first(self) -> AsyncGenerator[DeadLetter]:
+        start = datetime.fromtimestamp(0, UTC)
+        async for page in self._history.since(names.DLQ, topics.ALL_DEAD_LETTERS, start):
+            for letter in filter(None, map(_letter, page)):
+                yield letter
 
     async def get(self, id: str) -> DeadLetter | None:
         if not _is_id(id):

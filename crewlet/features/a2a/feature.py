@@ -13,12 +13,14 @@ from crewlet.features.a2a.ask import AskService
 from crewlet.features.a2a.awaited import AwaitedRequest, awaited_requests
 from crewlet.features.a2a.channel import Channel
 from crewlet.features.a2a.closing import ChannelCloser
+from crewlet.features.a2a.events import request_id
 from crewlet.features.a2a.maintenance import ChannelMaintenance
 from crewlet.features.a2a.replies import ReplyOutbox
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.feature import Host, Parts, Singleton
 from crewlet.features.operation import SHOWN, Rows, Verbs, agent_of
 from crewlet.features.paging import Paged
+from crewlet.turns.inquiry import reply_id
 
 
 class A2AService:
@@ -31,6 +33,10 @@ class A2AService:
         self.answering = ReplyOutbox(self.channels, closing, host.company)
         self.sweep = ChannelMaintenance(host, self.channels, self.answering)
 
+    async def open_ids(self) -> list[str]:
+        ids = [one.channel.id for one in await self.channels.all() if not one.channel.closed_at]
+        return [*ids, *map(request_id, ids), *map(reply_id, ids)]
+
 
 async def setup(host: Host) -> Parts:
     a2a = A2AService(host)
@@ -38,6 +44,7 @@ async def setup(host: Host) -> Parts:
         verbs=VERBS.bound(host),
         outboxes=(a2a.answering,),
         singletons=(Singleton("channels", a2a.sweep.run),),
+        open_ids=(a2a.open_ids,),
         provides=(a2a,),
         asks=a2a.asking,
     )

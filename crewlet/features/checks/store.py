@@ -26,6 +26,7 @@ from crewlet.agents.log_store import digest_of
 from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import LANDINGS, MERGES, Entry, Store
 from crewlet.errors import StoreUnavailable
+from crewlet.events.ids import named_id
 from crewlet.features.checks.machine import stored
 from crewlet.features.checks.machine.row import ENDED, Landing
 
@@ -93,6 +94,11 @@ class LandingStore:
         """All rows of a seat. It reads those of every seat, so it is slow."""
         rows = map(_decoded, await self._store.list(LANDINGS, "branch."))
         return [row for row in rows if row.seat == seat]
+
+    async def unmerged_tasks(self) -> list[str]:
+        """The event ids of the tasks whose work is not merged. Their cancels still count."""
+        rows = map(_decoded, await self._store.list(LANDINGS, "branch."))
+        return [named_id(row.seat, id) for row in rows for id in row.tasks]
 
     async def first_search(self, seat: str) -> datetime | None:
         entry = await self._store.get(LANDINGS, f"searched.{seat}")

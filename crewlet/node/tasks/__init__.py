@@ -2,5 +2,5 @@
 
 `state` decides a task's state, and `service` answers callers on any node. The seat's owner decides
 cancels and expiries in `owner`, and `ending` records them. `timers` acts on the times in
-`crewlet.node.timer_rows`. At each start, `repair` removes the timers that `returned` calls ended.
+`crewlet.node.timer_rows`. `sweep` erases the rows of all work that is not among the `open_work`.
 """

@@ -1,7 +1,7 @@
 """The stored cancels of one seat, as its owner has them under one lease.
 
-A cancel has a row that does not expire, because a held seat keeps the task's message for longer
-than the ledger keeps its result. The owner reads the rows once, so a turn pays for no read.
+A cancel has a row for as long as a message of its task may come. The owner reads the rows once, so
+a turn pays for no read.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ from crewlet.turns.ledger import Result
 
 CANCELS: Final = Bucket("cancels", log=OWNERSHIP)
 
-_TOMBSTONES: Final = structs.replace(CANCELS, age_s=3600.0)
+_TOMBSTONES: Final = structs.replace(CANCELS, age_s=24 * 3600.0)
 
 KEPT: Final = timedelta(hours=1)
 """Covers a send, a release or the end of a run that is still on its way to the inbox."""
 
-KEPT_FOR_REPLIES: Final = timedelta(days=6)
-"""A colleague may answer late. After seven days the id is free for a new task."""
+SAME_TASK: Final = timedelta(days=6)
+"""An id is free for a new task after seven days at the earliest."""
 
 log = structlog.get_logger(__name__)
 
@@ -43,7 +43,7 @@ class Cancel(Struct, frozen=True):
 
     def is_outdated(self, at: datetime) -> bool:
         """Whether a task with its id, sent at this time, would be a new one."""
-        return self.at + KEPT_FOR_REPLIES < at
+        return self.at + SAME_TASK < at
 
     @property
     def result(self) -> Result:
@@ -51,11 +51,14 @@ class Cancel(Struct, frozen=True):
 
 
 class SeatCancels:
-    """`rows` are by the ids of the tasks' events. Methods raise StoreUnavailable."""
+    """`rows` are by the ids of the tasks' events. Methods raise StoreUnavailable.
 
-    def __init__(self, store: Store, handle: str, lease: SeatLease) -> None:
+    A removed seat has no owner. Any node acts for it, without a `lease`."""
+
+    def __init__(self, store: Store, handle: str, lease: SeatLease | None) -> None:
         self.handle = handle
         self.lease = lease
+        self.fence = None if lease is None else lease.fence
         self.rows: dict[str, Cancel] = {}
         self.unfinished: set[str] = set()
         """The cancels whose tasks may still lack their result, or have something open."""
@@ -81,10 +84,13 @@ class SeatCancels:
 
     async def store(self, task: str, cancel: Cancel) -> None:
         """Write the row, which counts here from `remember` on. Raises Fenced too."""
-        row = {f"{self.handle}.{task}": msgspec.json.encode(cancel)}
+        key, value = f"{self.handle}.{task}", msgspec.json.encode(cancel)
         try:
             with suppress(Conflict):
-                await self._store.record(CANCELS, row, self.lease.fence)
+                if self.fence is None:
+                    await self._store.create(CANCELS, key, value)
+                else:
+                    await self._store.record(CANCELS, {key: value}, self.fence)
         except StoreUnavailable:
             self.is_current = False  # the row may be stored
             self.changed.set()

@@ -5,7 +5,7 @@ Each step may be repeated, also by the seat's next owner. The first result in th
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -13,9 +13,11 @@ from typing import Final
 from actors.delivery import Fence, Nak
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import TaskEnded
-from crewlet.events.ids import derived_id
+from crewlet.events.ids import derived_id, is_named
+from crewlet.node.task_rows import TaskRows
 from crewlet.node.tasks.host import TaskHost
 from crewlet.node.timer_rows import key_of
+from crewlet.turns.attempt import STOPPED
 from crewlet.turns.inquiry import Inquiry, TurnEnd, after_turn
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.ledger import Result, resumed_key
@@ -25,6 +27,11 @@ from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import IllegalInput, Run, Used
 
 WITHDRAWN: Final = "withdrawn"
+
+HOST: Final = "the host"
+"""Who has ended a task, if the caller has no name."""
+
+SEAT_REMOVED: Final = Result(STOPPED, reason="its seat was removed from the company")
 
 
 def messages_of(task: str, inquiries: Sequence[Inquiry]) -> set[str]:
@@ -49,6 +56,7 @@ class TaskEnder:
     def __init__(self, host: TaskHost) -> None:
         self._host = host
         self._timers = host.timers
+        self._rows = TaskRows(host.store, host.clock)
         self._inquiries = InquiryStore(host.store)
 
     async def record(
@@ -61,6 +69,16 @@ class TaskEnder:
             await self._announce(handle, task, id, result)
         elif worked.result is None:
             await self.record_beside(handle, task, id, result, fence)
+
+    async def end_tasks_of(self, handle: str, message: Event, result: Result) -> None:
+        """End the tasks that a deleted message is or continues. Any node may call it."""
+        await self.end_tasks(handle, await self._rows.waiting_on(handle, message), result)
+
+    async def end_tasks(self, handle: str, messages: Iterable[str], result: Result) -> None:
+        for task in filter(is_named, messages):
+            row = await self._rows.get(task)
+            await self.record(handle, task, "" if row is None else row.id, result, fence=None)
+            await self.close(handle, task, result, HOST)
 
     async def record_beside(
         self, handle: str, task: str, id: str, result: Result, fence: Fence | None

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import TypeAlias
 
 from msgspec import Struct
 
@@ -15,6 +16,9 @@ from crewlet.node.timer_rows import TimerRows
 from crewlet.turns.ledger import Ledger
 from crewlet.turns.running import TurnRegistry
 from crewlet.turns.runs.runs import Runs
+
+OpenIds: TypeAlias = Callable[[], Awaitable[Iterable[str]]]
+"""Returns the ids of the messages and channels that a feature's open work needs."""
 
 
 class TaskHost(Struct, frozen=True, kw_only=True):
@@ -31,3 +35,4 @@ class TaskHost(Struct, frozen=True, kw_only=True):
     ledger: Ledger
     runs: Runs
     turns: TurnRegistry
+    open_ids: Callable[[], Sequence[OpenIds]] = tuple

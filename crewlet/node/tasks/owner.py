@@ -26,7 +26,7 @@ from crewlet.events.bodies.tasks import expiry_of, task_id_of
 from crewlet.events.ids import is_derived, is_named
 from crewlet.node.task_rows import TaskRows
 from crewlet.node.tasks.cancels import KEPT, Cancel, SeatCancels
-from crewlet.node.tasks.ending import TaskEnder, messages_of, open_runs
+from crewlet.node.tasks.ending import HOST, TaskEnder, messages_of, open_runs
 from crewlet.node.tasks.host import TaskHost
 from crewlet.node.tasks.state import Activity, tasks_among
 from crewlet.node.timer_rows import key_of
@@ -34,7 +34,7 @@ from crewlet.turns.attempt import STOPPED
 from crewlet.turns.cancelled import note_cancelled
 from crewlet.turns.inquiry import Inquiry
 from crewlet.turns.inquiry_store import InquiryStore
-from crewlet.turns.ledger import TAKEN, Result, resumed_key
+from crewlet.turns.ledger import TAKEN, Result, begun_key, resumed_key
 from crewlet.turns.pending import PendingTurn, StopRequest
 from crewlet.turns.runs.events import ENDS, triggers_of
 from crewlet.turns.runs.state_machine import Run, waits_for
@@ -43,9 +43,6 @@ AGAIN_S: Final = 1.0
 SWEEP_S: Final = 600.0
 
 EXPIRED: Final = Result(STOPPED, reason="expired before it began")
-
-HOST: Final = "the host"
-"""Who has stopped a turn, if the caller of `cancel` has no name."""
 
 _CONTINUING: Final = frozenset({types.A2A_MESSAGE, *ENDS})
 
@@ -58,14 +55,13 @@ log = structlog.get_logger(__name__)
 class TaskOwner:
     """`event_id` names a task by its event, and `task_id` is the id that its sender gave.
 
-    The released methods call these `task` and `id`. Methods for one task raise one of OUTAGES, and
-    may be repeated."""
+    Methods for one task raise one of OUTAGES, and may be repeated."""
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host
         self._timers = host.timers
         self._ender = TaskEnder(host)
-        self._rows = TaskRows(host.store)
+        self._rows = TaskRows(host.store, host.clock)
         self._inquiries = InquiryStore(host.store)
         self._seats: dict[str, SeatCancels] = {}
         self._serving: dict[PendingTurn, None] = {}
@@ -73,12 +69,12 @@ class TaskOwner:
     def seat(self, handle: str) -> SeatCancels | None:
         """None unless this node has the seat. That includes a hand-off that waits for a turn."""
         seat = self._seats.get(handle)
-        is_owner = seat is not None and seat.lease.may_settle(self._host.clock.monotonic())
-        return seat if is_owner else None
+        lease = None if seat is None else seat.lease
+        return seat if lease and lease.may_settle(self._host.clock.monotonic()) else None
 
     def _seat_under(self, handle: str, lease: SeatLease) -> SeatCancels:
         seat = self._seats.get(handle)
-        if seat is None or seat.lease.fence != lease.fence:
+        if seat is None or seat.fence != lease.fence:
             seat = SeatCancels(self._host.store, handle, lease)
             if lease.may_settle(self._host.clock.monotonic()):
                 self._seats[handle] = seat
@@ -123,7 +119,7 @@ class TaskOwner:
             return False
         row = await self._rows.get(task)
         if row is None or not row.dead_letter:
-            await self._ender.record(seat.handle, task, id, EXPIRED, seat.lease.fence)
+            await self._ender.record(seat.handle, task, id, EXPIRED, seat.fence)
         return True
 
     def _turns_of(self, handle: str, messages: Collection[str]) -> list[PendingTurn]:
@@ -135,7 +131,7 @@ class TaskOwner:
         if event_id not in seat.unfinished:
             return
         cancel = seat.rows[event_id]
-        if cancel.is_outdated(self._host.clock.now()):  # new rows would keep its id taken
+        if await self._is_forgotten(event_id, cancel):  # new rows would keep its id taken
             seat.unfinished.discard(event_id)
             return
         if not await self._rows.mark_cancelled(seat.handle, event_id):
@@ -150,11 +146,16 @@ class TaskOwner:
         # A stopped turn may take long to end, and `auto` must not merge for it meanwhile.
         await note_cancelled(self._host.store, seat.handle, messages, cancel.at)
         if not turns:
-            await self._ender.record(
-                seat.handle, event_id, cancel.id, cancel.result, seat.lease.fence
-            )
+            await self._ender.record(seat.handle, event_id, cancel.id, cancel.result, seat.fence)
             await self._ender.close(seat.handle, event_id, cancel.result, cancel.by or HOST)
             seat.unfinished.discard(event_id)
+
+    async def _is_forgotten(self, event_id: str, cancel: Cancel) -> bool:
+        """Whether the cancelled task has lost its row, to a sweep or to a new task."""
+        if not cancel.is_outdated(self._host.clock.now()):
+            return False
+        row = await self._rows.get(event_id)
+        return row is None or (row.at is not None and cancel.is_outdated(row.at))
 
     # -- beside the seat's turns --------------------------------------------------------
 
@@ -198,7 +199,7 @@ class TaskOwner:
             has_waited = has_asked or await self._host.ledger.has(
                 seat.handle, resumed_key(event_id)
             )
-            if not has_waited or cancel.is_outdated(since):
+            if not has_waited or await self._is_forgotten(event_id, cancel):
                 await seat.remove(event_id)
 
     # -- in the pipeline ----------------------------------------------------------------
@@ -267,9 +268,7 @@ class TaskOwner:
                     await self._carry_out(seat, event_id)
             elif await self._is_expired(seat.handle, message):
                 task_id = task_id_of(event_of(message))
-                await self._ender.record(
-                    seat.handle, message.id, task_id, EXPIRED, seat.lease.fence
-                )
+                await self._ender.record(seat.handle, message.id, task_id, EXPIRED, seat.fence)
                 work.finish([message.id])
 
     async def _begin(self, seat: SeatCancels, work: PendingTurn) -> None:
@@ -285,7 +284,7 @@ class TaskOwner:
     async def _record(self, seat: SeatCancels, keys: list[str]) -> None:
         host = self._host
         now = host.clock.now()
-        fence = seat.lease.fence
+        fence = seat.fence
         await host.ledger.record(
             seat.handle, keys, turn_id="", node=host.node_id, at=now, fence=fence
         )
@@ -320,10 +319,6 @@ class TaskOwner:
 
 def _serves_others(seat: SeatCancels, event_id: str, triggers: Iterable[str]) -> bool:
     return any(other != event_id and other not in seat.rows for other in tasks_among(triggers))
-
-
-def begun_key(event_id: str) -> str:
-    return f"begun:{event_id}"
 
 
 def _may_be_of_task(message: ReceivedMessage) -> bool:

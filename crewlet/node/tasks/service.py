@@ -13,19 +13,27 @@ from msgspec import Struct, structs
 from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError
 from crewlet import topics
-from crewlet.broker.port import Subscription
-from crewlet.errors import NodeRefused
+from crewlet.broker.port import DeadLetter, Subscription
+from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.events.ids import named_id
+from crewlet.node.dead_letters import event_of, summary_of
+from crewlet.node.revisions.roster import Roster
 from crewlet.node.send import check_seat
+from crewlet.node.task_ids import TaskIds
 from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.cancels import Cancel, SeatCancels
+from crewlet.node.tasks.ending import SEAT_REMOVED, TaskEnder
 from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.open_work import messages_in
 from crewlet.node.tasks.owner import OUTAGES, TaskOwner
 from crewlet.node.tasks.state import IS_SHARED, Activity, Facts, status_of, why_not_cancelled
+from crewlet.node.tasks.sweep import erase_covered_values, run_sweeps
 from crewlet.node.tasks.timers import Timers
-from crewlet.node.timer_rows import Timer, key_of
-from crewlet.task_arguments import check_id
+from crewlet.node.timer_rows import TIMERS, Timer, decoded, key_of
+from crewlet.task_arguments import check_handle, check_id
 from crewlet.task_status import DelayedTask, TaskStatus
+from crewlet.turns.ledger import Result
+from crewlet.turns.runs.store import RunStore
 
 LOOK_S: Final = 1.0
 """How long `status` waits for the owner. Without it, a running task reads `waiting`."""
@@ -68,12 +76,16 @@ class Tasks:
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host
-        self._rows = TaskRows(host.store)
+        self._rows = TaskRows(host.store, host.clock)
+        self._ids = TaskIds(host.broker)
+        self._ender = TaskEnder(host)
         self.owner = TaskOwner(host)
         self._served: Subscription | None = None
 
     async def start(self) -> None:
-        """Start answering other nodes."""
+        """Erase what a killed broker has brought back, and start answering other nodes."""
+        with suppress(StoreUnavailable):  # the first sweep does it too
+            await erase_covered_values(self._host.store)
         subject = topics.node_tasks(self._host.node_id)
         self._served = await self._host.broker.serve(subject, self._answer_peer)
 
@@ -82,11 +94,38 @@ class Tasks:
             await self._served.close()
 
     async def run_timers(self, lease: SeatLease) -> None:
-        await Timers(self._host, self._expire, lease).run()
+        """Act on the timers and erase ended work, until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(run_sweeps(self._host, lease))
+            await Timers(self._host, self._expire, lease).run()
+
+    async def end_seat(self, handle: str) -> None:
+        """End the tasks of a seat whose inbox is about to be deleted. Raises one of OUTAGES."""
+        host = self._host
+        for entry in await host.store.list(TIMERS, key_of("due", handle, "")):
+            if (timer := decoded(entry)) is not None:
+                await self._ender.end_tasks_of(handle, timer.event, SEAT_REMOVED)
+        for stored in await RunStore(host.store).list(handle):
+            if not stored.run.over:
+                await self._ender.end_tasks(handle, stored.run.origin.triggers, SEAT_REMOVED)
+        async for _, event in messages_in(host.broker, topics.inbox_of(handle)):
+            await self._ender.end_tasks_of(handle, event, SEAT_REMOVED)
+
+    async def drop(self, letter: DeadLetter) -> bool:
+        """Delete a dead letter and end its tasks. False if it was gone. Raises one of OUTAGES.
+
+        The result comes second, because it would answer for a replay of the letter."""
+        if not await self._host.broker.drop_dead_letter(letter.id):
+            return False
+        handle = topics.handle_of(letter.mailbox.topic)
+        if handle and letter.mailbox == topics.inbox_of(handle) and (event := event_of(letter)):
+            result = Result("dead_letter", reason=f"{summary_of(letter)}; it was dropped")
+            await self._ender.end_tasks_of(handle, event, result)
+        return True
 
     async def status(self, handle: str, id: str) -> TaskStatus:
         """Raises NodeRefused for a wrong seat or id, and StoreUnavailable."""
-        self._check(handle, id)
+        await self._check(handle, id)
         facts = await self._facts(handle, id)
         if (status := status_of(handle, id, facts)).has_ended or status.state == "delayed":
             return status
@@ -97,7 +136,6 @@ class Tasks:
 
     async def cancel(self, handle: str, id: str, *, by: str = "", within_s: float) -> TaskStatus:
         """Raises as `status`, and NoOwner."""
-        self._check(handle, id)
         now = self._host.clock.monotonic
         deadline = now() + within_s
         status = await self.status(handle, id)
@@ -120,17 +158,36 @@ class Tasks:
 
     async def delayed(self, handle: str = "") -> list[DelayedTask]:
         if handle != "":
-            check_seat(self._host.company(), handle)
+            await self._check_seat(handle)
         return await self._host.timers.delayed(handle)
 
-    def _check(self, handle: str, id: str) -> None:
-        check_seat(self._host.company(), handle)
+    async def has_tasks(self, handle: str) -> bool:
+        """Whether this is an agent seat, or one that is removed and not yet retired."""
+        if not self._is_removed(handle):
+            return True
+        roster = Roster(self._host.store, self._host.clock)
+        known = await roster.of(handle) if topics.is_handle(handle) else None
+        return known is not None and known.record.state != "retired"
+
+    def _is_removed(self, handle: str) -> bool:
+        seat = self._host.company().seat(handle)
+        return seat is None or not seat.is_agent
+
+    async def _check_seat(self, handle: str) -> None:
+        check_handle(handle)
+        if not await self.has_tasks(handle):
+            check_seat(self._host.company(), handle)
+
+    async def _check(self, handle: str, id: str) -> None:
+        await self._check_seat(handle)
         check_id(id)
 
     async def _facts(self, handle: str, id: str) -> Facts:
         event_id = named_id(handle, id)
         row = await self._rows.get(event_id)
-        # The row is missing if the send was cut, or if no node has run for a week past its time.
+        if row is not None and await self._ids.is_forgotten(event_id, row, self._host.clock.now()):
+            return Facts()
+        # The row is missing if the send was cut.
         if row is None and (timer := await self._host.timers.get(key_of("due", handle, event_id))):
             row = TaskRow(handle, due_at=timer.at)
         return Facts(task=row, worked=await self._host.ledger.with_result(handle, event_id))
@@ -143,9 +200,13 @@ class Tasks:
 
     async def _ask(self, question: Question, within_s: float) -> Answer:
         host = self._host
-        if self.owner.seat(question.handle) is not None:
-            return await self._answer(question)
+        if (seat := self.owner.seat(question.handle)) is not None:
+            return await self._answer(seat, question)
         node = host.owner_of(question.handle)
+        if node is None and self._is_removed(question.handle):
+            answer = await self._answer(SeatCancels(host.store, question.handle, None), question)
+            # A seat that was given back meanwhile may have read its cancels before this one.
+            return answer if self._is_removed(question.handle) else Answer(may_have_acted=True)
         if node is None or node == host.node_id:
             return Answer()
         began = host.clock.monotonic()
@@ -165,11 +226,10 @@ class Tasks:
             question = msgspec.json.decode(body, type=Question)
         except msgspec.MsgspecError:
             return msgspec.json.encode(Answer())
-        return msgspec.json.encode(await self._answer(question))
+        seat = self.owner.seat(question.handle)
+        return msgspec.json.encode(Answer() if seat is None else await self._answer(seat, question))
 
-    async def _answer(self, question: Question) -> Answer:
-        if (seat := self.owner.seat(question.handle)) is None:
-            return Answer()
+    async def _answer(self, seat: SeatCancels, question: Question) -> Answer:
         event_id = named_id(question.handle, question.id)
         try:
             if question.verb == "look":

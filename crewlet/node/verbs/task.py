@@ -42,7 +42,7 @@ VERBS: Final = Verbs[NodeParts]()
     row=TaskStatus,
 )
 async def show(node: NodeParts, args: OfTask, caller: Caller) -> Rows:
-    agent_of(node.company, args.handle)
+    await _check_seat(node, args.handle)
     with _refusing():
         status = await node.tasks.status(args.handle, args.id)
     yield status
@@ -58,7 +58,7 @@ async def show(node: NodeParts, args: OfTask, caller: Caller) -> Rows:
     row=TaskStatus,
 )
 async def cancel(node: NodeParts, args: OfTask, caller: Caller) -> Rows:
-    agent_of(node.company, args.handle)
+    await _check_seat(node, args.handle)
     with _refusing():
         status = await node.tasks.cancel(args.handle, args.id, by=caller.user, within_s=CANCEL_S)
     yield status
@@ -73,7 +73,7 @@ async def cancel(node: NodeParts, args: OfTask, caller: Caller) -> Rows:
 )
 async def delayed(node: NodeParts, args: OfAnySeat, caller: Caller) -> Rows:
     if args.handle:
-        agent_of(node.company, args.handle)
+        await _check_seat(node, args.handle)
     for row in await node.tasks.delayed(args.handle):
         yield row
 
@@ -85,6 +85,11 @@ async def progress(node: NodeParts, args: SetProgress, caller: Caller) -> Rows:
         raise Refused("no_turn", "this turn does not run on this node")
     node.turns.set_progress(args.turn_id, args.text)
     yield Done(target=args.turn_id, node=node.node_id, changed=True)
+
+
+async def _check_seat(node: NodeParts, handle: str) -> None:
+    if not await node.tasks.has_tasks(handle):
+        agent_of(node.company, handle)
 
 
 @contextmanager

@@ -110,6 +110,12 @@ def held_for(handle: str, event: Event) -> str:
     return encode(msgspec.structs.replace(event, payload=payload)).decode()
 
 
+def held_events(run: Run) -> list[tuple[str, Event]]:
+    """The events that the loop guard keeps in this run, with their seats."""
+    events = [decode(one.encode()) for one in run.request.held] if run.request else []
+    return [(event.extra(HELD_FOR, str, run.handle), event) for event in events]
+
+
 def released(run: Run, held: str) -> Event:
     """An event that the loop guard had held. It keeps its id: no turn has handled it."""
     event = decode(held.encode())

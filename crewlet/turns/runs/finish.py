@@ -15,14 +15,16 @@ from actors.ports import Clock, NoMailbox
 from crewlet import topics
 from crewlet.broker.queue import Publisher
 from crewlet.errors import CrewletError
-from crewlet.events.ids import derived_id
-from crewlet.turns.ledger import Ledger
+from crewlet.events.ids import derived_id, is_named
+from crewlet.turns.ledger import Ledger, Result
 from crewlet.turns.runs import events as notices
 from crewlet.turns.runs.active import ActiveRuns
 from crewlet.turns.runs.state_machine import HandedBack, Run, RunReply, Told
 from crewlet.turns.runs.store import RunStore, StoredRun
 
 PUBLISH_S: Final = 10.0
+
+LOOP_ENDED: Final = Result("stopped", reason="the loop guard held it, and a person said no")
 
 log = structlog.get_logger(__name__)
 
@@ -68,6 +70,7 @@ class RunFinisher:
             except NoMailbox:
                 if topic == inbox:  # else that seat has been removed, with its mail
                     raise
+        await self._end_dropped(run)
         if run.process is not None:
             if not run.process.pid:  # its node may have died before it published the start
                 await self._queue.record(notices.started(run))
@@ -75,6 +78,17 @@ class RunFinisher:
             await self._queue.publish(inbox, event, within_s=PUBLISH_S)
         await self._queue.record(event)
         return await self._active.change(run.handle, run.run_id, Told())
+
+    async def _end_dropped(self, run: Run) -> None:
+        """A "no" to the loop guard drops the held messages, and so ends the tasks among them."""
+        if run.request is None or run.request.released:
+            return
+        for handle, event in notices.held_events(run):
+            if is_named(event.id):
+                now = self._clock.now()
+                await self._ledger.record(
+                    handle, [event.id], turn_id="", node=self._node_id, at=now, result=LOOP_ENDED
+                )
 
     async def worked(self, run: Run) -> None:
         """Record the suspended turn's triggers, in case its node died before it could.
@@ -104,11 +118,14 @@ class RunFinisher:
         row = (await self._ledger.worked(run.handle, [reply.event_id])).get(reply.event_id)
         return row is None or row.turn_id == worker
 
-    async def sweep(self, handle: str) -> None:
-        """Delete the seat's expired runs. Called when one of its runs ends."""
+    async def sweep(self, handle: str, but: str = "") -> None:
+        """Delete the seat's expired runs. Called when one of its runs ends.
+
+        That run stays even if its end was reported weeks ago, because a repeat may follow."""
         try:
             for stored in await self._store.list(handle):
-                await self.forget(stored)
+                if stored.run.run_id != but:
+                    await self.forget(stored)
         except CrewletError as error:
             log.info("runs_not_swept", seat=handle, error=str(error))
 

@@ -461,4 +461,4 @@ class Runs:
             await self._queue.record(notices.asked(stored.run, stored.run.question))
         await self._active.update_hold(handle)
         if isinstance(given, Ended):
-            await self._finisher.sweep(handle)
+            await self._finisher.sweep(handle, but=run_id)

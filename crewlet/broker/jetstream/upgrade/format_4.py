@@ -12,7 +12,7 @@ from crewlet.broker.jetstream.api import Api
 from crewlet.broker.jetstream.streams import FORMAT, FORMAT_KEY, Config, Topology
 from crewlet.broker.jetstream.upgrade.permissions import check_permissions
 
-RESHAPED: Final[Mapping[str, tuple[str, ...]]] = {}
+RESHAPED: Final[Mapping[str, tuple[str, ...]]] = {names.DLQ: ("max_age",)}
 """For a stream's name, the fields of its configuration that take today's values."""
 
 PURGED: Final = (LEASES,)

@@ -124,4 +124,4 @@ async def wake(
 
 async def _save_origin(host: Host, row: Landing) -> None:
     origin = Origin(row.source.conversation, row.source.is_trusted)
-    await save_origin(host.store, row.seat, row.source.origin.turn_id, origin)
+    await save_origin(host.store, row.seat, row.source.origin.turn_id, origin, host.clock.now())

@@ -5,10 +5,11 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from crewlet.node.task_rows import TaskRow
-from crewlet.node.tasks.returned import Evidence, Verdict, verdict_of
+from crewlet.node.tasks.upgrade.returned import Evidence, Verdict, verdict_of
+from crewlet.node.tasks.upgrade.scheduler import Tenure, awake_until, ran_until
 
 AT = datetime(2027, 3, 1, tzinfo=UTC)
-WAITS, LATE, ENDED, LOST = Verdict.WAITS, Verdict.LATE, Verdict.ENDED, Verdict.LOST_SEND
+WAITS, ENDED, LOST = Verdict.WAITS, Verdict.ENDED, Verdict.LOST_SEND
 
 SENT = TaskRow("desk", id="a", due_at=AT)
 RELEASED = TaskRow("desk", position=7, id="a")
@@ -29,7 +30,7 @@ def renewed(**length):
 DUE = {
     "before its time": ({"row": SENT, "now": after(days=-1), **ran(days=-1)}, WAITS),
     "its sender has yet to write the row": ({"now": after(seconds=-1), **ran(days=-1)}, WAITS),
-    "due, and not yet released": ({"row": SENT, "now": after(hours=1), **ran(hours=1)}, LATE),
+    "due, and not yet released": ({"row": SENT, "now": after(hours=1), **ran(hours=1)}, WAITS),
     "the node's clock is weeks behind": (
         {"row": SENT, "now": after(hours=-1), **ran(days=30)},
         WAITS,
@@ -39,12 +40,12 @@ DUE = {
     "cancelled, and no scheduler has run": ({"is_cancelled": True}, ENDED),
     "released": ({"row": RELEASED}, ENDED),
     "no row, and a scheduler ran past it": (ran(seconds=61), ENDED),
-    "no row, and a scheduler ran for its first minute": (ran(seconds=60), LATE),
-    "no row, and the scheduler stopped before": (ran(days=-1), LATE),
-    "no row, and no scheduler is known": ({}, LATE),
-    "a restore has given its row more time": ({"row": SENT, **ran(days=-1)}, LATE),
-    "renewed, and a scheduler works off its backlog": (renewed(days=19) | ran(days=20), LATE),
-    "renewed, and a short run followed": (renewed(days=9) | ran(days=9, hours=1), LATE),
+    "no row, and a scheduler ran for its first minute": (ran(seconds=60), WAITS),
+    "no row, and the scheduler stopped before": (ran(days=-1), WAITS),
+    "no row, and no scheduler is known": ({}, WAITS),
+    "a restore has given its row more time": ({"row": SENT, **ran(days=-1)}, WAITS),
+    "renewed, and a scheduler works off its backlog": (renewed(days=19) | ran(days=20), WAITS),
+    "renewed, and a short run followed": (renewed(days=9) | ran(days=9, hours=1), WAITS),
     "renewed, released, and that row is back": (renewed(days=9) | ran(days=9, hours=2), ENDED),
     "sent again with a delay": ({"row": SENT, **ran(days=7, seconds=61)}, LOST),
     "the send's row has outlasted that of the release": (
@@ -53,7 +54,7 @@ DUE = {
     ),
     "its row has a minute left": (
         {"row": SENT, "now": after(days=7, seconds=-60), **ran(days=2)},
-        LATE,
+        WAITS,
     ),
     "a send's row a week after its time, to the minute": (
         {"row": SENT, **ran(days=7, seconds=60)},
@@ -88,3 +89,27 @@ EXPIRY = {
 )
 def test_the_verdict_on_a_timer(kind, facts, verdict):
     assert verdict_of(Evidence(kind=kind, at=AT, **{"now": after(days=20)} | facts)) is verdict
+
+
+@pytest.mark.certifies(2401)
+@pytest.mark.parametrize(
+    ("tenures", "until"),
+    [
+        ([], None),
+        ([(0, 0.01)], 0.01),
+        ([(0, 5), (5.5, 5.51)], 5.51),
+        ([(0, 5), (15, 15.01)], 5),
+        ([(0, 5), (15, 15.01), (15.02, 15.03)], 5),
+        ([(0, 5), (15, 15.1)], 15.1),
+    ],
+)
+def test_a_brief_owner_after_a_long_absence_has_not_worked_off_the_backlog(tenures, until):
+    found = ran_until([Tenure(after(days=since), after(days=end)) for since, end in tenures])
+    assert found == (until and after(days=until))
+
+
+@pytest.mark.certifies(2401)
+def test_a_node_that_stops_as_its_machine_wakes_ran_only_until_the_sleep():
+    renewals = [after(seconds=5 * number) for number in range(3)]
+    assert awake_until([*renewals, after(seconds=12)]) == after(seconds=12)
+    assert awake_until([*renewals, after(days=9), after(days=9, seconds=1)]) == renewals[-1]

@@ -13,8 +13,8 @@ from structlog.testing import capture_logs
 from actors.fleet.lease import Lease
 from actors.system import SystemClock
 from crewlet import topics
-from crewlet.broker.coordination.leases import BucketLeases, last_held_at
-from crewlet.broker.coordination.store import LEDGER, TASKS
+from crewlet.broker.coordination.leases import BucketLeases
+from crewlet.broker.coordination.store import TASKS
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.rewind import STREAM, CheckedApi
 from crewlet.events import Event, Trace, encode, types
@@ -22,14 +22,16 @@ from crewlet.events.bodies import TaskAssigned
 from crewlet.events.bodies.tasks import EXPIRES_AT, TASK_ID
 from crewlet.events.ids import named_id
 from crewlet.node.task_rows import TaskRow, TaskRows
-from crewlet.node.tasks import evidence, repair
 from crewlet.node.tasks.cancels import CANCELS
-from crewlet.node.tasks.owner import EXPIRED, begun_key
-from crewlet.node.tasks.repair import repair_timers
-from crewlet.node.timer_rows import TIMERS, Timer, TimerRows, decoded, key_of
+from crewlet.node.tasks.owner import EXPIRED
+from crewlet.node.tasks.upgrade import evidence
+from crewlet.node.tasks.upgrade import timers as repair
+from crewlet.node.tasks.upgrade.scheduler import scheduler_ran_until
+from crewlet.node.timer_rows import TIMERS, Timer, decoded, key_of
 from crewlet.turns.cancelled import note_cancelled
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger import Ledger, begun_key
 from tests.broker.real import connected
+from tests.upgrade.steps import run_step
 
 pytestmark = [pytest.mark.real, pytest.mark.certifies(2401)]
 
@@ -51,7 +53,7 @@ class Rows:
     def __init__(self, broker):
         self.broker = broker
         self.store = broker.store
-        self.tasks = TaskRows(broker.store)
+        self.tasks = TaskRows(broker.store, SystemClock())
 
     async def put(self, bucket, key, value):
         await self.store.put(replace(bucket, age_s=None), key, msgspec.json.encode(value))
@@ -108,7 +110,7 @@ class Rows:
 
     async def repair(self):
         with capture_logs() as logs:
-            await repair_timers(self.broker, SystemClock())
+            await run_step(repair.REMOVE_RETURNED, self.broker, SystemClock())
         return logs
 
 
@@ -198,19 +200,17 @@ def test_only_the_timers_of_waiting_tasks_stay_and_the_log_says_what_went(tmp_pa
         await check_weeks(rows, WAITING)
         lost = {one["id"] for one in logs if one["event"] == "task_was_lost"}
         assert lost == {"lost", "skipped"}
-        assert [one["timers"] for one in logs if one["event"] == "returned_timers_removed"] == [10]
+        assert [one["timers"] for one in logs if one["event"] == "returned_timers_removed"] == [9]
         assert await rows.repair() == []
 
     play(tmp_path, test)
 
 
 @pytest.mark.quick
-def test_a_late_task_still_waits_at_the_next_start(tmp_path):
+def test_a_late_task_waits_if_no_scheduler_has_run_since_its_time(tmp_path):
     async def test(rows):
         await rows.timer("due", "without a row", day(-9))
         await rows.delayed("restored", day(-9))
-        await rows.repair()
-        await rows.lease(SCHEDULER, released=True)
         assert await rows.repair() == []
         assert await rows.live() == {"without a row", "restored"}
 
@@ -220,16 +220,16 @@ def test_a_late_task_still_waits_at_the_next_start(tmp_path):
 @pytest.mark.quick
 def test_the_scheduler_ran_until_the_last_renewal_of_its_session(tmp_path):
     async def test(rows):
-        assert await last_held_at(rows.store, SCHEDULER) is None
+        assert await scheduler_ran_until(rows.store) is None
         await rows.lease("node:n")
         taken = await rows.lease(SCHEDULER)
-        assert await last_held_at(rows.store, SCHEDULER) == taken
+        assert await scheduler_ran_until(rows.store) == taken
         renewed = await rows.lease("node:n")
         await rows.lease("node:n", released=True)  # by a peer, which may start days later
         await rows.lease("node:n", released=False, epoch=2, session=2)
-        assert await last_held_at(rows.store, SCHEDULER) == renewed
+        assert await scheduler_ran_until(rows.store) == renewed
         released = await rows.lease(SCHEDULER, released=True)
-        assert await last_held_at(rows.store, SCHEDULER) == released
+        assert await scheduler_ran_until(rows.store) == released
 
     play(tmp_path, test)
 
@@ -268,134 +268,5 @@ def test_the_next_start_finishes_a_repair_that_was_killed_at_any_request(tmp_pat
             await rows.repair()
             await check_weeks(rows, {"ahead", "unreleased", "sent again"})
         assert last > 30
-
-    play(tmp_path, test)
-
-
-async def send_again(rows):
-    """Another node's start removes the returned timer, and a new task takes its id."""
-    await rows.repair()
-    await rows.delayed("a", day(5))
-
-
-async def cancel(rows):
-    await rows.put(CANCELS, f"desk.{event_id('a')}", {})
-    await rows.tasks.mark_cancelled("desk", event_id("a"))
-    await note_cancelled(rows.store, "desk", [event_id("a")], day(0))
-    await TimerRows(rows.store).delete(key_of("due", "desk", event_id("a")))
-
-
-async def release(rows):
-    await rows.tasks.mark_released("desk", event_id("a"), 7, "a")
-    await TimerRows(rows.store).delete(key_of("due", "desk", event_id("a")))
-
-
-async def finished(rows):
-    await rows.timer("due", "a", day(-9))
-    await rows.lease(SCHEDULER, released=True)
-
-
-async def cancelled(rows):
-    await rows.delayed("a", day(9))
-    await note_cancelled(rows.store, "desk", [event_id("a")], day(-8))
-
-
-async def late(rows):
-    await rows.timer("due", "a", day(-9))
-
-
-async def restored(rows):
-    await rows.delayed("a", day(-9))
-
-
-@pytest.mark.parametrize(
-    ("before", "meanwhile"),
-    [
-        (finished, send_again),
-        (cancelled, send_again),
-        *itertools.product((late, restored), (cancel, release)),
-    ],
-)
-def test_what_another_node_writes_before_any_request_stays(tmp_path, before, meanwhile):
-    plain_ask = CheckedApi.ask
-
-    async def read(rows):
-        return await rows.tasks.get(event_id("a")), await rows.store.list(TIMERS)
-
-    async def test(rows):
-        for moment in itertools.count():
-            written = []
-
-            async def act(number, moment=moment, written=written):
-                if number == moment:
-                    with pytest.MonkeyPatch.context() as patch:
-                        patch.setattr(CheckedApi, "ask", plain_ask)
-                        await meanwhile(rows)
-                        written.append(await read(rows))
-
-            await rows.clear()
-            await before(rows)
-            with before_each_request(act):
-                await rows.repair()
-            if not written:
-                break
-            assert [await read(rows)] == written, f"before request {moment}"
-        assert moment > 5
-
-    play(tmp_path, test)
-
-
-def test_a_start_without_timers_reads_once_and_a_waiting_task_costs_one_read(tmp_path):
-    async def requests(rows):
-        numbers = []
-
-        async def count(number):
-            numbers.append(number)
-
-        with before_each_request(count):
-            await rows.repair()
-        return len(numbers)
-
-    async def test(rows):
-        assert await requests(rows) == 1
-        await rows.delayed("first", day(1))
-        with_one = await requests(rows)
-        for number in range(10):
-            await rows.delayed(f"{number}", day(1))
-        assert await requests(rows) == with_one + 10
-
-    play(tmp_path, test)
-
-
-def test_a_long_repair_says_how_far_it_is(tmp_path, monkeypatch):
-    monkeypatch.setattr(repair, "LONG", 2)
-
-    async def test(rows):
-        for id in "abc":
-            await rows.delayed(id, day(1))
-        said = [(one["event"], one["done"], one["timers"]) for one in await rows.repair()]
-        assert said == [("timers_being_checked", 0, 3), ("timers_being_checked", 2, 3)]
-
-    play(tmp_path, test)
-
-
-@pytest.mark.certifies(2400)
-def test_a_stream_without_rollups_or_purges_warns_once_and_refuses_nothing(tmp_path, monkeypatch):
-    monkeypatch.setattr(repair, "AGAIN_S", 0)
-
-    async def test(rows):
-        api = rows.broker._api
-        config = (await api.call(f"STREAM.INFO.{STREAM}"))["config"]
-        config |= {"allow_rollup_hdrs": False, "deny_purge": True}
-        await api.call(f"STREAM.UPDATE.{STREAM}", config)
-        with capture_logs() as logs:
-            await asyncio.gather(*(rows.store.put(LEDGER, key, b"x") for key in "abc"))
-            await rows.store.delete(LEDGER, "a")
-        assert [one["event"] for one in logs] == ["broker_rollup_refused"]
-        assert [entry.key for entry in await rows.store.list(LEDGER)] == ["b", "c"]
-        await write_weeks(rows)
-        said = [one["event"] for one in await rows.repair()]
-        assert said.count("deleted_timers_not_purged") == 1
-        assert await rows.live() == {"ahead", "unreleased", "sent again"}
 
     play(tmp_path, test)

@@ -21,17 +21,17 @@ from crewlet.events import decode
 from crewlet.events.bodies.tasks import expiry_of
 from crewlet.node.task_rows import TaskRow, decoded_row
 from crewlet.node.tasks.cancels import CANCELS
-from crewlet.node.tasks.owner import EXPIRED, begun_key
-from crewlet.node.tasks.returned import MARGIN, Evidence
+from crewlet.node.tasks.owner import EXPIRED
+from crewlet.node.tasks.upgrade.returned import MARGIN, Evidence
 from crewlet.node.timer_rows import Timer
 from crewlet.turns.cancelled import CANCELLED
-from crewlet.turns.ledger import Ledger, Worked, ledger_key
+from crewlet.turns.ledger import Ledger, Worked, begun_key, ledger_key
 
 MOST_PEEKED: Final = 100
 
 
 def late_row(timer: Timer) -> TaskRow:
-    """What a start writes for a late task. Unlike a send's row, it has no id."""
+    """What a start of 0.9.1 wrote for a late task. Unlike a send's row, it has no id."""
     return TaskRow(timer.handle, due_at=timer.at)
 
 

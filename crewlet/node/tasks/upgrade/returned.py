@@ -12,11 +12,10 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.broker.coordination.store import TASKS
 from crewlet.node.task_rows import TaskRow
 from crewlet.node.timer_rows import Kind
 
-ROW_LASTS: Final = timedelta(seconds=TASKS.age_s or 0)
+ROW_LASTS: Final = timedelta(days=7)
 
 MARGIN: Final = timedelta(minutes=1)
 """A scheduler that has run for this long after a timer's time has acted on it."""
@@ -27,9 +26,6 @@ LONGEST_BACKLOG: Final = timedelta(hours=1)
 
 class Verdict(Enum):
     WAITS = "waits"
-    LATE = "late"
-    """It waits, and needs a row that lasts. The node may stop before it has released the task, and
-    a start after the row's end would take the task for ended."""
     ENDED = "ended"
     LOST_SEND = "lost_send"
     """It has ended, and has since made the node lose a new task with the same id."""
@@ -38,7 +34,7 @@ class Verdict(Enum):
 class Evidence(Struct, frozen=True, kw_only=True):
     """What is stored about a timer of the time `at`, and about its task.
 
-    `scheduler_ran_until` is None if no scheduler is known. `renewed_at` is set if an earlier start
+    `scheduler_ran_until` is None if no scheduler is known. `renewed_at` is set if a start of 0.9.1
     has written the `row`. Only an expiry has the last three. `is_in_inbox` is None if that is not
     known. `expired_before_sent`: the task's id got the result of an expiry, and the task's row is
     of a later send."""
@@ -68,9 +64,7 @@ def verdict_of(timer: Evidence) -> Verdict:
             return Verdict.ENDED
     elif timer.row.due_at is None or _has_renewed_row_returned(timer):  # the task was released
         return Verdict.ENDED
-    elif timer.row.due_at != timer.at:  # another node has replaced the timer since it was read
-        return Verdict.WAITS
-    return Verdict.LATE if timer.at < timer.now else Verdict.WAITS
+    return Verdict.WAITS
 
 
 def _has_renewed_row_returned(timer: Evidence) -> bool:

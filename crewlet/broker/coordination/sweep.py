@@ -1,0 +1,113 @@
+"""Erases the old rows of a bucket whose rows have no TTL, but for those that are still needed.
+
+The broker can erase all rows up to a revision with one request. So the few rows that must stay are
+first written again, which gives them a later revision (docs/internals/adr/0040).
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from contextlib import aclosing, suppress
+from datetime import datetime, timedelta
+from typing import Final, Protocol, runtime_checkable
+
+from msgspec import Struct
+
+from crewlet.broker.coordination.archive import Archive, KeepsReplaced, discard
+from crewlet.broker.coordination.store import Bucket, Conflict, Entry, Store
+
+BATCH: Final = 2_000
+"""Rows of one erasure. The leases share their log, and wait for it."""
+
+MOST: Final = 100_000
+"""Ended rows that a sweep collects before it erases them."""
+
+
+@runtime_checkable
+class Ordered(Protocol):
+    """An optional part of `Store`, which spares a sweep the reading of the young rows."""
+
+    def oldest_first(self, bucket: Bucket) -> AsyncGenerator[Entry]:
+        """The values in the order of their writes, perhaps also replaced ones."""
+
+
+class Rule(Struct, frozen=True):
+    """A row lasts for `kept` from its time, and then for as long as it `is_needed`.
+
+    `time_of` returns None for a row that it cannot read. That goes with the rows after it."""
+
+    bucket: Bucket
+    kept: timedelta
+    time_of: Callable[[Entry], datetime | None]
+    is_needed: Callable[[Entry], Awaitable[bool]]
+
+
+async def erase_ended(store: Store, rule: Rule, now: datetime) -> int:
+    """Return how many rows went. Raises StoreUnavailable, and may then be repeated."""
+    count = 0
+    while True:
+        needed, ended = await _old_rows(store, rule, now)
+        await _erase(store, rule.bucket, needed, ended)
+        count += len(ended)
+        if len(ended) < MOST:
+            return count
+
+
+async def _old_rows(
+    store: Store, rule: Rule, now: datetime
+) -> tuple[list[Entry], list[tuple[str, int]]]:
+    """The needed rows, and the keys and revisions of the others, up to the first young row."""
+    needed: dict[str, Entry] = {}
+    ended: list[tuple[str, int]] = []
+    async with aclosing(_oldest_first(store, rule.bucket)) as entries:
+        async for entry in entries:
+            if (at := rule.time_of(entry)) is None:
+                continue
+            if abs(now - at) < rule.kept or len(ended) == MOST:
+                break
+            if at > now or await rule.is_needed(entry):  # a wrong clock must not stop each sweep
+                needed[entry.key] = entry
+            else:
+                ended.append((entry.key, entry.revision))
+    return list(needed.values()), ended
+
+
+async def _oldest_first(store: Store, bucket: Bucket) -> AsyncGenerator[Entry]:
+    if isinstance(store, Ordered):
+        async with aclosing(store.oldest_first(bucket)) as entries:
+            async for entry in entries:
+                yield entry
+    else:
+        for entry in sorted(await store.list(bucket), key=lambda entry: entry.revision):
+            yield entry
+
+
+async def _erase(
+    store: Store, bucket: Bucket, needed: Sequence[Entry], ended: Sequence[tuple[str, int]]
+) -> None:
+    """Take the way with fewer writes."""
+    if not ended:
+        return
+    _, last = ended[-1]
+    among = [entry for entry in needed if entry.revision < last]
+    if len(among) >= len(ended) or not isinstance(store, Archive):
+        for key, revision in ended:
+            await discard(store, bucket, key, revision)
+        return
+    for entry in among:
+        with suppress(Conflict):  # it has a later revision already
+            await store.update(bucket, entry.key, entry.value, entry.revision)
+    for _, revision in (*ended[BATCH - 1 : -1 : BATCH], ended[-1]):
+        await store.erase(bucket, "", revision)
+
+
+async def erase_covered(store: Store, bucket: Bucket) -> None:
+    """Erase the values that lie beneath newer ones (docs/internals/adr/0039).
+
+    A killed broker can bring such a value back, and it would be the current one again once the
+    newer one expires. Raises StoreUnavailable."""
+    if not isinstance(store, KeepsReplaced):
+        return
+    for key, count in (await store.count_writes(bucket)).items():
+        if count > 1 and (writes := await store.writes(bucket, key)):
+            await store.erase(bucket, key, writes[-1].entry.revision - 1)

@@ -1,0 +1,61 @@
+"""Decides whether a task's id is free again, so that no caller depends on the time of a sweep."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import Final
+
+from crewlet import topics
+from crewlet.broker.coordination.archive import discard
+from crewlet.broker.coordination.store import TASKS
+from crewlet.broker.port import CompanyBroker
+from crewlet.node.task_rows import TaskRow, decoded_row
+from crewlet.node.tasks.open_work import open_work
+from crewlet.node.timer_rows import TimerRows
+from crewlet.turns.inquiry_store import InquiryStore
+from crewlet.turns.ledger import Ledger
+
+KEPT: Final = timedelta(days=7)
+"""From the end of a task or a turn to the end of its rows."""
+
+
+class TaskIds:
+    """Methods raise StoreUnavailable or a BrokerError, and may then be repeated."""
+
+    def __init__(self, broker: CompanyBroker) -> None:
+        self._broker = broker
+        self._store = broker.store
+        self._ledger = Ledger(broker.store)
+
+    async def is_forgotten(self, event_id: str, row: TaskRow, now: datetime) -> bool:
+        """Whether the task has ended over seven days ago, and has left no message."""
+        if row.at is None or now < row.at + KEPT:
+            return False
+        worked = await self._ledger.with_result(row.handle, event_id)
+        if worked is not None and (worked.result is None or now < worked.completed_at + KEPT):
+            return False
+        if (worked is None and (row.dead_letter or row.due_at)) or await self._may_wait(row):
+            return False
+        if worked is not None:  # only a sweep can tell whether a colleague may still reply
+            inquiries = InquiryStore(self._store)
+            return not (row.cancelled and await inquiries.of(row.handle, [event_id]))
+        # Rare: its message has moved, or a sweep was cut after it erased the result.
+        is_open = event_id in (await open_work(self._broker)).ids
+        return not is_open and await self._ledger.with_result(row.handle, event_id) is None
+
+    async def _may_wait(self, row: TaskRow) -> bool:
+        oldest = await self._broker.peek(topics.inbox_of(row.handle), 1)
+        return any(message.position <= row.position for message in oldest)
+
+    async def take(self, event_id: str, now: datetime) -> TaskRow | None:
+        """Return the row of the task that has this id. That of a forgotten one is erased."""
+        entry = await self._store.get(TASKS, event_id)
+        if entry is None or (row := decoded_row(entry)) is None:
+            return None
+        if not await self.is_forgotten(event_id, row, now):
+            return row
+        await TimerRows(self._store).delete_before(row.handle, event_id, entry.revision)
+        await self._ledger.erase_before(row.handle, event_id, now - KEPT)
+        await InquiryStore(self._store).unlink(row.handle, event_id)
+        await discard(self._store, TASKS, event_id, entry.revision)
+        return None

@@ -1,0 +1,104 @@
+"""Finds the ids of all work that has not ended. What is stored about these ids must stay."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import suppress
+from datetime import datetime
+from typing import Final
+
+from msgspec import Struct, field
+
+from actors.delivery import Mailbox
+from crewlet import topics
+from crewlet.broker.dead_letter_pages import all_dead_letters
+from crewlet.broker.peeking import PeeksFurther
+from crewlet.broker.port import CompanyBroker, DeadLetter, Waiting
+from crewlet.errors import CorruptEvent
+from crewlet.events import Event, decode
+from crewlet.node.dead_letters import event_of
+from crewlet.node.tasks.host import OpenIds
+from crewlet.node.timer_rows import TimerRows
+from crewlet.turns.inquiry_store import InquiryStore
+from crewlet.turns.runs.events import held_events, resumed_turn, triggers_of
+from crewlet.turns.runs.store import RunStore
+from crewlet.turns.steps import source_key
+
+PAGE: Final = 100
+
+
+class OpenWork(Struct, frozen=True):
+    """`ids` are those of messages, of suspended turns and of channels.
+
+    `waiting_since` has the time of each seat's oldest message."""
+
+    ids: set[str] = field(default_factory=set)
+    waiting_since: dict[str, datetime] = field(default_factory=dict)
+
+
+async def open_work(broker: CompanyBroker, further: Sequence[OpenIds] = ()) -> OpenWork:
+    """Raises StoreUnavailable or a BrokerError.
+
+    Work moves between an inbox and the other places, and is stored in the new place before it
+    leaves the old one. So these are read before and after the inboxes."""
+    found = OpenWork(await _outside_inboxes(broker, further))
+    async for handle, message, event in inbox_messages(broker):
+        found.waiting_since.setdefault(handle, message.at)
+        found.ids.update(ids_of(event))
+    found.ids.update(await _outside_inboxes(broker, further))
+    for inquiry in await InquiryStore(broker.store).all():
+        if not found.ids.isdisjoint(inquiry.messages):
+            found.ids.update(inquiry.messages, (one.channel for one in inquiry.questions))
+    return found
+
+
+async def _outside_inboxes(broker: CompanyBroker, further: Sequence[OpenIds]) -> set[str]:
+    ids = await TimerRows(broker.store).event_ids()
+    for stored in await RunStore(broker.store).list():
+        if not (run := stored.run).told:
+            ids.update(run.origin.triggers, [run.origin.turn_id])
+            ids.update([run.reply.event_id] if run.reply else [])
+            ids.update(id for _, event in held_events(run) for id in ids_of(event))
+    async for _, event in dead_events(broker):
+        ids.update(ids_of(event))
+    for read in further:
+        ids.update(await read())
+    return ids
+
+
+def ids_of(event: Event) -> list[str]:
+    """The message's own ids, and those of the work that it continues."""
+    others = [resumed_turn(event), event.value("channel_id", str, ""), source_key(event)]
+    return [*triggers_of([event]), *filter(None, others)]
+
+
+async def dead_events(broker: CompanyBroker) -> AsyncGenerator[tuple[DeadLetter, Event]]:
+    async for letter in all_dead_letters(broker):
+        if (event := event_of(letter)) is not None:
+            yield letter, event
+
+
+async def inbox_messages(broker: CompanyBroker) -> AsyncGenerator[tuple[str, Waiting, Event]]:
+    """The messages of all inboxes, with their seats."""
+    for state in await broker.list(topics.INBOXES):
+        handle = topics.handle_of(state.mailbox.topic) or ""
+        if state.mailbox == topics.inbox_of(handle) and state.waiting + state.in_flight:
+            async for message, event in messages_in(broker, state.mailbox):
+                yield handle, message, event
+
+
+async def messages_in(
+    broker: CompanyBroker, mailbox: Mailbox, after: int = 0
+) -> AsyncGenerator[tuple[Waiting, Event]]:
+    """The oldest first. A broker without `peek_after` shows only what one `peek` has."""
+    while page := await _page(broker, mailbox, after):
+        for message in page:
+            with suppress(CorruptEvent):
+                yield message, decode(message.body)
+        after = page[-1].position
+
+
+async def _page(broker: CompanyBroker, mailbox: Mailbox, after: int) -> Sequence[Waiting]:
+    if isinstance(broker, PeeksFurther):
+        return await broker.peek_after(mailbox, after, PAGE)
+    return [one for one in await broker.peek(mailbox, PAGE) if one.position > after]

@@ -1,0 +1,148 @@
+"""Erases what is stored about work that has ended (docs/internals/adr/0040).
+
+A task's row goes after its result. A row that a crash leaves behind counts as forgotten
+(`crewlet.node.task_ids`), whereas a result without a row would answer a new task.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+import structlog
+
+from actors.fleet.lease import SeatLease
+from crewlet.agents import origins
+from crewlet.agents.transcripts.sweeper import erase_ended_turns
+from crewlet.broker.coordination.archive import discard
+from crewlet.broker.coordination.store import LEDGER, TASKS, Entry, Store
+from crewlet.broker.coordination.sweep import Rule, erase_covered, erase_ended
+from crewlet.events.ids import is_named
+from crewlet.node.task_ids import KEPT
+from crewlet.node.task_rows import TaskRows, decoded_row
+from crewlet.node.tasks.cancels import CANCELS
+from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.open_work import OpenWork, open_work
+from crewlet.node.tasks.owner import OUTAGES
+from crewlet.node.timer_rows import TIMERS, decoded
+from crewlet.turns.cancelled import erase_cancelled
+from crewlet.turns.inquiry_store import InquiryStore
+from crewlet.turns.ledger import decoded_worked, message_of
+from crewlet.turns.reflect_outbox import UNSENT, erase_unsent
+
+EVERY: Final = timedelta(hours=6)
+"""A deletion must be checked for covered values before its tombstone expires, after a day."""
+
+LOOK_S: Final = 60.0
+"""The first sweep begins this late, so that the seats' own requests go first."""
+
+log = structlog.get_logger(__name__)
+
+
+async def erase_covered_values(store: Store) -> None:
+    """For the buckets in which a value without a TTL gets a tombstone with one.
+
+    Raises StoreUnavailable."""
+    for bucket in (TIMERS, CANCELS, UNSENT):
+        await erase_covered(store, bucket)
+
+
+async def run_sweeps(host: TaskHost, lease: SeatLease) -> None:
+    """Run until cancelled. The wall clock decides, because it goes on while a machine sleeps."""
+    swept_at: datetime | None = None
+    while True:
+        await asyncio.sleep(LOOK_S)
+        now = host.clock.now()
+        is_due = swept_at is None or abs(now - swept_at) >= EVERY
+        if is_due and lease.may_start(host.clock.monotonic()):
+            try:
+                await sweep(host)
+            except OUTAGES as error:
+                log.warning("sweep_postponed", error=str(error))
+            else:
+                swept_at = now
+
+
+async def sweep(host: TaskHost) -> None:
+    """Raises one of OUTAGES, and may then be repeated."""
+    now = host.clock.now()
+    await erase_covered_values(host.store)
+    await _delete_returned_timers(host)
+    links = await InquiryStore(host.store).links()
+    work = await open_work(host.broker, host.open_ids())
+    await _EndedWork(host, work, now).erase(links)
+    await erase_unsent(host.store, work.ids, now - KEPT)
+    await origins.erase_ended_origins(host.store, work.ids, now)
+    in_logs = await erase_ended_turns(host.store, work.ids, now)
+    await erase_cancelled(host.store, work.ids | in_logs, now)
+
+
+async def _delete_returned_timers(host: TaskHost) -> None:
+    """A covered timer returns if no node runs on the last day of its tombstone."""
+    rows = TaskRows(host.store, host.clock)
+    for entry in await host.store.list(TIMERS, "due."):
+        if (timer := decoded(entry)) is not None:
+            row = await rows.get(timer.event_id)
+            if row is not None and row.cancelled:
+                await host.timers.delete_unchanged(entry)
+
+
+class _EndedWork:
+    """The rows of the ledger, of inquiries and of tasks."""
+
+    def __init__(self, host: TaskHost, work: OpenWork, now: datetime) -> None:
+        self._store = host.store
+        self._ledger = host.ledger
+        self._work = work
+        self._now = now
+        self._tasks: set[str] = set()
+        """The tasks that have lost a row of the ledger, and may still have their own."""
+
+    async def erase(self, links: Sequence[Entry]) -> None:
+        store = self._store
+        await erase_ended(store, Rule(LEDGER, KEPT, _worked_at, self._needs_record), self._now)
+        await InquiryStore(store).erase_ended(links, self._work.ids)
+        await erase_ended(store, Rule(TASKS, KEPT, _sent_at, self._needs_row), self._now)
+        await self._erase_rows_of(list(self._tasks))
+
+    async def _erase_rows_of(self, tasks: Collection[str]) -> None:
+        """A row that was written late, or was once needed, lies behind younger ones."""
+        for task in tasks:
+            entry = await self._store.get(TASKS, task)
+            if entry is None or (at := _sent_at(entry)) is None or self._now < at + KEPT:
+                continue
+            if not await self._needs_row(entry):
+                await discard(self._store, TASKS, task, entry.revision)
+
+    async def _needs_record(self, entry: Entry) -> bool:
+        worked = decoded_worked(entry)
+        assert worked is not None, "it has a time"
+        message = message_of(worked.event_id)
+        if message in self._work.ids:
+            return True
+        if is_named(message):
+            self._tasks.add(message)
+            return False
+        # A feature may note under an id of its own that a turn has read a waiting message.
+        since = self._work.waiting_since.get(entry.key.partition(".")[0])
+        return since is not None and since <= worked.completed_at
+
+    async def _needs_row(self, entry: Entry) -> bool:
+        row = decoded_row(entry)
+        assert row is not None, "it has a time"
+        self._tasks.discard(entry.key)
+        if entry.key in self._work.ids:
+            return True
+        return await self._ledger.with_result(row.handle, entry.key) is not None
+
+
+def _worked_at(entry: Entry) -> datetime | None:
+    worked = decoded_worked(entry)
+    return None if worked is None else worked.completed_at
+
+
+def _sent_at(entry: Entry) -> datetime | None:
+    row = decoded_row(entry)
+    return None if row is None else row.at

@@ -1,0 +1,68 @@
+"""Reads from the leases until when a scheduler has released the tasks that were due."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from itertools import pairwise
+from typing import Final
+
+from msgspec import Struct
+
+from actors.fleet.lease import NODE, WORKER, Lease
+from crewlet.broker.coordination.archive import KeepsReplaced
+from crewlet.broker.coordination.leases import lease_of
+from crewlet.broker.coordination.store import LEASES, lease_key
+from crewlet.node.tasks.upgrade.returned import LONGEST_BACKLOG
+
+LONG_ABSENCE: Final = timedelta(days=1)
+"""After a shorter one, each late task still has its row, and the lease decides nothing."""
+
+
+class Tenure(Struct, frozen=True):
+    """One owner's time with the lease, by the broker's clock."""
+
+    since: datetime
+    until: datetime
+
+
+def ran_until(tenures: Sequence[Tenure]) -> datetime | None:
+    """An owner that came after a long absence may not have worked off the backlog."""
+    ran = None
+    for one in tenures:
+        is_brief = one.until - one.since < LONGEST_BACKLOG
+        if ran is None or not is_brief or one.since - ran < LONG_ABSENCE:
+            ran = one.until
+    return ran
+
+
+def awake_until(signs: Sequence[datetime]) -> datetime:
+    """`signs` are the last renewals of a session and its end, which follow within seconds.
+
+    A long gap is a machine's sleep, after which the node may have stopped at once."""
+    gaps = (before for before, after in pairwise(signs) if after - before > LONGEST_BACKLOG)
+    return next(gaps, signs[-1])
+
+
+async def scheduler_ran_until(store: KeepsReplaced) -> datetime | None:
+    """None if no scheduler is known. Raises StoreUnavailable."""
+    writes = await store.writes(LEASES, lease_key(f"{WORKER}scheduler"))
+    rows = [(lease, one.at) for one in writes if (lease := lease_of(one.entry)) is not None]
+    tenures = []
+    for index, (lease, at) in enumerate(rows):
+        if not lease.released:
+            ends = [end for row, end in rows[index + 1 : index + 2] if row.released]
+            renewals = await _renewals(store, lease)
+            tenures.append(Tenure(at, max(at, awake_until(sorted([*renewals, *ends]) or [at]))))
+        elif index == 0:  # the log no longer has its start
+            tenures.append(Tenure(at, awake_until(sorted([*await _renewals(store, lease), at]))))
+    return ran_until(tenures)
+
+
+async def _renewals(store: KeepsReplaced, lease: Lease) -> list[datetime]:
+    """A peer may end a dead node's session days later, and the node's next one holds nothing."""
+    return [
+        write.at
+        for write in await store.writes(LEASES, lease_key(NODE + lease.node))
+        if (row := lease_of(write.entry)) and row.epoch == lease.session and not row.released
+    ]

@@ -1,0 +1,96 @@
+"""Removes the timers of ended tasks, which 0.9.0 has left below their tombstones.
+
+A timer goes after its task's row, so the next run repeats a step that was cut.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Final
+
+import structlog
+
+from crewlet.broker.coordination.archive import KeepsReplaced
+from crewlet.broker.coordination.store import TASKS, Entry
+from crewlet.broker.upgrade import Step, Upgrade
+from crewlet.node.task_rows import decoded_row
+from crewlet.node.tasks.cancels import CANCELS
+from crewlet.node.tasks.upgrade.evidence import EvidenceReader
+from crewlet.node.tasks.upgrade.returned import Evidence, Verdict, verdict_of
+from crewlet.node.tasks.upgrade.scheduler import scheduler_ran_until
+from crewlet.node.timer_rows import TIMERS, Timer, decoded
+from crewlet.turns.cancelled import CANCELLED
+
+AT_ONCE: Final = 64
+
+log = structlog.get_logger(__name__)
+
+
+async def _remove_returned(upgrade: Upgrade) -> None:
+    store = upgrade.store
+    if not isinstance(store, KeepsReplaced) or not (counts := await store.count_writes(TIMERS)):
+        return
+    cancels = await store.count_writes(CANCELS)
+    reader = EvidenceReader(upgrade.broker, store, cancels, await store.count_writes(CANCELLED))
+    repair = _Repair(store, reader, upgrade.clock.now(), await scheduler_ran_until(store))
+    await upgrade.each(list(counts), lambda key: repair.check(key, counts[key]), at_once=AT_ONCE)
+    if repair.removed:
+        log.warning("returned_timers_removed", timers=repair.removed)
+
+
+class _Repair:
+    def __init__(
+        self,
+        store: KeepsReplaced,
+        reader: EvidenceReader,
+        now: datetime,
+        ran_until: datetime | None,
+    ) -> None:
+        self._store = store
+        self._reader = reader
+        self._now = now
+        self._ran_until = ran_until
+        self.removed = 0
+
+    async def check(self, key: str, count: int) -> None:
+        entry, is_deleted = await self._last_value(key, count)
+        if entry is None or (timer := decoded(entry)) is None:
+            return
+        known = Evidence(
+            kind=timer.kind,
+            at=timer.at,
+            now=self._now,
+            scheduler_ran_until=self._ran_until,
+            is_deleted=is_deleted,
+            is_cancelled=await self._reader.is_cancelled(timer, entry.revision),
+        )
+        is_ahead = timer.kind == "due" and timer.at > self._now
+        if is_ahead and verdict_of(known) is Verdict.WAITS:
+            return  # common case: only a cancel ends a task before its time
+        row = await self._store.get(TASKS, timer.event_id)
+        verdict = verdict_of(await self._reader.completed(known, timer, row))
+        if verdict is Verdict.WAITS:
+            return
+        if verdict is Verdict.LOST_SEND:
+            log.error("task_was_lost", seat=timer.handle, id=timer.id, note="send it again")
+        await self._remove_row(timer, row)
+        await self._store.erase(TIMERS, key, entry.revision)
+        self.removed += not is_deleted
+
+    async def _last_value(self, key: str, count: int) -> tuple[Entry | None, bool]:
+        """The key's newest value, and whether it lies below a tombstone."""
+        if count == 1:
+            return await self._store.get(TIMERS, key), False
+        entries = [write.entry for write in await self._store.writes(TIMERS, key)]
+        values = [entry for entry in entries if not entry.gone]
+        return (values[-1], entries[-1].gone) if values else (None, False)
+
+    async def _remove_row(self, timer: Timer, entry: Entry | None) -> None:
+        """A row that says `delayed`, now or later, would turn each new task with its id away."""
+        if entry is None or (row := decoded_row(entry)) is None or timer.kind != "due":
+            return
+        through = entry.revision if row.due_at == timer.at else entry.revision - 1
+        await self._store.erase(TASKS, entry.key, through)
+
+
+REMOVE_RETURNED: Final = Step("returned timers", _remove_returned)
