@@ -1,7 +1,9 @@
 """On a server of the operator, a migration that lacks permissions names them before it begins."""
 
 import asyncio
+import json
 
+import nats
 import pytest
 
 from tests.end_to_end.commands import nats_server, node_file
@@ -43,7 +45,32 @@ def test_all_missing_permissions_are_named_and_nothing_changes(stored, code_of, 
     said = refused_start(company, *as_user("narrow"))
 
     assert "may not publish to $JS.API.STREAM.UPDATE.CREWLET_AGENT, " in said
+    assert "$JS.API.STREAM.UPDATE.CREWLET_DLQ, " in said
     assert "$JS.API.STREAM.PURGE.KV_crewlet_ownership. The migration has changed nothing" in said
     assert asyncio.run(broker_state(url_of("admin"))) == before
     company.up(*as_user("guide")).call("seat.resume", handle="dev")
     company.wait_for("end", "dev")
+
+
+def test_a_stream_without_rollups_is_refused_until_it_has_them(code_of, tmp_path, cleanup):
+    url = cleanup.enter_context(nats_server(tmp_path / "server"))
+    company = Deployment(tmp_path / "company", role("dev"), code_of(FORMATS[-1]), cleanup)
+    settings = node_file(company, f"stream: {{type: nats, url: '{url}'}}\n")
+
+    async def set_rollups(allowed):
+        async with await nats.connect(url) as client:
+            info = await client.request("$JS.API.STREAM.INFO.KV_crewlet_ownership")
+            config = json.loads(info.data)["config"] | {"allow_rollup_hdrs": allowed}
+            body = json.dumps(config).encode()
+            await client.request("$JS.API.STREAM.UPDATE.KV_crewlet_ownership", body)
+
+    company.up(*settings).stop()
+    company.code = CURRENT
+    asyncio.run(set_rollups(False))
+    before = asyncio.run(broker_state(url))
+
+    assert "KV_crewlet_ownership has allow_rollup_hdrs False" in refused_start(company, *settings)
+
+    assert asyncio.run(broker_state(url)) == before
+    asyncio.run(set_rollups(True))
+    company.up(*settings)
