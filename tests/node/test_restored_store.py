@@ -12,6 +12,7 @@ from crewlet.broker.coordination.leases import BucketLeases
 from crewlet.broker.memory.store import Shelves
 from tests.coordination.restorable import Restorable
 from tests.node.revised import DEV, FIRST, OPS, QA, Fleet, text
+from tests.upgrade.steps import mark_as_old
 
 pytestmark = pytest.mark.slow
 
@@ -121,6 +122,22 @@ def test_the_nodes_return_to_the_restored_revision():
         fleet.store.notices("a")
         await asyncio.sleep(1)
         assert node.company.source_text == FIRST
+
+    play(test)
+
+
+@pytest.mark.certifies(2521)
+@pytest.mark.parametrize("is_old", [False, True], ids=["empty", "from before the migration"])
+def test_a_node_stops_if_its_broker_is_restored_to_data_that_needs_the_migration(is_old):
+    async def test(fleet):
+        node = fleet["a"].node
+        if is_old:
+            await mark_as_old(node.broker.store)
+        fleet.store.restore(fleet.store.backup() if is_old else Shelves())
+        fleet.store.notices("a")
+        await asyncio.sleep(1)
+        assert node.stopping.is_set() == ("start the node again" in node.failure) == is_old
+        assert await node.parts.migration.is_needed() == is_old
 
     play(test)
 

@@ -46,11 +46,10 @@ log = structlog.get_logger(__name__)
 
 @runtime_checkable
 class Versioned(Protocol):
-    """A broker whose data can outlive this version. Its methods raise BrokerRefused."""
+    """A broker whose data can outlive this version. Raises BrokerRefused and Unavailable."""
 
-    @property
-    def has_older_format(self) -> bool:
-        """Whether the start of the broker has found the streams of an earlier version."""
+    async def has_older_format(self) -> bool:
+        """Whether earlier versions still accept the streams."""
 
     async def check_upgrade(self) -> None:
         """Refuse if the account lacks a permission that the migration needs. Changes nothing."""
@@ -89,8 +88,22 @@ class Migration:
             on_retry=lambda error: log.warning("migration_interrupted", reason=str(error)),
         )
 
+    async def is_needed(self) -> bool:
+        """Whether the data lacks a step. Of a new fleet, it stores that none is needed."""
+        store = self.broker.store
+        if isinstance(self.broker, Versioned) and await self.broker.has_older_format():
+            return True
+        if (entry := await store.get(FLEET, KEY)) is not None:
+            return not set(self._names) <= set(row_of(entry).done)
+        if await store.get(FLEET, OLD_KEY) is not None:
+            return True
+        await self._upgrade_format()
+        with suppress(Conflict):  # another node of this new fleet was first
+            await store.create(FLEET, KEY, msgspec.json.encode(Row(done=self._names)))
+        return False
+
     async def _try(self, claim: Claim) -> None:
-        if not await self._is_needed():
+        if not await self.is_needed():
             return await self._refuse_older_nodes()
         if isinstance(self.broker, Versioned):
             await self.broker.check_upgrade()
@@ -103,19 +116,6 @@ class Migration:
     @property
     def _names(self) -> tuple[str, ...]:
         return tuple(step.name for step in self.steps)
-
-    async def _is_needed(self) -> bool:
-        store = self.broker.store
-        if isinstance(self.broker, Versioned) and self.broker.has_older_format:
-            return True
-        if (entry := await store.get(FLEET, KEY)) is not None:
-            return not set(self._names) <= set(row_of(entry).done)
-        if await store.get(FLEET, OLD_KEY) is not None:
-            return True
-        await self._upgrade_format()
-        with suppress(Conflict):  # another node of this new fleet was first
-            await store.create(FLEET, KEY, msgspec.json.encode(Row(done=self._names)))
-        return False
 
     async def _migrate(self, claim: Claim) -> None:
         began = self.clock.monotonic()

@@ -52,7 +52,7 @@ from crewlet.broker.jetstream.streams import (
     compare,
 )
 from crewlet.broker.jetstream.upgrade.durables import Durable, DurableDeleted, OldDurables
-from crewlet.broker.jetstream.upgrade.format_4 import PURGED
+from crewlet.broker.jetstream.upgrade.format_4 import PURGED, RESHAPED
 from crewlet.broker.jetstream.upgrade.permissions import check_permissions
 from crewlet.broker.subjects import is_seat_mailbox, mailbox_of
 from crewlet.errors import BrokerRefused, StoreUnavailable
@@ -94,8 +94,6 @@ class Format1Migration:
         self._copies = copies
         self._old = OldDurables(api, consumers)
         self._refuse_older_nodes = refuse_older_nodes
-        self.has_older_format = False
-        """Whether the last `run` has left a format before the current one."""
 
     async def run(self) -> None:
         """Return when the seats' stream is absent or needs no migration, which takes one request.
@@ -120,17 +118,15 @@ class Format1Migration:
             info = await self._api.call(f"STREAM.INFO.{names.AGENT}")
         except ApiError as error:
             if error.code == STREAM_MISSING:
-                self.has_older_format = False
                 return None
             raise
-        self.has_older_format = _format_of(info["config"]) != str(FORMAT)
         return info if _needs_migration(info["config"]) else None
 
     async def _advance(self, info: Mapping[str, Any]) -> None:
         """Do the next step that the broker's state calls for."""
         present = info["config"]
         compare(self._topology.seats(), self._config(present, UNFINISHED))
-        await check_permissions(self._api, updated=[names.AGENT], purged=PURGED)
+        await check_permissions(self._api, updated=[names.AGENT, *RESHAPED], purged=PURGED)
         await self._refuse_older_nodes()
         listed = await _each("read", await self._old.list(), self._old.read)
         durables = [one for one in listed if one is not None]
@@ -254,14 +250,9 @@ class Format1Migration:
         reached("migration_after_durable")
 
 
-def _format_of(config: Config) -> str | None:
-    stored: str | None = (config.get("metadata") or {}).get(FORMAT_KEY)
-    return stored
-
-
 def _needs_migration(config: Config) -> bool:
     """Raises BrokerRefused for a format that this version does not know."""
-    stored = _format_of(config)
+    stored = (config.get("metadata") or {}).get(FORMAT_KEY)
     if stored is None:
         return bool(config["retention"] == "interest" and config["subjects"] == [topics.AGENT])
     if stored not in map(str, range(1, FORMAT + 1)):

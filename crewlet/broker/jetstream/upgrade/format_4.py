@@ -26,6 +26,10 @@ class StreamUpgrade:
         self._api = api
         self._topology = topology
 
+    async def is_due(self) -> bool:
+        seats = await self._topology.present(names.AGENT)
+        return seats is not None and (seats.get("metadata") or {}).get(FORMAT_KEY) != str(FORMAT)
+
     async def check(self) -> None:
         """Raise BrokerRefused if the account may not do all of the migration. Changes nothing."""
         await check_permissions(self._api, updated=await self._changes(), purged=PURGED)
@@ -39,10 +43,9 @@ class StreamUpgrade:
     async def _changes(self) -> dict[str, Config]:
         """The new configuration of each stream that differs, the seats' stream first."""
         changes = {}
-        seats = await self._topology.present(names.AGENT) or {}
-        metadata = seats.get("metadata") or {}
-        if metadata.get(FORMAT_KEY) != str(FORMAT):
-            changes[names.AGENT] = seats | {"metadata": metadata | {FORMAT_KEY: str(FORMAT)}}
+        if await self.is_due() and (seats := await self._topology.present(names.AGENT)):
+            metadata = (seats.get("metadata") or {}) | {FORMAT_KEY: str(FORMAT)}
+            changes[names.AGENT] = seats | {"metadata": metadata}
         buckets = map(self._topology.bucket, BUCKETS)
         wanted = {one["name"]: one for one in (*self._topology.streams(), *buckets)}
         for name, fields in RESHAPED.items():

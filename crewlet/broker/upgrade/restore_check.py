@@ -1,0 +1,40 @@
+"""Stops a running node whose broker was restored to data from before the migration."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from actors.ports import Unavailable
+from actors.tasks import Tasks
+from crewlet.broker.upgrade.migration import AGAIN_S, Migration
+from crewlet.errors import BrokerRefused, StoreUnavailable
+
+REASON: Final = (
+    "the broker was restored to data of an earlier version: start the node again, which migrates "
+    "that data"
+)
+
+
+class RestoreCheck:
+    def __init__(self, migration: Migration, on_failure: Callable[[str], None]) -> None:
+        self._migration = migration
+        self._on_failure = on_failure
+        self._tasks = Tasks()
+
+    def begin(self) -> None:
+        """Call it when the store has gone back in time."""
+        self._tasks.start(self._check())
+
+    async def stop(self) -> None:
+        await self._tasks.stop(0)
+
+    async def _check(self) -> None:
+        while True:
+            with suppress(BrokerRefused, StoreUnavailable, Unavailable):
+                if await self._migration.is_needed():
+                    self._on_failure(REASON)
+                return
+            await asyncio.sleep(AGAIN_S)
