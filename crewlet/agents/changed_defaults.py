@@ -1,4 +1,4 @@
-"""Names the edit for a file that may rely on a default of an earlier release.
+"""Names the edit for a file that may rely on a default that has changed.
 
 These are notes and no warnings, because the same file is right for users who rely on the new one.
 """

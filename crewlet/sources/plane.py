@@ -39,7 +39,7 @@ _MAX_COMPARED: Final = 20_000
 _NO_APPROVAL: Final = "This comment has several lines or formatting, so it approves no request."
 
 _VERBS: Final[Mapping[str, str]] = {"create": "created", "update": "updated", "delete": "deleted"}
-"""Older releases send actions in the present tense."""
+"""Older versions of Plane send actions in the present tense."""
 
 _ITEM_EVENTS: Final = frozenset({"issue", "workitem"})
 _CHANGE: Final = ("field", "old_value", "new_value", "old_identifier", "new_identifier")

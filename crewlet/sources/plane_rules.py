@@ -25,7 +25,7 @@ _NULL: Final = "None"
 
 _CREATED: Final = frozenset({"created", "create"})
 _FOLLOWED: Final = _CREATED | {"updated", "update"}
-"""Actions that wake followers. Older releases send `update`."""
+"""Actions that wake followers. Older versions of Plane send `update`."""
 
 _OLD_KINDS: Final[Mapping[str, str]] = {
     "issue": "id",

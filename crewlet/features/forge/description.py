@@ -18,7 +18,6 @@ from crewlet.features.tracker.results import Detail
 
 START: Final = "<!-- crewlet:"
 END: Final = f"{START}end -->"
-"""Nodes of 0.4.0 rewrite what stands between the last START and this."""
 
 MESSAGE_BYTES: Final = 30_000
 

@@ -37,7 +37,7 @@ SCHEMA: Final = (
     "CREATE INDEX item_due ON item (due) WHERE due != ''",
     "CREATE INDEX item_moved ON item (project, home) WHERE home != project",
     "CREATE TABLE body (item TEXT PRIMARY KEY, text TEXT NOT NULL) WITHOUT ROWID",
-    # When the title, body or project last changed; the search index of release 0.2 follows it.
+    # When the title, body or project last changed. It is part of each copy's digest.
     "CREATE TABLE searched (item TEXT PRIMARY KEY, stamp INTEGER NOT NULL) WITHOUT ROWID",
     "CREATE INDEX searched_stamp ON searched (stamp, item)",
     # `kind` is labels, followers or references.
