@@ -300,11 +300,36 @@ async def all_pages(seat, limit):
             return found
 
 
+class PlainStore:
+    """It has only the methods of `Store`."""
+
+    def __init__(self, store):
+        for name in ("get", "create", "update", "put", "delete", "list", "watch", "record"):
+            setattr(self, name, getattr(store, name))
+
+
+@on_seat
+async def test_a_plain_store_keeps_large_turns_and_ends_them_with_the_retention(seat):
+    inner, seat.store = seat.store, PlainStore(seat.store)
+    large = said(random.Random(1).randbytes(400_000).hex())
+    for event in "abc":
+        await (await seat.open(event)).log.append(large)
+        await turn(seat, event)
+    before = await lines(seat)
+    await swept(seat)
+    assert not await inner.list(OPEN_TURNS) and await lines(seat) == before
+    assert json.dumps(large) in shown(await seat.open("c"))
+    await asyncio.sleep(31 * DAY_S)
+    assert await lines(seat) == []
+
+
 @pytest.mark.certifies(403)
+@pytest.mark.parametrize("is_plain", [False, True])
 @pytest.mark.parametrize("format_2", [False, True])
-def test_pages_have_each_log_and_each_turn_once(format_2):
+def test_pages_have_each_log_and_each_turn_once(format_2, is_plain):
     async def main():
         seat, names = Seat(format_2=format_2), [f"c{n}" for n in range(12)]
+        seat.store = PlainStore(seat.store) if is_plain else seat.store
         for number, name in enumerate([*names, *["c3"] * 50]):
             await turn(seat, f"e{number}", 0, name)
             await asyncio.sleep(10)

@@ -16,6 +16,7 @@ from tests.dashboard import site
 from tests.doubles import Answer, Vendor
 from tests.end_to_end.commands import nats_server
 from tests.end_to_end.harness import until
+from tests.released.any_node import released_client
 from tests.released.checkout import checkout
 
 pytestmark = pytest.mark.real
@@ -134,10 +135,10 @@ def test_the_open_questions_of_an_earlier_release_go_on(tmp_path):
 
         node.call("seat.pause", handle="dev")
         first = asks("dev", asks("qa", node.task("42"), "QA says 42."), "First.")
-        receipt = Client(node.data).request("lead", first, id="first")
+        receipt = released_client(node.data).request("lead", first, id="first")
         assert receipt.startswith("asked dev")
         waiting = asks("qa", node.task("42"), "Second.")
-        Client(node.data).send("dev", waiting, id="second")
+        released_client(node.data).send("dev", waiting, id="second")
         node.use(None)
         node.restart()
         node.call("seat.resume", handle="dev")

@@ -1,13 +1,22 @@
 """Calls a verb on a node of this code or of any release."""
 
+from unittest import mock
+
 from actors.admin import AdminClient, CallFailed
 from actors.admin.upgrade import OTHER_PROTOCOL
 from actors.protocol_version import PROTOCOL
+from crewlet import Client
 
 
 class _ReleasedClient(AdminClient):
     def _request(self, verb, args):
         return super()._request(verb, args).replace(b'"protocol":%d,' % PROTOCOL, b"", 1)
+
+
+def released_client(data):
+    """Today's `Client`, for the socket of a release."""
+    with mock.patch("crewlet.client.over_socket.AdminClient", _ReleasedClient):
+        return Client(data)
 
 
 def call(data, verb, args=None):

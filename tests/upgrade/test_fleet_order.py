@@ -1,9 +1,7 @@
 """A fleet of 0.9.0 whose timers have returned is upgraded in each order that the guide gives.
 
 A scheduler of 0.9.0 acts on returned timers when it begins, and on some when its watch is replaced.
-Neither may happen until a node of this code has started, which removes them. With up to three nodes
-on a server that stays up, it is enough to stop the scheduler's node last. In any other fleet, an
-extra node starts first.
+So its node stops last, or all nodes are killed at once.
 """
 
 import time
@@ -17,6 +15,7 @@ from crewlet import Client
 from crewlet.node.tasks.upgrade.returned import MARGIN
 from tests.end_to_end.commands import crewlet, nats_server, node_file
 from tests.end_to_end.harness import until
+from tests.released.any_node import released_client
 from tests.released.checkout import checkout
 from tests.upgrade.deployment import CURRENT, Deployment, role
 
@@ -51,14 +50,14 @@ class Fleet:
         self._switch.touch()
         roles = "".join(map(role, self.seats))
         self.hosts = {one: Deployment(folder / one, roles, old_code, cleanup) for one in self.names}
-        self.hosts["extra"] = Deployment(folder / "extra", roles, CURRENT, cleanup)
         self.nodes = {}
         self.wanted = []
         self.ahead = []
 
     @property
     def client(self):
-        return Client(self.hosts[min(self.nodes)].data)
+        host = self.hosts[min(self.nodes)]
+        return (Client if host.code == CURRENT else released_client)(host.data)
 
     def start(self, name):
         host = self.hosts[name]
@@ -176,22 +175,10 @@ def fleets(tmp_path_factory):
     """One for each test. They age at the same time, because that is mostly waiting."""
     code = hurried_checkout(tmp_path_factory.mktemp("code"))
     with ExitStack() as cleanup:
-        aged = [Fleet(tmp_path_factory.mktemp("fleet"), code, cleanup, size) for size in (3, 3, 6)]
+        aged = [Fleet(tmp_path_factory.mktemp("fleet"), code, cleanup, size) for size in (3, 4)]
         with ThreadPoolExecutor() as pool:
             list(pool.map(Fleet.age, aged))
-        yield dict(zip(("rolling", "stop of all", "extra node"), aged, strict=True))
-
-
-def test_a_rolling_upgrade_that_ends_with_the_schedulers_node(fleets):
-    fleet = fleets["rolling"]
-    fleet.use("before")
-
-    for name in fleet.with_scheduler_last():
-        fleet.stop(name)
-        fleet.use(f"without-{name}")
-        fleet.start_upgraded(name)
-
-    fleet.check()
+        yield dict(zip(("stop of all", "kill of all"), aged, strict=True))
 
 
 def test_a_stop_of_all_nodes_that_ends_with_the_schedulers_node(fleets):
@@ -209,15 +196,16 @@ def test_a_stop_of_all_nodes_that_ends_with_the_schedulers_node(fleets):
     fleet.check()
 
 
-def test_after_the_start_of_an_extra_node_the_scheduler_may_move_to_any_node(fleets):
-    fleet = fleets["extra node"]
+def test_a_kill_of_all_nodes(fleets):
+    fleet = fleets["kill of all"]
     fleet.use("before")
-    fleet.start("extra")
-    fleet.stop("extra")
+    fleet.wait_for_wanted()
+    fleet.nodes["a"].idle()  # a turn that the kill cuts would begin twice
 
-    while fleet.nodes:  # the worst order: each node of 0.9.0 gets the scheduler
-        fleet.run_all_that_is_due(f"with-{len(fleet.nodes)}")
-        fleet.stop(fleet.scheduler())
+    for node in fleet.nodes.values():
+        node.process.kill()
+    for name in fleet.names:
+        fleet.nodes.pop(name).kill()
     for name in fleet.names:
         fleet.start_upgraded(name)
 
