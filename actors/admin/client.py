@@ -94,7 +94,7 @@ class AdminClient:
             connection.setblocking(False)
             async with contextlib.aclosing(_alines(connection, request, within_s)) as lines:
                 async for line in lines:
-                    if (row := next(_rows(iter([line])), None)) is None:
+                    if (row := next(_rows(connection, iter([line])), None)) is None:
                         return
                     yield json.loads(row)
         raise NoAnswer(_DIED)
