@@ -44,7 +44,13 @@ class NoReply(Failed):
     """The request was sent, and it may have run."""
 
 
+class NotServed(Failed):
+    """The verb is not for a turn's process, or has too many callers."""
+
+
 _FAILURES: Final[Mapping[str, type[Failed]]] = {
+    "people_only": NotServed,
+    "too_many": NotServed,
     "unknown_verb": UnknownVerb,
     "no_answer": NoReply,
     "stopping": NoReply,

@@ -34,7 +34,8 @@ Examples:
 Returns once the task is stored. The seat handles it as soon as it is free.
 `crewlet task` shows or cancels a task that has an id. One with --delay or --expires gets an id.
 \b
-With --wait, the answer is printed, and failed attempts are reported on standard error.
+With --wait, the answer is printed; a terminal shows its words as they come.
+Failed attempts are reported on standard error.
 So is what a seat with a checkout has pushed or left unpushed; in JSON, that is `work`.
 If an agent asks colleagues, it waits for the answer that follows their replies.
 A request to a person is printed on standard error, with the command that answers it.

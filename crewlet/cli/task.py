@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import click
 
+from crewlet.cli.draft_printer import DraftPrinter
 from crewlet.cli.exits import REFUSED, Failed
 from crewlet.cli.groups import OrderedGroup
 from crewlet.cli.node_client import ask
@@ -17,6 +18,7 @@ from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.table import Column
 from crewlet.cli.terminal import visible
+from crewlet.task_arguments import MAX_WAIT_S
 from crewlet.wording import argument
 
 ENDED: Final = ("done", "failed")
@@ -42,19 +44,54 @@ def checked_id(id: str) -> str:
     epilog=examples(
         "task show dev refund-7",
         "task show dev refund-7 -o json | jq -r .state",
+        "task show dev refund-7 --follow",
         notes="The state is delayed, waiting, running, done or failed. A running task may wait\n"
         "for a person, a run or a colleague. Exit code 3: the state is unknown.",
     )
 )
 @click.argument("handle")
 @click.argument("id")
+@click.option(
+    "--follow",
+    "-f",
+    is_flag=True,
+    help="Print the words as they come, until the task ends. In JSON, each piece is a row.",
+)
 @remote_options
-def show(handle: str, id: str, data: Path, out: Output) -> None:
+def show(handle: str, id: str, follow: bool, data: Path, out: Output) -> None:
     """Show the state of a task, and its progress or its result.
 
     ID is the one that `crewlet send --id` or a program gave the task.
     """
-    _print_status("task.show", handle, id, data, out)
+    if not follow:
+        _print_status("task.show", handle, id, data, out)
+    elif out.format == "table":
+        _print_words(_pieces(handle, id, data), out)
+    else:
+        out.stream(map(encode, _pieces(handle, id, data)), ())
+
+
+def _pieces(handle: str, id: str, data: Path) -> Iterator[dict[str, Any]]:
+    """Raises Failed after the end of an unknown task, and if the node stops."""
+    args = {"handle": handle, "id": checked_id(id), "timeout_s": 10 * MAX_WAIT_S}
+    for piece in filter(None, map(json.loads, ask(data, "task.stream", args, follow=True))):
+        yield piece
+        if piece["kind"] == "end":
+            return _refuse_unknown(piece["status"])
+    raise Failed(f"the node stopped before {visible(id)} had ended; the task is still stored")
+
+
+def _print_words(pieces: Iterator[dict[str, Any]], out: Output) -> None:
+    draft = DraftPrinter()
+    try:
+        for piece in pieces:
+            if piece["kind"] != "end":
+                draft.add(piece)
+    except Failed:
+        draft.end_line()
+        raise
+    draft.finish(piece["text"])
+    _print_fields(piece["status"] | {"answer": None}, out)
 
 
 @click.command(
@@ -84,11 +121,20 @@ def _print_status(verb: str, handle: str, id: str, data: Path, out: Output) -> d
     status: dict[str, Any] = json.loads(row)
     if out.format != "table":
         out.one(row)
-    if status["state"] == "unknown":
-        raise Failed(f"{handle} has no task {id!r}; an id is kept for seven days", REFUSED)
+    _refuse_unknown(status)
     if out.format == "table":
-        out.one(encode({name: value for name, value in _readable(status).items() if value}))
+        _print_fields(status, out)
     return status
+
+
+def _refuse_unknown(status: Mapping[str, Any]) -> None:
+    if status["state"] == "unknown":
+        what = f"{status['handle']} has no task {status['id']!r}"
+        raise Failed(f"{what}; an id is kept for seven days", REFUSED)
+
+
+def _print_fields(status: Mapping[str, Any], out: Output) -> None:
+    out.one(encode({name: value for name, value in _readable(status).items() if value}))
 
 
 def _readable(row: Mapping[str, Any]) -> dict[str, Any]:

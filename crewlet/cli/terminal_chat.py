@@ -85,7 +85,7 @@ class TerminalChat:
         """Wait until the task has ended, or needs a person."""
         self._leave_prompt()
         try:
-            for result in task.follow():
+            for result in task.follow(self._out):
                 if result is not None:
                     self._print(task, result)
                     break
