@@ -143,7 +143,7 @@ def test_the_reason_of_a_refusal_reaches_the_model_as_the_persons_own_words() ->
     async def test(team) -> None:
         await team.new(assignee="dev")
         (row,) = await team.first.ask("todo")
-        await team.comment(f"no {row['id']}, wait for Monday", by=ADA)
+        await team.comment(f"crewlet refuse {row['id']}, wait for Monday", by=ADA)
         assert "own words of ada of this company:\nwait for Monday" in team.asked()[-1].text
 
     in_team(test, lambda team, request: "Fine." if request.results else Step("deploy", {}))

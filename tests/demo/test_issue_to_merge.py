@@ -93,7 +93,7 @@ def play(company, node, repository):
     turns(5)
     (run,) = [one for one in node.call("run.ls") if one["waits_for"]]
     assert sh(repository, "git log --format=%s trunk") == "first"
-    comment(3, "ada", f"yes {run['run_id']}")
+    comment(3, "ada", f"crewlet approve {run['run_id']}")
     until(lambda: len(made()) >= 6, 90, why="the merge")
     return made
 

@@ -197,7 +197,7 @@ async def approve(school, key):
     await asyncio.sleep(10)
     (run_id,) = await waiting()
     answer = {"handle": "dev", "run_id": run_id, "text": "yes"}
-    return {"run.answer": answer, "work.comment": {"key": key, "text": "yes"}}, happened
+    return {"run.answer": answer, "work.comment": {"key": key, "text": "crewlet approve"}}, happened
 
 
 @pytest.mark.sampled(every=5)

@@ -161,7 +161,7 @@ def test_a_visitors_yes_approves_nothing() -> None:
         await school.node.send("dev", "Merge", **options)
         await asyncio.sleep(10)
         (row,) = await school.ask("todo")
-        for text in ("yes", f"approve {row['id']}", f"yes {row['id']}"):
+        for text in ("yes", f"crewlet approve {row['id']}", f"yes {row['id']}"):
             await school.node.send("dev", text, **options)
             await asyncio.sleep(10)
         assert [one["id"] for one in await school.ask("todo")] == [row["id"]]

@@ -88,7 +88,7 @@ class User(Reader):
         if self.has_own_account:
             assert until(lambda: forge.requested(pull["number"]), 180) == [person]
         until(lambda: "approval-" in self.output_of("crewlet todo"), 180)
-        forge.comment(person, pull["number"], "yes")
+        forge.comment(person, pull["number"], "crewlet approve")
         until(lambda: forge.pull(pull["number"])["merged"], 180)
         until(lambda: self.states()[key] == "done", 180)
 

@@ -144,7 +144,7 @@ def test_a_comment_approves_a_call(tmp_path, gitea):
             number = gitea.open_issue("ada", "Release", "@reviewer please merge")
             (question,) = until(lambda: gitea.comments(number, "reviewer"), 60)
             assert question.startswith("@ada reviewer asks for approval")
-            gitea.comment("ada", number, "yes")
+            gitea.comment("ada", number, "crewlet approve")
             until(lambda: gitea.comments(number, "reviewer")[1:] == ["Merged."], 60)
     assert (tmp_path / "calls").read_text() == "merge\n"
 

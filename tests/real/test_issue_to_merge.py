@@ -219,7 +219,7 @@ def test_an_issue_becomes_a_reviewed_and_merged_pull_request(fixer, kills, gitea
             acme.start(dies_after_a_write=True)
         # Gitea refuses a merge while it still checks the last push for conflicts.
         until(lambda: gitea.api("ada", "GET", f"pulls/{PULL}")["mergeable"], "it can be merged")
-        gitea.comment("ada", PULL, "yes")
+        gitea.comment("ada", PULL, "crewlet approve")
         if kills:
             acme.dies()  # 4: the pull request is merged, and the node does not know that
             acme.start()

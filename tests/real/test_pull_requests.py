@@ -79,7 +79,7 @@ def test_one_account_is_enough_and_a_late_comment_is_read_before_the_merge(forge
         team.ci(key)
         forge.fault = None
         assert "has commented" in team.wait(lambda: team.waiting(key))[0]["check"]
-        forge.comment("ada", pull, "yes")
+        forge.comment("ada", pull, "crewlet approve")
         team.until_state(key, "done")
         assert team.on_main("price.txt") == "12"
         assert len(team.requests[key]) == 8

@@ -68,12 +68,12 @@ class Chat:
 
 
 @contextlib.contextmanager
-def chatting(vendor, merge="ask", **dev):
+def chatting(vendor, workspace=None, **dev):
     vendors = Vendors()
     ada = {"slack_user_id": "UADA", "mattermost_user_id": "adaid"}
     dev |= {"contact": {"slack_user_id": "UDEV", "mattermost_user_id": "devid"}}
     dev |= {"tokens": {vendor: "${CHAT}"}, "workspace": {"repo": "dev", "push": ["refs/*"], **ASK}}
-    dev["workspace"]["merge"] = merge
+    dev["workspace"] |= workspace or {}
     roles = [{"name": "Ada", "kind": "human", "contact": ada}, {"name": "Dev", "memory": False}]
     roles[1] |= dev
     with vendors.serving() as url, pytest.MonkeyPatch.context() as patch:

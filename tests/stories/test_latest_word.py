@@ -46,7 +46,7 @@ def test_a_later_word_ends_an_approval_until_the_next(forge, stop):
         forge.approve("reviewer", pull)
         stops = {
             "issue": lambda: forge.comment("reviewer", issue, "Wait until Friday"),
-            "no": lambda: forge.comment("ada", pull, "no"),
+            "no": lambda: forge.comment("ada", pull, "crewlet refuse"),
             "refuse": lambda: team.text("refuse", key, "Do not merge this"),
             "item": lambda: team.write("work.comment", key=key, text="Wait"),
         }
@@ -153,7 +153,7 @@ def test_a_yes_that_is_read_late_answers_no_later_request(forge):
         forge.status(head, "success")
         team.wait(lambda: team.waiting(key))
         forge.fault = hide_from_polls
-        forge.comment("ada", pull, "yes")
+        forge.comment("ada", pull, "crewlet approve")
         next_second(team)
         team.text("refuse", key, "Do not merge this")
         team.after(key, 2)

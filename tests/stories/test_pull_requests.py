@@ -68,7 +68,7 @@ def test_only_a_writers_approval_is_a_yes(forge):
         team.ci(key)
         team.wait(lambda: team.waiting(key))
         forge.approve("triage", pull)
-        forge.comment("triage", pull, "yes")
+        forge.comment("triage", pull, "crewlet approve")
         assert stays_open(team, pull)
         assert not team.work(key)["approved"]
 

@@ -5,6 +5,7 @@ import pytest
 from crewlet.features.checks import lander
 from tests.checks.embedded import embedded
 from tests.checks.shop import FINISH, PUSH, call, claim, finished, run, running, unclaimed, work
+from tests.stories.test_comments import ada_says
 
 pytestmark = pytest.mark.real
 
@@ -119,7 +120,7 @@ def test_a_second_yes_in_a_comment_ends_nothing(shop):
     shop.commit("dev", "touch moved")
     with shop.holding():
         shop.say(key, "yes")
-        shop.write("work.comment", key=key, text="Yes!")
+        ada_says(shop, key, "crewlet approve")
     assert not is_asked(shop, key)
 
 

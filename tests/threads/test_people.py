@@ -53,7 +53,7 @@ def test_only_an_approver_approves_and_the_record_names_them(monkeypatch, way):
         wanted = {"kind": "approval", "conversation": "tracker:ENG-1", "people": ["ann"]}
         assert wanted.items() <= row.items()
         yes = {"handle": "dev", "run_id": row["id"], "text": "yes"}
-        comment = {"text": f"yes {row['id']}"}
+        comment = {"text": f"crewlet approve {row['id']}"}
         assert refusal(await bob.post("/acts/run.answer", json=yes)) == (403, "forbidden")
         if way == "button":
             await ann.post("/acts/run.answer", json=yes)

@@ -80,11 +80,11 @@ def test_comments_on_items(old):
             ada_says(approved, "Thanks!")
 
         assert_merged_once(shop, approved)
-        ada_says(waiting, "yes")
+        ada_says(waiting, "crewlet approve")
         assert_merged_once(shop, waiting)
         assert shop.branch(handled)["state"] == "waiting"
 
-        ada_says(handled, "approve")
+        ada_says(handled, "crewlet approve")
         assert_merged_once(shop, handled)
         assert {key: len(asked) for key, asked in shop.requests.items()} == before
 
@@ -105,7 +105,7 @@ def test_an_answer_that_was_taken_but_not_acked_starts_no_turn(never_acks, text,
             shop.wait(lambda: skips() or len(shop.requests[key]) > before)
 
         if text == "no":
-            ada_says(key, "approve")
+            ada_says(key, "crewlet approve")
         assert_merged_once(shop, key)
         assert len(shop.requests[key]) == before
 
@@ -136,7 +136,7 @@ def test_comments_on_pull_requests(old, tmp_path):
         team.until_state(approved, "done")
         for key in handled:
             assert is_asked(team, key, team.pull(key)), handled[key]
-            forge.comment("ada", team.pull(key), "approve")
+            forge.comment("ada", team.pull(key), "crewlet approve")
         for key in keys:
             team.until_state(key, "done")
             assert forge.writes.count(f"PUT pulls/{team.pull(key)}/merge") == 1

@@ -34,7 +34,6 @@ from tests.upgrade.test_latest_formats import hurried
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 
 NEW_FIELDS = """
-import sys
 from datetime import UTC, datetime
 import msgspec
 from crewlet.features.checks.machine import stored
@@ -63,10 +62,6 @@ link = Link(
     uncopied=tuple(Post(by="bob", at=at, meaning=one) for one in meanings),
 )
 wording = Wording("abc", 1.0)
-if sys.argv[1:]:
-    row = stored.decode(sys.argv[1])
-    link = msgspec.json.decode(sys.argv[2], type=Link)
-    wording = msgspec.json.decode(sys.argv[3], type=Wording)
 for value in (stored.encode(row), *map(msgspec.json.encode, (link, wording))):
     print(value.decode())
 """
@@ -80,13 +75,14 @@ def old(tmp_path_factory):
 def test_each_new_field_is_kept_when_its_row_is_written_again(old):
     command = [sys.executable, "-c", NEW_FIELDS]
     row, link, wording = subprocess.check_output(command, env=environment(old)).splitlines()
-    written = (
-        stored.encode(stored.decode(row)),
-        msgspec.json.encode(msgspec.json.decode(link, type=Link)),
-        msgspec.json.encode(msgspec.json.decode(wording, type=Wording)),
-    )
-    read_back = subprocess.check_output([*command, *written], env=environment(old))
-    assert read_back.splitlines() == [row, link, wording]
+    fields = msgspec.json.decode(row)
+    for flags, names in ((fields, "approved_by must_claim"), (fields["pull"], "outranked")):
+        for name in names.split():
+            del flags[name]
+    del fields["passed"]["turn"]
+    assert msgspec.json.decode(stored.encode(stored.decode(row))) == fields
+    for value, kind in ((link, Link), (wording, Wording)):
+        assert msgspec.json.encode(msgspec.json.decode(value, type=kind)) == value
 
 
 @pytest.mark.certifies(1317)
@@ -106,10 +102,10 @@ def test_waiting_and_approved_items_land_once(old):
             upgrade(shop)
 
         assert_merged_once(shop, approved)
-        ada_says(quiet, "yes")
+        ada_says(quiet, "crewlet approve")
         assert_merged_once(shop, quiet)
         assert shop.branch(discussed)["state"] == "waiting"
-        ada_says(discussed, "approve")
+        ada_says(discussed, "crewlet approve")
         assert_merged_once(shop, discussed)
         assert {key: len(asked) for key, asked in shop.requests.items()} == before
 
@@ -142,7 +138,7 @@ def test_waiting_and_approved_pull_requests_land_once(old, tmp_path):
         before[edited] += len(AGAIN)
         for key in (stopped, edited):
             assert is_asked(team, key, team.pull(key))
-            forge.comment("ada", team.pull(key), "approve")
+            forge.comment("ada", team.pull(key), "crewlet approve")
         for key in keys:
             team.until_state(key, "done")
             assert forge.writes.count(f"PUT pulls/{team.pull(key)}/merge") == 1

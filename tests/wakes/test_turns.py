@@ -166,9 +166,9 @@ def test_only_an_approvers_comment_approves_a_call() -> None:
     async def test(scene) -> None:
         await scene.new(by=ADA, assignee="dev")
         (row,) = await scene.waiting()
-        await scene.comment(f"yes {row['run_id']}")
+        await scene.comment(f"crewlet approve {row['run_id']}")
         assert not scene.made
-        await scene.comment("yes", by=ADA)
+        await scene.comment("crewlet approve", by=ADA)
         assert len(scene.made) == 1
 
     in_scene(test, handler)

@@ -2,38 +2,41 @@
 
 from __future__ import annotations
 
-from crewlet.features.approvals import answers, chat, grammar
+from crewlet.features.approvals import answers, grammar
+from crewlet.features.approvals.grammar import APPROVE
 from crewlet.features.checks import comments
 from crewlet.features.checks.machine import approvals, thread
 from crewlet.features.checks.machine.row import Landing
-from crewlet.features.checks.people import holds
+from crewlet.features.checks.people import chats, holds
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("comments")
 STORY = "tests/stories/test_comments.py::test_"
 STOPPED = "tests/stories/test_stopped_work.py::test_"
-THREADS = "tests/checks/test_thread.py::test_a_short_comment_is_for_the_node_only_in_a_quiet_thread"
-
-
-@TIER.fault(f"{STORY}a_yes_to_the_agents_question_merges_nothing", lines=(1501,))
-def every_thread_is_quiet(patch: Patches) -> None:
-    """A yes to "Shall I fix that?" merges the broken commit."""
-    patch.set(thread, "_is_quiet", lambda row, whole, earlier, person: True)
+WORDS = "tests/stories/test_words.py::test_"
+THREADS = "tests/checks/test_thread.py::test_only_the_command_and_courtesy_are_for_the_node"
 
 
 @TIER.fault(
-    "tests/stories/test_chats.py::test_a_yes_to_the_agents_question_goes_to_the_agent_each_time",
-    lines=(1509,),
+    f"{STORY}a_yes_to_the_agents_question_merges_nothing",
+    "tests/stories/test_chats.py::test_words_go_to_the_agent_and_are_told_the_step_once[slack]",
+    lines=(1501, 1509),
 )
-def every_chat_is_quiet(patch: Patches) -> None:
-    """In a chat, a yes to "Shall I fix that?" merges the broken commit."""
-    patch.set(chat, "merges", lambda yes, last, offered_for, *, is_next: True)
+def a_sentence_is_a_yes(patch: Patches) -> None:
+    """A yes to "Shall I fix that?" merges the broken commit."""
+    patch.set(grammar, "_without_mentions_of", lambda names, said: said.replace("yes", APPROVE))
+
+
+@TIER.fault(f"{WORDS}words_that_wait_in_the_mailbox_make_auto_ask", lines=(2554,))
+def the_mailbox_is_not_read(patch: Patches) -> None:
+    """`auto` merges over a "Please wait" that has come during the turn."""
+    patch.set(chats, "_words_in", lambda event, row, company: [])
 
 
 @TIER.fault("tests/stories/test_consent.py::test_a_colleagues_review_lifts_no_hold", lines=(1535,))
 def a_review_lifts_any_hold(patch: Patches) -> None:
     """A colleague's "LGTM" merges work that its owner has asked to hold."""
-    patch.set(approvals, "may_be_held", lambda row, reviewer, remarks: False)
+    patch.set(Landing, "needs_approver", property(lambda row: False))
     patch.set(approvals, "standing", lambda row, remarks, approvals: [])
 
 
@@ -57,8 +60,8 @@ def an_unknown_person_is_a_stranger(patch: Patches) -> None:
 
 @TIER.fault("tests/approvals/test_grammar.py::test_the_whole_comment_decides[words]", lines=(1500,))
 def a_comment_for_a_colleague_approves(patch: Patches) -> None:
-    """The comment "@bob approve" merges the work."""
-    patch.set(grammar, "_is_for_others", lambda own, quoted, names, own_posts: False)
+    """The comment "@bob crewlet approve" merges the work."""
+    patch.set(grammar, "names_in", lambda said: set())
 
 
 @TIER.fault(
