@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import apsw
 import pytest
 
-from crewlet.storage.statelog import migration
-from crewlet.storage.statelog.migration import Migration
+from crewlet.storage.statelog import upgrade as migration
+from crewlet.storage.statelog.upgrade import Migration
 
 
 @pytest.fixture

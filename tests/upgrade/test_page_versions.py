@@ -34,15 +34,15 @@ from pathlib import Path
 from crewlet.features.pages import versions
 from crewlet.features.pages.domain import PAGES
 from crewlet.storage import sqlite
-from crewlet.storage.statelog import migration
+from crewlet.storage.statelog import upgrade as migration
 
-left, shrink = int(sys.argv[1]), versions._shrink_oldest
+left, shrink = int(sys.argv[1]), versions.shrink_oldest
 def until_killed(*args):
     global left
     more, left = shrink(*args), left - 1
     return more if left else os.kill(os.getpid(), 9)
 
-versions._shrink_oldest, migration.STEP_S = until_killed, -1
+versions.shrink_oldest, migration.STEP_S = until_killed, -1
 db, one = sqlite.open_writer(Path("pages.db")), migration.Migration(PAGES)
 while not one.step(db):
     pass

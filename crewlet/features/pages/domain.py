@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from crewlet.features.pages import commands, names, questions, versions
+from crewlet.features.pages import commands, names, questions, upgrade
 from crewlet.features.pages.apply import apply
 from crewlet.features.pages.schema import SCHEMA
 from crewlet.storage.statelog.corpus import Corpus
@@ -18,7 +18,7 @@ PAGES: Final = Domain(
     max_record_bytes=3 * names.MAX_BODY_BYTES,
     schema=SCHEMA,
     apply=apply,
-    migrate=versions.migrate,
+    migrate=upgrade.migrate,
     commands=(
         commands.SET_SPACE,
         commands.CREATE,

@@ -5,7 +5,6 @@ it from the next. Now and then one stays whole, which bounds the work of a read.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Final
 
 from msgspec import json
@@ -14,15 +13,11 @@ from crewlet.features.pages.deltas import Piece, delta, rebuilt
 from crewlet.storage.statelog.domain import Tables
 
 FORMAT: Final = 2
-"""The `user_version` of a file with deltas. A file of format 1 has each text whole."""
+"""The `user_version` of a file with deltas."""
 
 STEP_CHARS: Final = 2048
 """What a delta counts besides its size. A text stays whole when the deltas since the last whole
 one count as much as it has characters, so a read of 1 MiB applies at most 512."""
-
-# `pieces` is NULL for a text that stays whole.
-_TABLE: Final = """CREATE TABLE body_delta (page TEXT, version INTEGER, counted INTEGER NOT NULL,
-  pieces BLOB, PRIMARY KEY (page, version))"""
 
 _PIECES: Final = json.Decoder(tuple[list[Piece], list[Piece]])
 
@@ -51,35 +46,21 @@ def read(tables: Tables, page: str, version: int) -> tuple[str, str]:
 
 def add(tables: Tables, page: str, version: int, origins: str, text: str) -> None:
     tables.execute("INSERT INTO body VALUES (?, ?, ?, ?)", (page, version, origins, text))
-    if _has_deltas(tables):
-        _shrink_oldest(tables, page)
+    if has_deltas(tables):
+        shrink_oldest(tables, page)
 
 
 def purge(tables: Tables, page: str) -> None:
     tables.execute("DELETE FROM body WHERE page = ?", (page,))
-    if _has_deltas(tables):
+    if has_deltas(tables):
         tables.execute("DELETE FROM body_delta WHERE page = ?", (page,))
 
 
-def migrate(tables: Tables) -> Iterator[None]:
-    """Turn whole texts into the deltas that `add` would have made."""
-    if not _has_deltas(tables):
-        tables.execute(_TABLE)
-        tables.execute(f"PRAGMA user_version = {FORMAT}")
-    for (page,) in tables.all(
-        "SELECT id FROM page WHERE EXISTS (SELECT 1 FROM body WHERE page = id"
-        " AND body.version < text_version AND body.version >"
-        " (SELECT coalesce(max(version), 0) FROM body_delta WHERE page = id))"
-    ):
-        while _shrink_oldest(tables, page):
-            yield
-
-
-def _has_deltas(tables: Tables) -> bool:
+def has_deltas(tables: Tables) -> bool:
     return bool(tables.all("PRAGMA user_version")[0][0] >= FORMAT)
 
 
-def _shrink_oldest(tables: Tables, page: str) -> bool:
+def shrink_oldest(tables: Tables, page: str) -> bool:
     """Decide on the oldest text that has no row in `body_delta`. False if it is the latest."""
     done, counted = tables.one(
         "SELECT version, counted FROM body_delta WHERE page = ? ORDER BY version DESC LIMIT 1",

@@ -31,12 +31,12 @@ from crewlet.storage.sqlite import CORRUPT
 from crewlet.storage.statelog import fold, schema
 from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.fold import Batch, Outcome
-from crewlet.storage.statelog.migration import Migration
 from crewlet.storage.statelog.position import Mark, Position
 from crewlet.storage.statelog.progress import Progress
 from crewlet.storage.statelog.reads import Health, Mode
 from crewlet.storage.statelog.schema import Checkpoint, Reading, UnusableFile
 from crewlet.storage.statelog.store import Store
+from crewlet.storage.statelog.upgrade import Migration
 from crewlet.storage.statelog.waiters import Waiters
 
 log = structlog.get_logger(__name__)

@@ -10,8 +10,9 @@ from hypothesis import strategies as st
 from crewlet.features.pages import arguments, commands, versions
 from crewlet.features.pages.deltas import delta, rebuilt
 from crewlet.features.pages.domain import PAGES
-from crewlet.storage.statelog import migration, schema
-from crewlet.storage.statelog.migration import Migration
+from crewlet.storage.statelog import schema
+from crewlet.storage.statelog import upgrade as migration
+from crewlet.storage.statelog.upgrade import Migration
 from tests.domains.pages.wiki import DEV, Wiki
 from tests.statelog.replicas import with_fleet
 
