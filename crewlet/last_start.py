@@ -30,7 +30,7 @@ def arguments_of(data: Path) -> list[str]:
 
 
 def was_member(data: Path) -> bool:
-    """Whether its broker was in a cluster. A host program or an old release keeps no arguments."""
+    """Whether its broker was in a cluster. The folder may have no stored arguments."""
     with suppress(OSError):
         return any(data.glob("*/jetstream/$SYS/_js_")) or any(data.glob("*/member.json"))
     return False

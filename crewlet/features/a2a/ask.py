@@ -141,7 +141,7 @@ class AskService:
         """The id of the channel that an earlier run of this work opened, or else a new one.
 
         A rerun may have more or fewer events. So a channel is named after one event, and a turn
-        looks under each of its events. Released versions named it after the whole set.
+        looks under each of its events. A stored channel may be named after the whole set.
         """
         keys = dict.fromkeys([*(work_key([id]) for id in asker.triggers), asker.work_key])
         ids = [channel_id(asker.handle, key, handle, ordinal) for key in keys]

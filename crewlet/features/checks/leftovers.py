@@ -10,6 +10,7 @@ from typing import Final
 from crewlet import topics
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.repository import Repository
+from crewlet.features.checks import upgrade
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import inputs, leftover_rules
 from crewlet.features.checks.machine.row import Landing
@@ -17,7 +18,6 @@ from crewlet.features.checks.people import colleagues
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.people.requests import merge_of
 from crewlet.features.checks.repositories import is_same_repo
-from crewlet.features.checks.store import KEPT
 from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import read_item
 
@@ -65,11 +65,7 @@ class Leftovers:
         for note in await keeper.store.unmerged(self._seat):
             if not note.is_left or now - note.at <= WATCHED:
                 await keeper.load_unmerged(note.id)
-        if await keeper.store.first_search(self._seat) is None:
-            for row in await keeper.store.search(self._seat):
-                if leftover_rules.was_overlooked(row) and now - row.changed_at < KEPT:
-                    await self._apply(row, inputs.Overlooked())
-            await keeper.store.note_search(self._seat, now)
+        await upgrade.note_overlooked(keeper)
         self._is_loaded = True
 
     async def _offer_if_stranded(self, row: Landing) -> None:

@@ -7,6 +7,7 @@ A record goes once its branch has a row: it would else undo each later change of
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
@@ -17,10 +18,12 @@ from crewlet.events.bodies import WorkItem
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.evidence import Work
-from crewlet.features.checks.machine.inputs import Adopted, Stale
+from crewlet.features.checks.machine.inputs import Adopted, Overlooked, Stale
+from crewlet.features.checks.machine.leftover_rules import was_overlooked
 from crewlet.features.checks.machine.row import NEVER, Item, Landing, Source, State
 from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.people.holds import Holds
+from crewlet.features.checks.store import KEPT
 from crewlet.features.checks.upgrade_work import forget_work, is_newer, read_work
 from crewlet.features.tracker.lookup import read_item
 from crewlet.sources.native import TRACKER
@@ -34,6 +37,19 @@ async def catch_up(keeper: Keeper) -> None:
     for row in list(keeper.rows.values()):
         for key in row.keys[:1]:
             await row_of_branch(keeper, row.branch, key, row.repo)
+
+
+async def note_overlooked(keeper: Keeper) -> None:
+    """Find, once, the passed work that releases up to 0.7.0 have put aside without a note."""
+    if await keeper.store.first_search(keeper.seat) is not None:
+        return
+    now = keeper.host.clock.now()
+    for row in await keeper.store.search(keeper.seat):
+        if was_overlooked(row) and now - row.changed_at < KEPT:
+            with suppress(Stale):
+                await keeper.apply(row, Overlooked())
+            await keeper.load_unmerged(row.id)
+    await keeper.store.note_search(keeper.seat, now)
 
 
 async def row_of_branch(keeper: Keeper, branch: str, key: str, repo: str) -> Landing:
