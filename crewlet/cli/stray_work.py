@@ -39,7 +39,8 @@ def dropped_files(company: Company) -> Iterator[Stray]:
     for seat in company.agents():
         handler = company.handler_of(seat)
         spec = specs.get(seat.handle)
-        if spec and handler and handler.command and (place := _place_of_command(spec, of_models)):
+        if spec and handler and handler.command and _shares_checkouts(spec, of_models):
+            place = f"a checkout of {spec.repo} for each conversation, with files of its own"
             yield Stray(f"files of {seat.handle}", f"its command runs in {place}", _FIX_COMMAND)
         for server in seat.tools:
             if server.write and wants_checkout(server) and not has_checkout(company, seat.handle):
@@ -47,15 +48,9 @@ def dropped_files(company: Company) -> Iterator[Stray]:
                 yield Stray(f"files of {server.name} for {seat.handle}", why, _FIX_SERVER)
 
 
-def _place_of_command(spec: WorkspaceSpec, of_models: set[str]) -> str:
-    """'' for a place that is fine. A repository that no model works on was meant for commands."""
-    if spec.repo:
-        is_doubtful = spec.repo in of_models and spec.per != "seat"
-        own = f"a checkout of {spec.repo} for each conversation, with files of its own"
-        return own if is_doubtful else ""
-    if spec.is_closed:
-        return "a sandbox, whose folder is deleted after each turn with all files in it"
-    return ""
+def _shares_checkouts(spec: WorkspaceSpec, of_models: set[str]) -> bool:
+    """A repository that no model works on was meant for commands."""
+    return bool(spec.repo) and spec.repo in of_models and spec.per != "seat"
 
 
 def split_in_a_fleet(company: Company) -> Iterator[Stray]:

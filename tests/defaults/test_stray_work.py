@@ -30,30 +30,34 @@ def warnings(acme):
     return [row for row in rows if row["check"].startswith(("files of", "copies of"))]
 
 
-@pytest.mark.parametrize(
-    ("own", "left_out", "place"),
-    [
-        ({"workspace": {"repo": "none"}}, "", "deleted"),
-        ({"workspace": {"repo": "none"}}, "read", "read-only"),
-        ({}, "", "checkout"),
-    ],
-)
-def test_a_command_keeps_its_files_after_the_advice(folder, vendor, own, left_out, place):
+@pytest.mark.certifies(1800)
+def test_a_command_without_a_repository_keeps_its_files(folder, vendor):
+    acme = Edited(folder, vendor)
+    (folder / "clerk.sh").write_text("echo order >> orders.log; cat orders.log")
+    clerk = {"name": "Clerk", "handler": {"command": "sh clerk.sh"}, "workspace": {"repo": "none"}}
+    with acme.editing() as (company, _):
+        company["roles"].append(clerk)
+    for count in (1, 2):
+        with acme:
+            assert Client(acme.data).request("clerk", "Note it").split() == ["order"] * count
+    assert (acme.data / "commands/clerk/orders.log").read_text() == "order\norder\n"
+    assert warnings(acme) == []
+
+
+def test_a_command_keeps_its_files_after_the_advice(folder, vendor):
     acme = Edited(folder, vendor)
     (folder / "clerk.sh").write_text("echo order >> orders.log; echo noted")
     with acme.editing() as (company, _):
-        company["roles"].append({"name": "Clerk", "handler": {"command": "sh clerk.sh"}, **own})
-        company["workspace"].pop(left_out, None)
+        company["roles"].append({"name": "Clerk", "handler": {"command": "sh clerk.sh"}})
     with acme:
         assert Client(acme.data).request("clerk", "One") == "noted"
         assert not (folder / "orders.log").exists()
         acme.text("check", "--strict", str(acme.path))
         (found,) = warnings(acme)
-        assert found["state"] == "warning" and place in found["detail"]
+        assert found["state"] == "warning" and "checkout" in found["detail"]
 
         assert "move the outer `workspace`" in found["fix"]
         with acme.editing() as (company, roles):
-            roles["Clerk"].pop("workspace", None)
             outer = company.pop("workspace")
             for role in (roles["Lead"], roles["Dev"]):
                 role["workspace"] = outer | role.get("workspace", {})

@@ -28,8 +28,9 @@ from crewlet.agents.processes.owners import owned_by
 from crewlet.agents.processes.process import ChildProcess
 from crewlet.agents.processes.start_gate import start_error
 from crewlet.agents.processes.stderr import Lines
+from crewlet.agents.services import agents_of
 from crewlet.agents.turn_workspace import open_workspace, sandboxed, spec_of
-from crewlet.errors import ConfigError
+from crewlet.errors import ConfigError, SeatBlocked
 from crewlet.turns.contract.handler import OnOverdue, allowed_s, bound, ignore_overdue, tell_overdue
 from crewlet.turns.contract.outcomes import (
     MAX_ANSWER_BYTES,
@@ -51,6 +52,9 @@ log = structlog.get_logger()
 
 KILL_GRACE_S: Final = 5.0
 """Seconds after SIGKILL until a process that is stuck in the kernel is reported as overdue."""
+
+OWN_FOLDERS: Final = "commands"
+"""In the data folder."""
 
 LOGGED_TAIL: Final = 30
 """Lines of stderr in the warning about a failed command."""
@@ -305,11 +309,26 @@ def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:
         words[at] = str(launch.folder / words[at])
     files = [Path(word) for word in (words[0], words[at]) if word.startswith("/")]
     variables = {**launch.variables, **(workspace.env if workspace else {})}
-    folder = workspace.path if workspace else private  # the company's folder is hidden
+    folder = workspace.path if workspace else _own_folder(turn) or private
+    writable = [private, folder]
     words = sandboxed(
-        words, turn=turn, writable=[private], readable=files, variables=variables, folder=folder
+        words, turn=turn, writable=writable, readable=files, variables=variables, folder=folder
     )
     return structs.replace(launch, argv=words, variables=variables, folder=folder)
+
+
+def _own_folder(turn: Turn) -> Path | None:
+    """The sandbox hides the company's folder, so a seat without a checkout keeps its files here."""
+    if (agents := agents_of(turn)) is None or agents.data is None:
+        return None
+    folder = agents.data.resolve() / OWN_FOLDERS / turn.seat.handle
+    try:
+        folder.parent.mkdir(mode=0o700, exist_ok=True)
+        folder.mkdir(exist_ok=True)
+    except OSError as error:
+        fix = f"check the disk and the folder {folder}"
+        raise SeatBlocked(f"cannot make the command's folder ({error})", fix=fix) from None
+    return folder
 
 
 def _closed_doors(turn: Turn, stderr: str) -> str:
