@@ -65,7 +65,9 @@ def test_a_program_that_calls_its_provider_itself_is_held_with_the_host(tmp_path
     agent.chmod(0o700)
 
     async def main():
-        async with running_program(Company(tmp_path, {"program": {"acp": [str(agent)]}})) as acme:
+        async with running_program(
+            Company(tmp_path, {"program": {"acp": [sys.executable, str(agent)]}})
+        ) as acme:
             await acme.node.send("dev", "go")
             await eventually(lambda: acme.node.holds_of("dev"))
             return json.dumps(await acme.ask("why", handle="dev")).replace("\\", "")
