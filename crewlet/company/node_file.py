@@ -208,7 +208,12 @@ _API: Final = {
 }
 
 _DASHBOARD: Final = {
-    "enabled": Key(shape="flag", default="true", example="false", about="Open the listener."),
+    "enabled": Key(
+        shape="flag",
+        default="true",
+        example="false",
+        about="Open the listener. By default it is on loopback, and needs a login.",
+    ),
     "host": _API["host"],
     "port": Key(
         shape="integer",
@@ -295,7 +300,8 @@ _RETENTION: Final = {
         shape="flag",
         default="with one data node, until the log is 80 % full",
         example="true",
-        about="Keep each record until `crewlet backup` has copied its effect.",
+        about="Keep each record until `crewlet backup` has copied its effect. "
+        "The default gives that up at last, because a full log would stop all writes.",
     ),
     "mode": Key(
         default="normal",

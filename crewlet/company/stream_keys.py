@@ -172,7 +172,12 @@ _CLUSTER: Final = {
         example="/etc/crewlet/leaf.secret",
         about="File with the secret that authenticates leaves; else the variable holds it.",
     ),
-    "tls": Key(shape="table", of="tls", about="Use TLS between members and to leaves."),
+    "tls": Key(
+        shape="table",
+        of="tls",
+        about="Use TLS between members and to leaves. "
+        "It needs your certificates; by default, members listen only on loopback.",
+    ),
 }
 
 _TLS: Final = {

@@ -54,7 +54,8 @@ AGENT: Final = {
         minimum=1,
         maximum=1_000_000_000,
         example="500000",
-        about="Input and output tokens of all rounds, after which a turn ends.",
+        about="Input and output tokens of all rounds, after which a turn ends. "
+        "No amount fits all work; `rounds` and the budgets still apply.",
     ),
     "max_cost_usd": Key(
         shape="number",
@@ -62,7 +63,8 @@ AGENT: Final = {
         minimum=0.0001,
         maximum=100_000,
         example="2",
-        about="Cost of all rounds in US dollars, after which a turn ends.",
+        about="Cost of all rounds in US dollars, after which a turn ends. "
+        "No amount fits all work; `rounds` and the budgets still apply.",
     ),
     "subagents": Key(
         shape="integer",

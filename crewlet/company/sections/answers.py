@@ -87,7 +87,8 @@ GITHUB_APP: Final = {
         shape="lines",
         default="all of the installation",
         example="[app]",
-        about="The repositories that its tokens reach, without their owner.",
+        about="The repositories that its tokens reach, without their owner. "
+        "By default, those that you chose when you installed the app.",
     ),
 }
 

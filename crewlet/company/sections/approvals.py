@@ -27,7 +27,8 @@ def approvers_key(default: str) -> Key:
         shape="lines",
         default=default,
         example="[boss]",
-        about="Handles or names of the humans who may approve calls and answer questions.",
+        about="Handles or names of the humans who may approve calls and answer questions. "
+        "Without a manager all humans may, so that a request always has an approver.",
     )
 
 

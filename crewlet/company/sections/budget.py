@@ -31,7 +31,10 @@ BUDGET: Final = {
 
 
 BUDGET_KEY: Final = Key(
-    shape="table", of="budget", about="Spending limit; the limits of all levels apply together."
+    shape="table",
+    of="budget",
+    about="Spending limit; the limits of all levels apply together. "
+    "No amount fits every company, so there is no default; `init` writes one.",
 )
 
 

@@ -34,7 +34,8 @@ CONFINEMENT: Final = {
         shape="lines",
         default="the seat's own branches; outside the sandbox any ref, unless the node merges",
         example='["crewlet/{seat}/*", "refs/tags/rc-*"]',
-        about="The branches or refs that the seat may push.",
+        about="The branches or refs that the seat may push. "
+        "Outside the sandbox, a process could get round the limit.",
     ),
     "setup": Key(
         shape="text",

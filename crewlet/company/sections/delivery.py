@@ -36,7 +36,8 @@ _COMPANY: Final = {
         minimum=0,
         maximum=1_000_000,
         example="100",
-        about="Notifications per seat and second; the rest is skipped. 0 means no limit.",
+        about="Notifications per seat and second; the rest is skipped. 0 means no limit. "
+        "That is the default, because a limit loses messages.",
     ),
 }
 

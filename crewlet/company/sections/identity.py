@@ -13,7 +13,8 @@ _IAM: Final = Key(
     shape="flag",
     default="false",
     example="true",
-    about="Give people logins and roles; only approvers and admins then answer requests.",
+    about="Give people logins and roles; only approvers and admins then answer requests. "
+    "Without it, only the node's user makes tokens; `init` turns it on.",
 )
 
 _FIRST_ADMIN: Final = Key(

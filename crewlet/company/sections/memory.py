@@ -14,7 +14,8 @@ MEMORY_KEY: Final = Key(
     shape="flag",
     default="the outer level's, else true for `agent` and `program`",
     example="false",
-    about="Whether the handler gets the seat's lessons, `remember` and `forget`.",
+    about="Whether the handler gets the seat's lessons, `remember` and `forget`. "
+    "A lesson from data waits for a person.",
 )
 
 

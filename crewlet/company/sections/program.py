@@ -76,7 +76,8 @@ ACP: Final = {
         choices=("anthropic", "openai", "gemini"),
         default="none; the agent reaches its models by itself",
         example="gemini",
-        about="The API of its models, which the gateway then serves and meters.",
+        about="The API of its models, which the gateway then serves and meters. "
+        "Only you know it; without it, `workspace.network` must list the provider.",
     ),
 }
 
@@ -93,7 +94,8 @@ PROGRAM: Final = {
         shape="lines",
         default="none with `model` in the sandbox, else any",
         example='["claude-haiku-*"]',
-        about="The models that the program may use beside `model`.",
+        about="The models that the program may use beside `model`. "
+        "Without `model`, the program chooses, and `max_cost_usd` limits it.",
     ),
     "other_fields": Key(
         shape="lines",
@@ -149,7 +151,8 @@ PROGRAM: Final = {
         shape="flag",
         default="true",
         example="false",
-        about="Whether the program outlives a restart of its node.",
+        about="Whether the program outlives a restart of its node. "
+        "Meanwhile its requests to models, tools and hosts wait.",
     ),
     "stall_s": Key(
         shape="number",

@@ -94,8 +94,16 @@ TOOL_SERVER: Final = {
     ),
     "read": _patterns("[get_*, list_*]", "Offered tools that have no effect."),
     "write": _patterns("[add_comment]", "Offered tools that have an effect; wins over `read`."),
-    "insiders": _patterns("[merge_*]", "Tools offered only if seats sent all events of the turn."),
-    "approve": _patterns("[merge_*]", "Tools whose every call a person must approve."),
+    "insiders": _patterns(
+        "[merge_*]",
+        "Tools offered only if seats sent all events of the turn. "
+        "None by default, because `read` and `write` already choose each tool.",
+    ),
+    "approve": _patterns(
+        "[merge_*]",
+        "Tools whose every call a person must approve. "
+        "None by default, because no tool writes unless `write` names it.",
+    ),
     "idempotent": _patterns("[set_label]", "Writing tools that are safe to call again."),
     "keys": Key(
         shape="mapping",
