@@ -74,7 +74,7 @@ def check(
     beside the file, and handlers are looked up as in `crewlet up`. Nothing is started or changed,
     and without --import none of the company's code runs.
     """
-    from crewlet.agents import changed_defaults, tool_notes
+    from crewlet.agents import environment_notes, tool_notes
     from crewlet.company import env_file
     from crewlet.company.node_file import read_node_settings
     from crewlet.company.problems import Mark, Report
@@ -106,10 +106,10 @@ def check(
         click.echo(_lines(warnings), err=True, nl=False)
         sink.write_text(_lines(errors) or _summary(read.report.file, read.accepted()))
         if not errors:
-            changed = changed_defaults.notes(read.accepted(), Path(file).parent, settings)
+            withheld = environment_notes.notes(read.accepted(), Path(file).parent)
             split = _fleet_notes(read.accepted(), settings)
             of_tools = tool_notes.notes(read.accepted(), Path(file).parent)
-            for line in (*changed, *of_tools, *split):
+            for line in (*withheld, *of_tools, *split):
                 click.echo(f"note: {line}", err=True)
     return FAILED if errors else OK
 

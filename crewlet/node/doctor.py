@@ -12,7 +12,7 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from crewlet import redaction
-from crewlet.agents import changed_defaults, tool_notes
+from crewlet.agents import environment_notes, tool_notes
 from crewlet.agents.context_size import FIX_SMALL, SMALL_CONTEXT
 from crewlet.agents.handlers.check_file import check_references
 from crewlet.agents.models.model import PROBE, Model
@@ -64,7 +64,7 @@ async def findings(
     if read.report or (company := read.company) is None:
         return
     yield Finding("ok", "file", f"{file} describes {company.name}")
-    for note in (*changed_defaults.untried(company), *tool_notes.notes(company, folder)):
+    for note in (*environment_notes.of_packages(company), *tool_notes.notes(company, folder)):
         yield Finding("ok", "note", note)
     redaction.register(use_env_file(company, folder))
     for found in (*await _env_file(folder), *_programs(company, folder), *_sandbox(company)):

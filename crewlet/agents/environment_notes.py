@@ -1,0 +1,77 @@
+"""Names what an agent's processes do not get of the node's environment, and the edit that gives it.
+
+These are notes and no warnings, because the same file is right for a user who needs none of it.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from crewlet.agents.processes.environment import child_environment
+from crewlet.agents.secrets import secrets_of
+from crewlet.company import Company, env_file
+
+SCRIPT_BYTES: Final = 256 * 1024
+
+_OF_GH: Final = frozenset({"GH_TOKEN", "GITHUB_TOKEN"})
+
+
+def notes(company: Company, folder: Path) -> list[str]:
+    found = [*_of_programs(company), *_of_commands(company, folder), *of_packages(company)]
+    return list(dict.fromkeys(found))
+
+
+def _of_programs(company: Company) -> Iterator[str]:
+    for seat in company.agents():
+        handler = company.handler_of(seat)
+        workspace = company.workspaces.get(seat.handle)
+        at_github = workspace and workspace.token and "github" in workspace.repo
+        if (
+            at_github
+            and handler
+            and handler.program
+            and _OF_GH.isdisjoint(handler.program.pass_env)
+        ):
+            yield "a program does not get `workspace.token`; for `gh`, add GH_TOKEN to `pass_env`"
+
+
+def of_packages(company: Company) -> Iterator[str]:
+    """`crewlet doctor` prints this note too, because none of its tries would show it."""
+    is_active = sys.prefix != sys.base_prefix and f"{sys.prefix}/bin" in os.get_exec_path()
+    if is_active and any(not (one.setup or one.check) for one in company.workspaces.values()):
+        yield (
+            "agents do not get crewlet's virtual environment; if it has your project's packages, "
+            f"add `setup: ln -sfn {shlex.quote(sys.prefix)} .venv` to `workspace`"
+        )
+
+
+def _of_commands(company: Company, folder: Path) -> Iterator[str]:
+    own = env_file.inherited()
+    passed = child_environment("all", secrets=secrets_of(company, own), source=own)
+    handlers = filter(None, map(company.handler_of, company.agents()))
+    commands = [*(one.command for one in handlers), company.approvals.notify]
+    for command in dict.fromkeys(filter(None, commands)):
+        named = _words_in(command, folder)
+        for name in sorted(own.keys() - passed.keys()):
+            # A vendor's library reads its key without the script naming it.
+            if name in named or name in _OF_GH or name.endswith("_API_KEY"):
+                yield (
+                    f"the command {command[0]} does not get {name}, because the node uses that "
+                    "secret; give the node another key, in another variable"
+                )
+
+
+def _words_in(command: Sequence[str], folder: Path) -> set[str]:
+    texts = list(command)
+    for path in map(folder.joinpath, command):
+        with suppress(OSError, ValueError):
+            if path.is_file() and path.stat().st_size <= SCRIPT_BYTES:
+                texts.append(path.read_text())
+    return set(re.findall(r"\w+", " ".join(texts)))
