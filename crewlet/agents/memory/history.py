@@ -41,7 +41,7 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     | a report of the seat's acts  |           | `own`, `insiders`, `renewed`                  |
 
     A message that outlasts its turn or a compaction may also get `said_at`, `alone` and `cut`.
-    All of this is stored. Released nodes ignore new fields, but fail on a new `kind`.
+    All of this is stored. During a roll, nodes ignore new fields, but fail on a new `kind`.
     """
 
     kind: Literal["", "note", "hint", "summary"] = ""

@@ -31,7 +31,7 @@ from crewlet.turns.contract.decision import Approved, Decision, Parked
 from crewlet.turns.contract.outcomes import OverBudget
 from crewlet.turns.contract.turn import Abandon, Outcome, Suspend, Turn
 from crewlet.turns.hooks import Call, TurnHooks
-from crewlet.turns.runs.actions import RAISE as RAISE  # released here
+from crewlet.turns.runs.actions import RAISE
 from crewlet.turns.runs.actions import Raise as Raise
 from crewlet.turns.runs.events import ENDS
 from crewlet.turns.runs.repeats import asking_about, raise_in

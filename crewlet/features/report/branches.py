@@ -1,7 +1,4 @@
-"""Names the passed branches that nothing will offer or merge (checks/leftovers.py finds them).
-
-Their rows have the kind `alarm`, because a released CLI refuses a report with an unknown kind.
-"""
+"""Names the passed branches that nothing will offer or merge (checks/leftovers.py finds them)."""
 
 from __future__ import annotations
 

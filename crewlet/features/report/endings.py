@@ -73,7 +73,6 @@ def start_of(turn: Turn, sender: str) -> Start | None:
 
 
 def row_of(handle: str, tally: Tally, since: datetime) -> Need | None:
-    """Its kind is `alarm`, because released clients refuse a report with an unknown kind."""
     tasks = tuple(one for one in reversed(tally.named) if one.at >= since)
     if not tasks:
         return None
