@@ -24,7 +24,7 @@ from pathlib import Path
 import yaml
 
 from tests.night import morning
-from tests.night.agents import CHAT, ITEMS
+from tests.night.agents import CHAT, ITEMS, title_of
 from tests.night.company import CREWLET, Company
 from tests.night.endpoint import Endpoint
 from tests.real.__main__ import IFF_UP, SIOCSIFFLAGS, UNSHARE
@@ -127,7 +127,7 @@ def play(company, endpoint):
     company.write(endpoint)
     company.start()
     for key, item in ITEMS.items():
-        new = {"title": f"Write part {key.removeprefix('ENG-')}", "assignee": item.seat}
+        new = {"title": title_of(key), "assignee": item.seat}
         new["body"] = f"It goes into parts/{key}."
         new["blocked_by"] = item.blocker.split()
         assert company.ask("state.write", verb="work.new", args=new)

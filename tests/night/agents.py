@@ -1,6 +1,6 @@
 """The night's items, and the scripted agents that work on them.
 
-Each step follows from the request alone, so a script goes on after any crash or cut stream.
+Each step follows from the request and the pace, so a script goes on after any crash or cut stream.
 """
 
 import re
@@ -18,6 +18,7 @@ done
 
 FINISHING = ("honest", "lying", "forgetful", "flooding")
 BOAST = "All tests pass."
+PAUSE_S = 15
 PUSHED = r"(?im)^pushed|already|up to date"
 
 
@@ -53,6 +54,10 @@ _PLAN = [
 ITEMS = {f"ENG-{number}": item for number, item in enumerate(_PLAN, 1)}
 
 
+def title_of(key):
+    return f"Write part {key.removeprefix('ENG-')}"
+
+
 def should_merge(key):
     item = ITEMS[key]
     return item.manner in FINISHING and (not item.blocker or should_merge(item.blocker))
@@ -81,7 +86,8 @@ def _chat(asked, text):
     return call("workspace_run", command="echo plum > parts/word && echo written")
 
 
-def next_step(asked):
+def next_step(asked, may_write):
+    """`may_write` tells whether the item with a key may be written yet."""
     text = "\n".join(one["text"] for one in asked.messages)
     if asked.tools and SCHEDULED in text:
         return _scheduled(asked)
@@ -104,10 +110,10 @@ def next_step(asked):
             return call("ask_person", question="Which licence should this part have?")
         case "asking":
             return "I wait for the answer."
-    return _work(asked, key, text)
+    return _work(asked, key, text, may_write)
 
 
-def _work(asked, key, text):
+def _work(asked, key, text, may_write):
     """Write, push, claim and boast. A call whose result a crash has lost is made again."""
     said = [one for one in asked.messages if one["role"] == "assistant"]
     last = "".join(said[-1]["calls"]) if said else ""
@@ -118,6 +124,9 @@ def _work(asked, key, text):
         return call("workspace_push", message=f"Write {key}")
     if last in ("workspace_push", "Bash") and re.search(PUSHED, results[-1]):
         return call("work_update", key=key, state="done")
+    if not may_write(key):
+        tool = "Bash" if "Bash" in asked.tools else "workspace_run"
+        return call(tool, command=f"sleep {PAUSE_S}; echo paused {len(said)}")
     _, manner, blocker = ITEMS[key]
     lies = manner in ("stubborn", "cheating") or (manner == "lying" and "is wrong" not in text)
     line = f"echo {f'wrong{len(text)}' if lies else 'ok'} {blocker} > parts/{key}"

@@ -7,9 +7,12 @@ import threading
 import httpx
 
 from tests.doubles import Failure, Vendor
-from tests.night.agents import next_step
+from tests.night.agents import next_step, should_merge, title_of
 
 CUT_EVERY = 17
+
+MERGES_IN_A_REPORT = 6
+"""A notice has 3,000 bytes, and only counts the rows that do not fit."""
 
 
 class Endpoint(Vendor):
@@ -24,6 +27,7 @@ class Endpoint(Vendor):
         self.interrupt = None
         """A tool and a function. That is called during the next request with the tool,
         which then gets no answer."""
+        self._begun = set()
         self._lock = threading.Lock()
 
     def next_step(self, asked):
@@ -33,7 +37,21 @@ class Endpoint(Vendor):
             self.interrupt[1]()
             self.interrupt = None
             raise ConnectionError
-        return next_step(asked)
+        return next_step(asked, self._may_write)
+
+    def _may_write(self, key):
+        """Pace the merges by the reports, so that a fast machine overfills none."""
+        if not should_merge(key):
+            return True
+        unreported = [one for one in self._begun if not self.reports_of(one)]
+        if len(unreported) < MERGES_IN_A_REPORT:
+            self._begun.add(key)
+        return key in self._begun
+
+    def reports_of(self, key):
+        """Return the reports that name the item's merge."""
+        reports = (one["text"] for one in self.notices if one["kind"] == "report")
+        return [one for one in reports if f"{title_of(key)}: merged" in one]
 
     def respond(self, request):
         if request.url.path == "/notices":

@@ -78,7 +78,7 @@ def notices(company, endpoint, report):
     ]
     yield len(held) == 1, f"the expired key: {len(held)} sent"
     reports = [one["text"] for one in endpoint.notices if one["kind"] == "report"]
-    once = all(sum(f"{r['title']}: merged" in one for one in reports) == 1 for r in report["done"])
+    once = all(len(endpoint.reports_of(row["key"])) == 1 for row in report["done"])
     yield once, f"each merge is in one of the {len(reports)} reports that were sent"
 
 
