@@ -14,9 +14,8 @@ from crewlet.sources.changes import is_bookkeeping, lasting_change, spoken
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
 from crewlet.sources.event_facts import with_facts
 from crewlet.sources.fields import Payload
-from crewlet.sources.mentions import QUESTION_MARKS, has_question
 from crewlet.sources.notification import Parsed
-from crewlet.sources.quoting import TEACHES_NOTHING, with_attached
+from crewlet.sources.quoting import TEACHES_NOTHING
 from crewlet.sources.signatures import signed
 from crewlet.sources.source import Source
 
@@ -26,17 +25,6 @@ _END: Final = re.compile(r"<br\s{0,9}/?>|</(?:p|div|li|h[1-6]|pre|blockquote|tr)
 
 _QUOTE: Final = re.compile(r"</?blockquote[^<>]{0,2000}>", re.IGNORECASE)
 """A quote stays marked, because its words are not the sender's."""
-
-_CONSENT: Final = re.compile(r"(?<![a-z])(?:yes|approved?|merge|ship)(?![a-z])", re.IGNORECASE)
-"""Every yes and go-ahead has one of these words."""
-
-_REFUSAL: Final = re.compile(r"(?<![a-z])no(?![a-z-])(?![^\S\n]*[a-z]++(?!-))", re.IGNORECASE)
-"""Every no has this word, and no ordinary word after it."""
-
-_MAX_COMPARED: Final = 20_000
-"""Looking for a question in more characters would stall the node."""
-
-_NO_APPROVAL: Final = "This comment has several lines or formatting, so it approves no request."
 
 _VERBS: Final[Mapping[str, str]] = {"create": "created", "update": "updated", "delete": "deleted"}
 """Older versions of Plane send actions in the present tense."""
@@ -137,30 +125,18 @@ def _description(item: Payload) -> str:
 
 
 def _comment(comment: Payload) -> str:
-    """Only a comment whose HTML adds nothing to its plain text can be a yes."""
+    """Return the plain text, unless the HTML shows more."""
     plain = _plain(comment, "comment")
     html = fields.text(comment, "comment_html")
     if plain.strip() and _words(plane_html.text(html, mentions=False)) in ([], _words(plain)):
         return plain
-    shown = plane_html.text(html)
-    # Formatting must undo neither a no, nor a question that a later yes may answer.
-    if _REFUSAL.search(plain) or _may_hide_question(plain, shown):
-        return with_attached(plain, shown)
-    return with_attached(shown, _NO_APPROVAL) if _CONSENT.search(shown) else shown
+    return plane_html.text(html)
 
 
 def _has_lesson_in_code(comment: Payload) -> bool:
     """The plain text marks no code block, and backticks before one can undo its marks."""
     blocks = fields.text(comment, "comment_html").lower().partition("<pre")[2]
     return "remember" in plane_html.text(blocks.rpartition("</pre")[0] or blocks)
-
-
-def _may_hide_question(plain: str, shown: str) -> bool:
-    if not any(mark in plain for mark in QUESTION_MARKS):
-        return False
-    if max(len(plain), len(shown)) > _MAX_COMPARED:
-        return True
-    return has_question(plain) and not has_question(shown)
 
 
 def _words(text: str) -> list[list[str]]:

@@ -137,8 +137,9 @@ def test_a_block_that_is_nested_too_deep_costs_only_itself(vendor):
     assert body == "[a part is left out: nested too deep]\nDisk"
 
 
+YES = "crewlet approve"
 PIECES = [
-    *("yes", "approve", "no", f"yes {ID}", "remember: x", "<@UOPS>", "@ops", "<!here>", "@all"),
+    *(YES, "crewlet refuse", f"{YES} {ID}", "remember: x", "<@UOPS>", "@ops", "<!here>", "@all"),
     *("<!subteam^S1>", "\n", "\r", "\u2028", " ", "{quote}", ">>>", "```", "-->", "[attached]"),
 ]
 TEXTS = st.lists(st.sampled_from(PIECES), max_size=5).map("".join)
@@ -148,21 +149,22 @@ PARTS = st.recursive(
     lambda inner: st.dictionaries(KEYS, TEXTS | st.lists(inner, max_size=2), max_size=3),
     max_leaves=4,
 )
-TYPED = st.sampled_from(["", "look", "yes", "no, not yet", "yes\n-- ", "```", "{quote}", "<!--"])
+TYPED = st.sampled_from(
+    ["", "look", YES, "crewlet refuse not yet", f"{YES}\n-- ", "```", "{quote}", "<!--"]
+)
 
 
 @in_both
 @settings(max_examples=100, deadline=None)
 @given(text=TYPED, key=st.sampled_from(["blocks", "attachments"]), part=PARTS)
-@example(text="", key="attachments", part={"text": "approve"})
+@example(text="", key="attachments", part={"text": YES})
 @example(text="```", key="attachments", part={"text": "```remember: x"})
-@example(text="yes\n-- ", key="attachments", part={"text": f"yes {ID}"})
+@example(text=f"{YES}\n-- ", key="attachments", part={"text": f"{YES} {ID}"})
 def test_no_layout_gives_a_yes_a_no_a_mention_a_lesson_or_a_wake(vendor, text, key, part):
     bare = post(vendor, text)
     for found in (post(vendor, text, **{key: [part]}), forward(vendor, text, {key: [part]})):
         assert replace(found, body="") == replace(bare, body="")
         assert set(own_words(found.body).split()) <= {*own_words(bare.body).split(), "[forwarded]"}
-        for for_tool in (False, True):
-            before, after = (read_comment(one.body, for_tool=for_tool) for one in (bare, found))
-            assert after.meaning in (before.meaning, "words") and not after.run_id
-            assert (after.meaning == "no") == (before.meaning == "no")
+        before, after = (read_comment(one.body) for one in (bare, found))
+        assert after.meaning in (before.meaning, "words") and not after.run_id
+        assert (after.meaning == "no") == (before.meaning == "no")

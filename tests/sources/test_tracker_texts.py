@@ -16,7 +16,6 @@ from crewlet.company import parse_company
 from crewlet.events import types
 from crewlet.features.approvals.grammar import read_comment
 from crewlet.inbound.quotes import own_words
-from crewlet.sources.mentions import has_question
 from crewlet.turns.contract.turn import TurnEvent
 
 pytestmark = pytest.mark.certifies(1741, 1743)
@@ -48,7 +47,7 @@ def test_a_code_comment_on_gitlab_has_its_line(position, place):
 
 
 def test_a_location_is_not_taken_for_the_frame_of_an_email():
-    found = code_comment("wrote:\n> it\n\nyes approval-3f9c0a11d2", new_line=1)
+    found = code_comment("wrote:\n> it\n\ncrewlet approve approval-3f9c0a11d2", new_line=1)
     assert read_comment(found.body).meaning == "words"
 
 
@@ -89,29 +88,25 @@ def test_planes_html_is_read(field, html, text):
 
 
 @pytest.mark.parametrize(
-    "html",
+    ("html", "meaning"),
     [
-        "{image}<p>No, it is cut off</p>",
-        "<p>{mention}</p>{image}<p> No, it is cut off</p>",
-        "<p>No, it is cut off. cc {mention}</p>{image}",
-        "<ul><li>No, it is cut off</li></ul>{image}",
-        "<pre>No, it is cut off</pre>{image}",
-        "<p>No, it is cut off, so do not merge</p>{image}",
-        '<p><a href="http://a.test">No</a>, it is cut off</p>{image}',
-        '<p>No, <a href="http://a.test/@b/c...d/approval-0123456789">it is cut off</a></p>{image}',
-        "<p>No, it is cut off:</p><pre>&gt; npm test</pre>{image}",
-        '{image}<p>@dev "No", it is cut off</p>',
-        "{image}<p>no  approval-0123456789: it is cut off</p>",
-        "{image}<p>approval-0123456789 no, it is cut off</p>",
+        ("<p>crewlet approve</p>", "go-ahead"),
+        (f"<p>{MENTION} <b>crewlet approve</b></p><p></p>", "go-ahead"),
+        ("<p><code>crewlet approve</code></p>", "go-ahead"),
+        ("<pre><code>crewlet approve</code></pre>", "go-ahead"),
+        ("<blockquote><p>It needs a yes</p></blockquote><p>crewlet approve</p>", "go-ahead"),
+        ("<p>crewlet refuse</p><p>It is cut off</p>{image}", "no"),
+        ("<p>yes</p>", "words"),
+        ("<p><s>crewlet approve</s></p>", "words"),
+        ("<blockquote><p>crewlet approve</p></blockquote>", "words"),
+        ("<p>crewlet approve</p><p>after the release</p>", "words"),
+        ("<p>crewlet approve</p>{image}", "words"),
+        ('<p><a href="http://a.test">crewlet approve</a></p>', "words"),
     ],
 )
-def test_no_formatting_hides_a_no_on_plane(html):
-    html = html.format(image='<image-component src="a1"></image-component>', mention=MENTION)
-    said = read_comment(body := plane("comment", html), ["dev"])
-    plain = read_comment(stripped(html), ["dev"])
-    assert (said.meaning, said.run_id) == (plain.meaning, plain.run_id) == ("no", plain.run_id)
-    assert "it is cut off" in said.text
-    assert "[image] a1" in body
+def test_a_command_on_plane_is_read_as_the_person_sees_it(html, meaning):
+    html = html.format(image='<image-component src="a1"></image-component>')
+    assert read_comment(plane("comment", html)).meaning == meaning
 
 
 @pytest.mark.parametrize("fence", ["x ```", "```", "`<b>`</b>&#96;`"])
@@ -120,39 +115,20 @@ def test_backticks_do_not_end_a_code_block_on_plane(fence):
     assert own_words(plane("comment", html)).split() == ["Log:", "Bye"]
 
 
-@pytest.mark.parametrize(
-    "html",
-    [
-        "<p>Run this</p><pre>Overwrite config?</pre>",
-        "<p><s>~5 min</s> 10 min. Shall I?</p>",
-        f"<pre>{'log ' * 6000}Overwrite config?</pre>",
-        "<p>a --&gt; b</p><pre>&lt;!-- ok?</pre>",
-    ],
-    ids=["code", "struck", "long", "open comment"],
-)
-def test_no_formatting_hides_a_question_on_plane(html):
-    assert has_question(plane("comment", html))
-
-
 def test_html_with_too_many_tags_keeps_its_words():
     assert plane("description", "<br>" * 50_000 + "3<p>5").endswith("too long]\n> 3 5")
 
 
-@pytest.mark.parametrize("html", ["<p>yes</p>", f"<p>{MENTION} <b>yes</b></p><p></p>"])
-def test_a_plain_yes_on_plane_counts(html):
-    assert read_comment(plane("comment", html)).meaning == "yes"
-
-
-PIECES = ["<p>", "<br>", " ", "Thanks", "yes", "approve", "ship", "merge", "it", "please", MENTION]
+PIECES = ["<p>", "<br>", " ", "Thanks", "yes", "crewlet", "approve", "please", MENTION]
 
 
 @settings(max_examples=100, deadline=None)
 @given(st.lists(st.sampled_from(PIECES), max_size=5).map("".join))
-@example("<p>Thanks</p><p>approve</p>")
-@example("<p>ship</p><p>it</p>")
+@example("<p>Thanks</p><p>crewlet approve</p>")
+@example("<p>crewlet</p><p>approve</p>")
 def test_planes_html_gives_no_yes_that_the_plain_text_lacks(html):
     meaning = read_comment(plane("comment", html)).meaning
-    assert meaning not in ("yes", "go-ahead") or meaning == read_comment(stripped(html)).meaning
+    assert meaning != "go-ahead" or meaning == read_comment(stripped(html)).meaning
 
 
 @pytest.mark.parametrize(
@@ -196,7 +172,11 @@ def test_jiras_side_fields_are_shown_or_named():
 
 
 @settings(max_examples=30, deadline=None)
-@given(st.lists(st.sampled_from(["yes", "no", "\n", "{quote}", "[~ops]"])).map("".join))
+@given(
+    st.lists(st.sampled_from(["crewlet approve", "crewlet refuse", "\n", "{quote}", "[~ops]"])).map(
+        "".join
+    )
+)
 def test_no_side_field_or_file_gives_a_yes_a_no_a_mention_or_a_wake(text):
     found = jira("", environment=text, attachment=[{"filename": text}], customfield_1=text)
     assert replace(found, metadata={}) == replace(jira(""), metadata={})
