@@ -58,7 +58,7 @@ def test_a_turn_that_an_approval_continues_is_no_outsiders():
 
     async def test(team):
         await team.new(assignee="dev", wait_s=20)
-        await team.comment("yes", by=ADA, wait_s=60)
+        await team.comment("crewlet approve", by=ADA, wait_s=60)
         assert not await is_marked(team, "ENG-2")
 
     in_team(test, lambda *_: steps.pop(0) if steps else "Done.")

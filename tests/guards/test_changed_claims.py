@@ -7,30 +7,32 @@ import pytest
 from crewlet.errors import StoreUnavailable
 from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.row import Item, Landing, Source
-from crewlet.features.checks.people.changed_task import changed_task
+from crewlet.features.checks.people.holds import Holds
 from crewlet.features.tracker.surroundings import Surroundings
-from tests.guards.test_changed_task import BEGAN, COMPANY, added
+from tests.guards.test_changed_task import COMPANY, WORDS
 from tests.guards.virtual import virtual
 
 pytestmark = pytest.mark.certifies(2283)
 
 SAME = Surroundings()
-CHANGED = added("Make it required")
-HOST = SimpleNamespace(company=lambda: COMPANY, is_agent_or_program=lambda handle: handle == "dev")
+CHANGED = Surroundings(additions=(WORDS,))
+HOST = SimpleNamespace(company=lambda: COMPANY)
 
 
 async def why(*found, seat="dev"):
     items = {f"ENG-{number}": one for number, one in enumerate(found, 2)}
 
-    async def read(_, item):
-        if isinstance(around := items[item.key], Exception):
+    async def read(key):
+        if isinstance(around := items[key], Exception):
             raise around
         return around
 
-    work, source = Work(seat=seat, branch="b"), Source(conversation="chat:ada", began=BEGAN)
+    work, source = Work(seat=seat, branch="b"), Source(conversation="chat:ada")
     claimed = tuple(Item(key=key, id=key, claim="done") for key in items)
     row = Landing(repo="app", work=work, source=source, items=claimed)
-    return await changed_task(HOST, row, read)
+    holds = Holds(HOST, seat, exact=True)
+    holds.around = read
+    return await holds.on_goal(row)
 
 
 @pytest.mark.parametrize(
@@ -54,5 +56,5 @@ async def test_a_tracker_that_does_not_answer_is_not_taken_for_no_change():
 
 
 @virtual
-async def test_the_work_of_a_seat_without_an_agent_or_a_program_does_not_ask():
-    assert await why(CHANGED, seat="code") == ""
+async def test_the_work_of_a_seat_without_an_agent_or_a_program_asks_too():
+    assert await why(CHANGED, seat="code")
