@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from crewlet.features.approvals.wording import STILL_OPEN
+from crewlet.features.approvals.wording import STILL_OPEN, still_waits
 from crewlet.features.checks import lander
 from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.hint import BY_COMMENT
@@ -94,6 +94,7 @@ def test_a_yes_releases_no_call_and_the_command_for_it_ends_no_hold():
         [told] = shop.wait(lambda: [one for one in shop.comments(key) if STILL_OPEN in one])
         shop.after(key, 2)
         assert [one["id"] for one in shop.waiting(key)] == [asked["id"]]
+        assert still_waits(asked["id"]) in shop.requests[key][-1]
 
         ada_says(shop, key, re.search("Reply (`.*?`)", told)[1])
         shop.landing(key, "waiting")
