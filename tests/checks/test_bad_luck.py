@@ -2,6 +2,9 @@
 
 import pytest
 
+from crewlet.errors import StoreUnavailable
+from crewlet.features.checks.turn.review import AnswerReview
+from tests.checks.embedded import embedded
 from tests.checks.shop import claim, mend, running, work
 
 pytestmark = pytest.mark.real
@@ -35,6 +38,28 @@ def test_a_person_is_asked_after_two_runs_and_an_answer_starts_a_third(tmp_path)
         assert runs.read_text().count("\n") == 2
         shop.text("answer", key, "Run the check again")
         shop.reaches(key, "done")
+
+
+@pytest.mark.certifies(2560)
+def test_a_turn_that_runs_again_after_its_question_asks_no_second_time(monkeypatch):
+    accept = AnswerReview._accept
+
+    async def without_space(self, found):
+        monkeypatch.setattr(AnswerReview, "_accept", accept)
+        shop.commit("dev", "touch gained")
+        raise StoreUnavailable("No space left on device")
+
+    def questions():
+        return [one for one in shop.item(key)["comments"] if one.get("ask")]
+
+    monkeypatch.setattr(AnswerReview, "_accept", without_space)
+    with embedded({"dev": AUTO | {"check_retries": 0}}) as shop:
+        key = shop.file("dev", *work("echo BUG > a.txt"), claim(), "Again.")
+        shop.wait(lambda: "All tests pass." in str(shop.comments(key)))
+        assert len(questions()) == 1
+
+        shop.text("answer", key, "Run the check again")
+        shop.wait(lambda: len(questions()) == 2)
 
 
 @pytest.mark.certifies(955)

@@ -61,12 +61,13 @@ async def carry_out(host: Host, row: Landing, effect: Effect, fence: Fence | Non
             await requests.end(host, row.seat, run_id, is_taken=run_id == row.answered)
         case Wake(verdict=verdict, text=text, advice=advice):
             await requests.wake(host, row, verdict, text, advice)
-        case AskForHelp():
+        case AskForHelp(is_repeated=is_repeated):
             assert row.check is not None
             person = next(iter(host.approvers_to_ask(row.seat)), None)
             text = sentences.for_person(row.check, row.seat)
             for key in row.keys:
-                await items.ask(key, person, text, _op_id(row, key, text))
+                if not (is_repeated and await items.has_asked(key)):
+                    await items.ask(key, person, text, _op_id(row, key, text))
         case AskReviewer(opinion=asked):
             text = sentences.please_review(row)
             question = {"ask": asked.reviewer, "options": options_for(asked.commit)}

@@ -86,6 +86,10 @@ class ItemWriter:
         if (item := await self.own(key)) is not None:
             await self.comment(op_id, key=key, text=text, ask=person, answers=_question(item))
 
+    async def has_asked(self, key: str) -> bool:
+        """Whether the node has an open question on the item."""
+        return (item := await self.own(key)) is not None and _question(item) is not None
+
     async def close_question(self, key: str, text: str, *, only: str = "", but: str = "") -> None:
         """`only` and `but` name a seat that was asked."""
         item = await read_item(self._logs, key, stale=True)
