@@ -36,7 +36,7 @@ def test_auto_merges_untouched_work_also_after_thanks_and_words_before_the_hand_
 
 
 @pytest.mark.quick
-@pytest.mark.certifies(2250, 1503)
+@pytest.mark.certifies(2250, 1503, 2561)
 def test_auto_asks_after_please_wait_and_only_the_command_merges(shop):
     wait = meanwhile(ada_says, shop, "ENG-1", "Please wait until Monday")
     key = shop.file("dev", wait, *work(A), claim(), "Noted.", claim(), "Noted again.")
@@ -84,7 +84,7 @@ def test_assent_after_a_yes_ends_it(shop, words):
     assert "ada wrote after the yes of ada" in why_asked(shop, key)
 
 
-@pytest.mark.certifies(1507, 2551, 2552)
+@pytest.mark.certifies(1507, 2551, 2552, 2561)
 def test_a_yes_releases_no_call_and_the_command_for_it_ends_no_hold():
     with embedded({"dev": AUTO | {"approve": ["push"]}}) as shop:
         key = shop.file("dev", run(A), PUSH, "I wait.", PUSH, claim(), "Done.")
