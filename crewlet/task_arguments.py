@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import reprlib
 from contextlib import suppress
-from typing import Final, cast
+from typing import Any, Final, cast
 
 import msgspec
 
@@ -30,7 +30,6 @@ when it starts."""
 
 def check_task(
     handle: object,
-    text: object,
     *,
     sender: object,
     conversation: object,
@@ -41,10 +40,9 @@ def check_task(
 ) -> None:
     """Raise NodeRefused for a wrong argument of `send` or `request`.
 
-    `text` may be any JSON value. `sender` may be None, or a value that JSON writes as a string,
+    `task_text` checks the text. `sender` may be None, or a value that JSON writes as a string,
     such as a UUID."""
     check_handle(handle)
-    _encoded("text", text)
     if sender is not None and not _encoded("sender", sender).startswith(b'"'):
         raise _wrong_type("sender", sender)
     if not _is_name(conversation):
@@ -57,6 +55,27 @@ def check_task(
         raise NodeRefused(f"delay_s={reprlib.repr(delay_s)} must be {_SECONDS}")
     if expires_s is not None and not (_is_wait(expires_s) and expires_s):
         raise NodeRefused(f"expires_s={reprlib.repr(expires_s)} must be {_SECONDS}, and not 0")
+
+
+def task_text(value: object) -> str:
+    """Text is kept, and data becomes JSON, as in an answer. Raises NodeRefused."""
+    if value is None:
+        raise NodeRefused("a task's text is None: give a str, or data that JSON can hold")
+    encoded = _encoded("text", value)
+    if type(value) is str:
+        return value
+    return msgspec.json.decode(encoded, type=str) if encoded[:1] == b'"' else encoded.decode()
+
+
+def as_json(value: object) -> bytes:
+    """Encode data, also dataclasses and pydantic models. Raises for other objects."""
+
+    def pydantic_model(unknown: Any) -> object:
+        if not hasattr(unknown, "model_dump"):
+            raise NotImplementedError
+        return unknown.model_dump(mode="json")
+
+    return msgspec.json.encode(value, enc_hook=pydantic_model)
 
 
 def check_handle(handle: object) -> None:
@@ -90,10 +109,10 @@ def _encoded(name: str, value: object) -> bytes:
     if isinstance(value, bytes | bytearray | memoryview):  # the seat would read base64
         raise NodeRefused(f"a task's {name} is a str, not bytes: decode it")
     try:
-        return msgspec.json.encode(value)
+        return as_json(value)
     except UnicodeEncodeError:
         raise NodeRefused(f"a task's {name} has a lone surrogate, which is not UTF-8") from None
-    except (TypeError, RecursionError):
+    except (TypeError, NotImplementedError, RecursionError):
         raise _wrong_type(name, value) from None
 
 

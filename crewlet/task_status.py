@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct
 
+from crewlet.errors import TaskFailed
+
 __all__ = ["DelayedTask", "Piece", "TaskState", "TaskStatus"]
+
+CHECK_FAILED: Final = "check_failed"
 
 TaskState: TypeAlias = Literal["unknown", "delayed", "waiting", "running", "done", "failed"]
 
@@ -20,7 +24,7 @@ class TaskStatus(Struct, frozen=True, kw_only=True):
     - A task that is `done` has its `answer`. With a workspace it also has the node's line about
       the `work`, and the `verdict` of the check.
     - A `failed` task has the `outcome` and `reason` of `TaskFailed`. The outcome of a cancelled or
-      expired task is `stopped`.
+      expired task is `stopped`. With `check_failed` it also has the `answer`.
     - `cancel_requested`: a cancel is stored. `note` says why a call of `cancel` changed nothing.
     """
 
@@ -68,3 +72,14 @@ class Piece(Struct, frozen=True):
     text: str
     cursor: str = ""
     status: TaskStatus | None = None
+
+
+def check_failed(handle: str, event_id: str, work: str, answer: str | None) -> TaskFailed:
+    """The error of a `request` whose work has failed its check."""
+    return TaskFailed(
+        f"{handle}: {work}",
+        outcome=CHECK_FAILED,
+        event_id=event_id,
+        reason=work,
+        answer=answer or "",
+    )

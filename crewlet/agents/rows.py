@@ -51,6 +51,7 @@ class TurnSummary(Struct, frozen=True, kw_only=True, omit_defaults=True):
     writes: tuple[Write, ...]
     answer: str | None
     refused: str = ""
+    sent_at: datetime | None = None
 
 
 class _Row(Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="row"):
@@ -77,7 +78,7 @@ class Events(_Row, frozen=True, kw_only=True, tag="events"):
     """Events that joined the turn, with the user message that presents them.
 
     `trusted`: people or schedules wrote all of that message. If not, `words` may repeat the part
-    that a person of the company wrote."""
+    that a person of the company wrote. `sent_at` is the time of its newest task with an id."""
 
     turn_id: str
     ids: tuple[str, ...]
@@ -85,6 +86,7 @@ class Events(_Row, frozen=True, kw_only=True, tag="events"):
     insiders: bool
     trusted: bool = False
     words: str = ""
+    sent_at: datetime | None = None
 
 
 class Said(_Row, frozen=True, kw_only=True, tag="message"):

@@ -12,7 +12,7 @@ from msgspec import UNSET
 from actors.ports import NotLive, Receipt, Unavailable
 from crewlet import topics
 from crewlet.broker.queue import Published
-from crewlet.broker.queue.decode import CONVERSATION_IDENTITY, PARTITION_KEY
+from crewlet.broker.queue.decode import CHAT, CONVERSATION_IDENTITY, PARTITION_KEY
 from crewlet.company import Company
 from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable
 from crewlet.events import Event, Trace, types
@@ -23,11 +23,9 @@ from crewlet.node.core import NodeCore
 from crewlet.node.ingress import check_storage
 from crewlet.node.task_ids import TaskIds
 from crewlet.node.task_rows import TaskRow, TaskRows
-from crewlet.task_arguments import check_handle, check_task
+from crewlet.task_arguments import check_handle, check_task, task_text
 
 T = TypeVar("T")
-
-CHAT: Final = "chat:"
 
 RETRY_S: Final = 0.5
 
@@ -52,7 +50,6 @@ def new_task(
     with a delay or an expiry always gets an id, so that it can be listed and cancelled."""
     check_task(
         handle,
-        text,
         sender=sender,
         conversation=conversation,
         id=id,
@@ -82,7 +79,7 @@ def new_task(
         payload={"recipient_handle": handle, **place, **own},
         body=TaskAssigned(
             handle=handle,
-            text=text,
+            text=task_text(text),
             sender=sender,
             by_machine=by_machine or outsider or UNSET,
             outsider=outsider or UNSET,

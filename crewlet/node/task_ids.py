@@ -9,8 +9,8 @@ from crewlet import topics
 from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import TASKS
 from crewlet.broker.port import CompanyBroker
+from crewlet.node.open_work import open_work
 from crewlet.node.task_rows import TaskRow, decoded_row
-from crewlet.node.tasks.open_work import open_work
 from crewlet.node.timer_rows import TimerRows
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.ledger import Ledger

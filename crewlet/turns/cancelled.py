@@ -2,7 +2,7 @@
 
 A task can be cancelled while its turn waits for a person or a retry. Its log then has open calls,
 which the conversation's next turn must not make. Nor may `auto` merge its branch, or those of the
-colleagues that it has asked.
+colleagues that it has asked. An expired task counts as cancelled.
 """
 
 from __future__ import annotations

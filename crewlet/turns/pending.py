@@ -43,13 +43,24 @@ class StopRequest(Struct, frozen=True):
     reason: str
 
 
+class TaskStart(Protocol):
+    """The start of a turn's tasks that can expire. Methods raise StoreUnavailable and Fenced."""
+
+    async def is_too_late(self) -> bool:
+        """Whether one of them has expired."""
+
+    async def record(self) -> None:
+        """Store that they have begun, so that none expires any more. A repeat does nothing."""
+
+
 class PendingTurn:
     """The messages of a partition that still need a turn, and those that are already done.
 
     `trigger` is set once the remaining messages have been merged. `adopted_turn` is the id of
     their earlier turn, if its program still has a run. Closing `slot` frees the turn's slot of the
     node. `running` is set once the turn has started, and `cancel` once its tasks are cancelled.
-    `resumed_ids` are the own ids of the tasks that it continues.
+    `resumed_ids` are the own ids of the tasks that it continues. `start` is None unless a task can
+    expire.
     """
 
     def __init__(self, partition: Partition, at: SeatHandler) -> None:
@@ -65,6 +76,7 @@ class PendingTurn:
         self.running: RunningTurn | None = None
         self.cancel: StopRequest | None = None
         self.resumed_ids: tuple[str, ...] = ()
+        self.start: TaskStart | None = None
         self._done: list[str] = []
         self._postponed: list[str] = []
 

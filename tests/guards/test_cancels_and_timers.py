@@ -16,14 +16,14 @@ from crewlet.broker.coordination.store import LEASES, LEDGER, TASKS, lease_key
 from crewlet.broker.memory import MemoryBroker
 from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.events import Event, Trace, encode, types
-from crewlet.events.ids import derived_id, named_id
+from crewlet.events.ids import derived_id, named_id, tasks_among
 from crewlet.events.lazy import LazyEvent
 from crewlet.node import timer_rows
 from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.cancels import CANCELS, Cancel, SeatCancels, forget_seat
 from crewlet.node.tasks.ending import open_runs
 from crewlet.node.tasks.owner import TaskOwner
-from crewlet.node.tasks.state import Activity, Facts, status_of, tasks_among
+from crewlet.node.tasks.state import Activity, Facts, status_of
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, TimerRows, key_of
 from crewlet.turns.cancelled import has_cancelled, note_cancelled
@@ -135,6 +135,8 @@ class Host:
 
     async def serve(self, work, during=None, outcome=None):
         async def run():
+            if work.start:
+                await work.start.record()
             self.ran.append([message.id for message in work.messages])
             if during:
                 await during()

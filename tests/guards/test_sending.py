@@ -14,6 +14,7 @@ from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable, TaskTi
 from crewlet.events import encode
 from crewlet.events.ids import named_id
 from crewlet.node.send import new_task
+from crewlet.node.task_ids import TaskIds
 from crewlet.node.task_rows import TaskRows
 from tests.client.test_call import (
     BUSY,
@@ -30,11 +31,11 @@ from tests.inbound.inbound_bench import START
 from tests.node.conversing import COMPANY, talking
 
 
-@pytest.mark.parametrize("step", ["get", "publish", "add"])
+@pytest.mark.parametrize("step", ["take", "publish", "add"])
 @pytest.mark.parametrize("takes_effect", [False, True])
 def test_a_send_that_is_cut_at_any_step_and_repeated_runs_once(step, takes_effect, monkeypatch):
     async def test(talk):
-        owner = talk.node.queue if step == "publish" else TaskRows
+        owner = {"take": TaskIds, "publish": talk.node.queue, "add": TaskRows}[step]
         whole = getattr(owner, step)
 
         async def cut(*args, **options):
@@ -155,7 +156,7 @@ def test_no_task_is_confirmed_that_no_agent_will_get(monkeypatch):
         for handle, why in (("boss", "a human seat"), ("deb", "not a seat")):
             with pytest.raises(NodeRefused, match=why):
                 await talk.node.send(handle, "hello")
-        monkeypatch.setattr(TaskRows, "get", stopped)
+        monkeypatch.setattr(TaskIds, "take", stopped)
         with pytest.raises(NotLive):
             await talk.node.send("dev", "hello", id="one")
 

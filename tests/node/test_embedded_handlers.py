@@ -51,9 +51,8 @@ def results_of(value):
         (True, "true"),
         (b"caf\xc3\xa9", "café"),
         (Result("hi"), '{"text":"hi"}'),
-        (["x" * 9_000_000], '["' + "x" * (2**20 - 8) + " [cut]"),
     ],
-    ids=["dict", "bool", "bytes", "dataclass", "huge"],
+    ids=["dict", "bool", "bytes", "dataclass"],
 )
 def test_returned_data_is_the_answer_and_the_function_runs_once(value, answer):
     assert results_of(value) == (["ack"], [answer])

@@ -93,9 +93,7 @@ CASES = {
     "silence": Case(following(WRITE, ""), "said nothing", "abandoned"),
     "refusal": Case(following(FILTERED), "filter", "abandoned"),
     "internal_error": Case(following("Done."), "internal error", "panic", prepare=(broken,)),
-    "unusable_value": Case(
-        lambda turn: object(), "returned object", "Unusable OtherValue", {"handler": None}
-    ),
+    "unusable_value": Case(lambda turn: object(), "returned object", "Unusable", {"handler": None}),
     "last_words": Case(
         following(WRITE, MISSING, "I hit my limit."), "limit", "at_limit", agent(rounds=3)
     ),

@@ -164,21 +164,23 @@ def unfinished(shop):
 
 @pytest.mark.real
 @pytest.mark.certifies(1963, 1965)
-def test_a_caller_can_ask_for_a_failed_check_and_mended_work_leaves_the_row():
+def test_work_that_fails_its_check_is_a_failed_task_and_mended_work_leaves_the_row():
     with embedded({"dev": {"check": "sh check.sh", "merge": "auto"}}) as shop:
         client = Client(shop.data)
         job = shop.task(*work.finished("echo BUG > a.txt"))
         call = {"handle": "dev", "text": job, "conversation": "c", "id": "first"}
-        assert client.request(**call)
+        assert (answer := client.request(**call, check=False))
+        status = client.status("dev", "first")
+        assert (status.state, status.outcome, status.answer) == ("failed", "check_failed", answer)
         assert unfinished(shop) == ["check_failed"]
         for request in (
-            lambda: client.request(**call, check=True),
-            lambda: asyncio.run(AsyncClient(shop.data).request(**call, check=True)),
-            lambda: shop.on_node(shop.node.request(**call, check=True)),
+            lambda: client.request(**call),
+            lambda: asyncio.run(AsyncClient(shop.data).request(**call)),
+            lambda: shop.on_node(shop.node.request(**call)),
         ):
             with pytest.raises(TaskFailed, match=r"check\.sh") as raised:
                 request()
-            assert raised.value.outcome == "check_failed"
+            assert (raised.value.outcome, raised.value.answer) == ("check_failed", answer)
         assert "crewlet turn show turn-" in shop.text("todo")
 
         shop.plans[job] = work.finished("echo good > a.txt")

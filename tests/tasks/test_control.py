@@ -7,6 +7,7 @@ import pytest
 
 from crewlet.errors import NodeRefused, TaskFailed
 from crewlet.node import timer_rows
+from crewlet.node.seat_factory import SeatFactory
 from crewlet.node.tasks.state import HAS_ENDED, IS_SHARED, NO_SUCH_TASK
 from tests.tasks.fleet import BROKERS, play
 
@@ -190,7 +191,9 @@ def test_a_delayed_task_answers_only_a_question_that_was_open_when_it_was_sent(s
 
 
 @pytest.mark.certifies(2103)
-def test_of_a_batch_only_a_waiting_task_is_cancelled(story):
+def test_of_a_batch_only_a_waiting_task_is_cancelled(story, monkeypatch):
+    monkeypatch.setattr(SeatFactory, "has_model", lambda *_: True)  # only a model gets a batch
+
     async def test(fleet):
         await fleet.verb("seat.pause", handle="dev")
         for id, text in zip("abc", ["work", "secret", "third"], strict=True):

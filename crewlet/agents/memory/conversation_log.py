@@ -4,18 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import datetime
-from typing import Literal
+from typing import Literal, TypeAlias
 
 from actors.fleet.lease import Fenced
 from crewlet.agents.log_store import StoredLog
 from crewlet.agents.memory.folding import next_start
-from crewlet.agents.memory.log_state import DRAFT, REFUSED, LogState, summaries_text, writes_text
+from crewlet.agents.memory.log_state import (
+    DRAFT,
+    REFUSED,
+    LogState,
+    shows_acceptance,
+    summaries_text,
+    without_ids,
+    writes_text,
+)
 from crewlet.agents.models.reply import Call, ErrorKind
 from crewlet.agents.rows import End, Message, Note, Replaced, Row, Said, Start
 from crewlet.errors import StoreUnavailable
+
+HasCancelled: TypeAlias = Callable[[Sequence[str], datetime], Awaitable[bool]]
 
 
 class ConversationLog:
@@ -24,9 +34,15 @@ class ConversationLog:
     A method that writes returns when its row is stored. It raises Fenced if the node has lost the
     seat, and StoreUnavailable in an outage. That error is kept in `failure`, and every later write
     raises it again, because the state in memory may then differ from the stored one.
+
+    `accepted` is called before a row is stored that shows that a model has taken the turn up.
     """
 
-    def __init__(self) -> None:
+    def __init__(
+        self, *, for_model: bool = False, accepted: Callable[[], Awaitable[None]] | None = None
+    ) -> None:
+        self._for_model = for_model
+        self._accepted = accepted
         self.state = LogState()
         self.failure: Fenced | StoreUnavailable | None = None
         self._store: StoredLog | None = None
@@ -149,12 +165,14 @@ class ConversationLog:
         now: datetime,
         first: Callable[[], Awaitable[Start]] | None = None,
         fold: Callable[[LogState, datetime], Start] = next_start,
-        has_cancelled: Callable[[Sequence[str], datetime], Awaitable[bool]] | None = None,
+        has_cancelled: HasCancelled | None = None,
+        sent: Mapping[str, datetime] | None = None,
     ) -> None:
         """Read the log. Unless these events continue its current turn, start a new one.
 
         `first` returns the first row of a new log. A `start` row is stored with the next row.
         `has_cancelled` tells whether a turn with these events and this start must not go on.
+        `sent` has the time of each event that is a task with an id.
         """
         self._store = store
         if store is not None:
@@ -166,13 +184,25 @@ class ConversationLog:
             with self.guarded():
                 await self.stage(await first())
         state = self.state
+        if reused := state.reused(sent or {}):
+            return await self.stage(without_ids(fold(state, now), reused))
         continues = state.continues(turn_id, event_ids)
-        if continues and state.start is not None and state.end is None and has_cancelled:
-            others = [id for id in state.event_ids if id not in event_ids]
-            with self.guarded():
-                continues = not await has_cancelled(others, state.start.at)
-        if not continues:
+        is_unread = self._for_model and not (state.is_accepted or state.refused)
+        others = [id for id in state.event_ids if id not in event_ids]
+        if (continues or is_unread) and await self._has_ended(others, has_cancelled):
+            # No model has seen an unread turn, so the same start takes its texts out of the log.
+            await self.stage(state.start if is_unread and state.start else fold(state, now))
+        elif not continues:
             await self.stage(fold(state, now))
+        return None
+
+    async def _has_ended(self, messages: Sequence[str], has_cancelled: HasCancelled | None) -> bool:
+        """Whether the current turn is open, and has one of these messages of a cancelled task."""
+        start = self.state.start
+        if start is None or self.state.end is not None or has_cancelled is None:
+            return False
+        with self.guarded():
+            return await has_cancelled(messages, start.at)
 
     @contextmanager
     def guarded(self) -> Iterator[None]:
@@ -213,6 +243,8 @@ class ConversationLog:
     async def _write(self, rows: tuple[Row, ...]) -> int:
         async with self._lock:
             with self.guarded():
+                if self._accepted and any(map(shows_acceptance, (*self._staged, *rows))):
+                    await self._accepted()
                 if self._store is not None and (self._staged or rows):
                     await self._store.append(*self._staged, *rows)
             self._staged.clear()

@@ -181,6 +181,7 @@ def _summary(state: LogState, start: Start) -> TurnSummary:
         ),
         answer=None if state.answer is None else shortened(state.answer, SUMMARY_CHARS),
         refused=state.refused,
+        sent_at=state.sent_at,
     )
 
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import TypeAlias
+from collections.abc import Callable, Sequence
 
 from msgspec import Struct
 
@@ -12,13 +11,11 @@ from crewlet.broker.coordination.store import Store
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.queue import Publisher
 from crewlet.company import Company
+from crewlet.node.open_work import OpenIds
 from crewlet.node.timer_rows import TimerRows
 from crewlet.turns.ledger import Ledger
 from crewlet.turns.running import TurnRegistry
 from crewlet.turns.runs.runs import Runs
-
-OpenIds: TypeAlias = Callable[[], Awaitable[Iterable[str]]]
-"""Returns the ids of the messages and channels that a feature's open work needs."""
 
 
 class TaskHost(Struct, frozen=True, kw_only=True):

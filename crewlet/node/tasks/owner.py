@@ -23,18 +23,18 @@ from crewlet.broker.queue.decode import event_of
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.events import types
 from crewlet.events.bodies.tasks import expiry_of, task_id_of
-from crewlet.events.ids import is_derived, is_named
+from crewlet.events.ids import is_derived, is_named, tasks_among
 from crewlet.node.task_rows import TaskRows
 from crewlet.node.tasks.cancels import KEPT, Cancel, SeatCancels
 from crewlet.node.tasks.ending import HOST, TaskEnder, messages_of, open_runs
+from crewlet.node.tasks.expiry import Expiry, has_begun, is_expired
 from crewlet.node.tasks.host import TaskHost
-from crewlet.node.tasks.state import Activity, tasks_among
-from crewlet.node.timer_rows import key_of
+from crewlet.node.tasks.state import Activity
 from crewlet.turns.attempt import STOPPED
 from crewlet.turns.cancelled import note_cancelled
 from crewlet.turns.inquiry import Inquiry
 from crewlet.turns.inquiry_store import InquiryStore
-from crewlet.turns.ledger import TAKEN, Result, begun_key, resumed_key
+from crewlet.turns.ledger import TAKEN, Result, resumed_key
 from crewlet.turns.pending import PendingTurn, StopRequest
 from crewlet.turns.runs.events import ENDS, triggers_of
 from crewlet.turns.runs.state_machine import Run, waits_for
@@ -59,7 +59,6 @@ class TaskOwner:
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host
-        self._timers = host.timers
         self._ender = TaskEnder(host)
         self._rows = TaskRows(host.store, host.clock)
         self._inquiries = InquiryStore(host.store)
@@ -113,14 +112,20 @@ class TaskOwner:
     async def expire(self, seat: SeatCancels, task: str, id: str, at: datetime) -> bool:
         """End the task if it has not begun by `at`. False if that cannot be told yet."""
         is_open = self._host.clock.now() < at or bool(self._turns_of(seat.handle, {task}))
-        if await self._host.ledger.has(seat.handle, begun_key(task)):
+        if await has_begun(self._host, seat.handle, task):
             return True
         if is_open:
             return False
         row = await self._rows.get(task)
         if row is None or not row.dead_letter:
-            await self._ender.record(seat.handle, task, id, EXPIRED, seat.fence)
+            await self._end_expired(seat, task, id)
         return True
+
+    async def _end_expired(self, seat: SeatCancels, task: str, id: str) -> None:
+        """The note keeps its text from the next turn, if a failed request has left it in a log."""
+        if await self._host.ledger.with_result(seat.handle, task) is None:
+            await note_cancelled(self._host.store, seat.handle, [task], self._host.clock.now())
+        await self._ender.record(seat.handle, task, id, EXPIRED, seat.fence)
 
     def _turns_of(self, handle: str, messages: Collection[str]) -> list[PendingTurn]:
         own = (work for work in self._serving if work.seat.handle == handle)
@@ -266,20 +271,15 @@ class TaskOwner:
                 work.finish([message.id])
                 for event_id in sorted(event_ids):
                     await self._carry_out(seat, event_id)
-            elif await self._is_expired(seat.handle, message):
-                task_id = task_id_of(event_of(message))
-                await self._ender.record(seat.handle, message.id, task_id, EXPIRED, seat.fence)
+            elif await is_expired(self._host, seat.handle, message):
+                await self._end_expired(seat, message.id, task_id_of(event_of(message)))
                 work.finish([message.id])
 
     async def _begin(self, seat: SeatCancels, work: PendingTurn) -> None:
-        """Record the start of each task that can expire, so that its later attempts still run."""
         await self._drop(seat, work)
         work.resumed_ids = await self._resumed_ids(work)
-        expiring = [one.id for one in work.messages if expiry_of(event_of(one)) is not None]
-        if expiring:
-            await self._record(seat, [begun_key(event_id) for event_id in expiring])
-        for event_id in expiring:
-            await self._timers.delete(key_of("expiry", seat.handle, event_id))
+        if expiring := [one for one in work.messages if expiry_of(event_of(one)) is not None]:
+            work.start = Expiry(self._host, seat, expiring)
 
     async def _record(self, seat: SeatCancels, keys: list[str]) -> None:
         host = self._host
@@ -300,12 +300,6 @@ class TaskOwner:
                     if (row := await self._rows.get(event_id)) and row.id:
                         task_ids.append(row.id)
         return tuple(task_ids)
-
-    async def _is_expired(self, handle: str, message: ReceivedMessage) -> bool:
-        at = expiry_of(event_of(message))
-        if at is None or self._host.clock.now() < at:
-            return False
-        return not await self._host.ledger.has(handle, begun_key(message.id))
 
     async def _tasks_of(self, handle: str, message: ReceivedMessage) -> set[str]:
         """The tasks that the message is, or continues."""

@@ -17,6 +17,7 @@ from crewlet.broker.port import DeadLetter, Subscription
 from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.events.ids import named_id
 from crewlet.node.dead_letters import event_of, summary_of
+from crewlet.node.open_work import messages_in
 from crewlet.node.revisions.roster import Roster
 from crewlet.node.send import check_seat
 from crewlet.node.task_ids import TaskIds
@@ -24,7 +25,6 @@ from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.cancels import Cancel, SeatCancels
 from crewlet.node.tasks.ending import SEAT_REMOVED, TaskEnder
 from crewlet.node.tasks.host import TaskHost
-from crewlet.node.tasks.open_work import messages_in
 from crewlet.node.tasks.owner import OUTAGES, TaskOwner
 from crewlet.node.tasks.state import IS_SHARED, Activity, Facts, status_of, why_not_cancelled
 from crewlet.node.tasks.sweep import erase_covered_values, run_sweeps

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Final
 
 from msgspec import Struct, structs
 
-from crewlet.events.ids import is_derived, is_named
 from crewlet.node.progress import final_row
 from crewlet.node.task_rows import TaskRow
-from crewlet.task_status import TaskStatus
+from crewlet.task_status import CHECK_FAILED, TaskStatus
 from crewlet.turns.attempt import FINISHED
 from crewlet.turns.ledger import Worked
 
@@ -43,13 +41,14 @@ def status_of(handle: str, id: str, facts: Facts) -> TaskStatus:
     task = facts.task or TaskRow(handle)
     status = TaskStatus(handle=handle, id=id, state="unknown", cancel_requested=task.cancelled)
     if (end := final_row(task, facts.worked)) is not None:
-        is_done = end.outcome == FINISHED
+        has_answer = end.outcome == FINISHED
+        has_failed_check = has_answer and end.verdict == "failed"
         return structs.replace(
             status,
-            state="done" if is_done else "failed",
-            answer=(end.answer or "") if is_done else None,
-            outcome=end.outcome,
-            reason=end.reason,
+            state="done" if has_answer and not has_failed_check else "failed",
+            answer=(end.answer or "") if has_answer else None,
+            outcome=CHECK_FAILED if has_failed_check else end.outcome,
+            reason=(end.work or "") if has_failed_check else end.reason,
             work=end.work or "",
             verdict=end.verdict or "",
         )
@@ -67,8 +66,3 @@ def why_not_cancelled(status: TaskStatus, activity: Activity) -> str:
     if status.has_ended:
         return HAS_ENDED
     return IS_SHARED if activity.is_shared else ""
-
-
-def tasks_among(triggers: Iterable[str]) -> set[str]:
-    """Leave out colleagues' replies and the ends of runs, which only continue a task."""
-    return {id for id in triggers if is_named(id) or not is_derived(id)}

@@ -20,11 +20,11 @@ from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import LEDGER, TASKS, Entry, Store
 from crewlet.broker.coordination.sweep import Rule, erase_covered, erase_ended
 from crewlet.events.ids import is_named
+from crewlet.node.open_work import OpenWork, open_work
 from crewlet.node.task_ids import KEPT
 from crewlet.node.task_rows import TaskRows, decoded_row
 from crewlet.node.tasks.cancels import CANCELS
 from crewlet.node.tasks.host import TaskHost
-from crewlet.node.tasks.open_work import OpenWork, open_work
 from crewlet.node.tasks.owner import OUTAGES
 from crewlet.node.timer_rows import TIMERS, decoded
 from crewlet.turns.cancelled import erase_cancelled

@@ -17,8 +17,8 @@ from crewlet.events import Event
 from crewlet.events.bodies.tasks import task_id_of
 from crewlet.events.ids import is_named
 from crewlet.node.dead_letters import summary_of
+from crewlet.node.open_work import dead_events, inbox_messages, open_work
 from crewlet.node.task_rows import TaskRow, TaskRows, decoded_row
-from crewlet.node.tasks.open_work import dead_events, inbox_messages, open_work
 from crewlet.node.timer_rows import TIMERS, decoded
 from crewlet.turns.cancelled import CANCELLED
 from crewlet.turns.inquiry_store import INQUIRIES, InquiryStore

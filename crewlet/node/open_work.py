@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
-from typing import Final
+from typing import Final, TypeAlias
 
 from msgspec import Struct, field
 
@@ -17,7 +17,6 @@ from crewlet.broker.port import CompanyBroker, DeadLetter, Waiting
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode
 from crewlet.node.dead_letters import event_of
-from crewlet.node.tasks.host import OpenIds
 from crewlet.node.timer_rows import TimerRows
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.runs.events import held_events, resumed_turn, triggers_of
@@ -25,6 +24,9 @@ from crewlet.turns.runs.store import RunStore
 from crewlet.turns.steps import source_key
 
 PAGE: Final = 100
+
+OpenIds: TypeAlias = Callable[[], Awaitable[Iterable[str]]]
+"""Returns the ids of the messages and channels that a feature's open work needs."""
 
 
 class OpenWork(Struct, frozen=True):

@@ -1,0 +1,57 @@
+"""Whether a task with `expires_s` has begun in time, and the record of its start."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from actors.delivery import ReceivedMessage
+from crewlet.broker.queue.decode import event_of
+from crewlet.errors import StoreUnavailable
+from crewlet.events.bodies.tasks import expiry_of
+from crewlet.node.tasks.cancels import SeatCancels
+from crewlet.node.tasks.ending import open_runs
+from crewlet.node.tasks.host import TaskHost
+from crewlet.node.timer_rows import key_of
+from crewlet.turns.ledger import begun_key
+
+
+async def has_begun(host: TaskHost, handle: str, task: str) -> bool:
+    """A program runs its own tools before the node reads of them, so its open run counts too."""
+    return bool(open_runs(host, handle, {task})) or await host.ledger.has(handle, begun_key(task))
+
+
+async def is_expired(host: TaskHost, handle: str, message: ReceivedMessage) -> bool:
+    at = expiry_of(event_of(message))
+    if at is None or host.clock.now() < at:
+        return False
+    return not await has_begun(host, handle, message.id)
+
+
+class Expiry:
+    """Implements `TaskStart` for the `messages` of one turn."""
+
+    def __init__(
+        self, host: TaskHost, seat: SeatCancels, messages: Sequence[ReceivedMessage]
+    ) -> None:
+        self._host = host
+        self._seat = seat
+        self._unrecorded = messages
+
+    async def is_too_late(self) -> bool:
+        handle = self._seat.handle
+        return any([await is_expired(self._host, handle, one) for one in self._unrecorded])
+
+    async def record(self) -> None:
+        if not (ids := [message.id for message in self._unrecorded]):
+            return
+        host, seat = self._host, self._seat
+        keys = [begun_key(id) for id in ids]
+        now = host.clock.now()
+        await host.ledger.record(
+            seat.handle, keys, turn_id="", node=host.node_id, at=now, fence=seat.fence
+        )
+        self._unrecorded = ()
+        with suppress(StoreUnavailable):  # at its time, such a timer finds the record
+            for id in ids:
+                await host.timers.delete(key_of("expiry", seat.handle, id))
