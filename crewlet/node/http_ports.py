@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
 from actors.admin import Refused
+from crewlet import disk
 from crewlet.company import NodeSettings
 from crewlet.company.node_file import DASHBOARD_PORT, DashboardSettings
 from crewlet.errors import NodeRefused
@@ -16,6 +19,7 @@ from crewlet.web.api.tokens import UNBOUND, Grant, Holder, Role, Tokens
 from crewlet.web.server import Application
 
 LINK_S: Final = 60.0
+PORT_FILE: Final = "dashboard-port.txt"
 
 
 class WebhookPort:
@@ -86,19 +90,35 @@ class DashboardPort:
         )
         return f"{self.url}/#code={code}"
 
-    async def open(self, app: Application) -> None:
-        """Raises NodeRefused if a port that the settings name is taken."""
+    async def open(self, app: Application, data: Path | None = None) -> None:
+        """Raises NodeRefused if a port that the settings name is taken.
+
+        A port that the node has chosen is kept in its `data` folder for the next start, because
+        open tabs, bookmarks and a browser's drafts belong to the address."""
         host = self.settings.host
-        port = self.settings.port
-        try:
-            await self._server.start(app, host, DASHBOARD_PORT if port is None else port)
-        except NodeRefused:
-            if port is not None:
-                raise
+        if self.settings.port:
+            await self._server.start(app, host, self.settings.port)
+            return
+        usual = DASHBOARD_PORT if self.settings.port is None else 0
+        for port in filter(None, (_last_port(data), usual)):
+            with suppress(NodeRefused):
+                await self._server.start(app, host, port)
+                break
+        else:
             await self._server.start(app, host, 0)
+        if data is not None:
+            with suppress(OSError), disk.replacing(data / PORT_FILE, durable=False) as file:
+                file.write(b"%d" % self._server.port)
 
     async def close(self) -> None:
         await self._server.stop()
+
+
+def _last_port(data: Path | None) -> int:
+    with suppress(OSError, ValueError):
+        if data is not None and (port := int((data / PORT_FILE).read_bytes())) in range(2**16):
+            return port
+    return 0
 
 
 def _url(host: str, port: int) -> str:

@@ -18,6 +18,7 @@ from crewlet.company.node_file import NodeSettings, checked_settings
 from crewlet.errors import ConfigError, NodeRefused
 from crewlet.node.dashboard_lines import dashboard_lines
 from crewlet.node.foreground import _settings
+from crewlet.node.http_ports import DashboardPort
 from crewlet.web import WebServer
 from tests.api.served import bearer, close_code, listening, on_a_port, token
 from tests.clocks import run_on_idle_time
@@ -115,6 +116,23 @@ def test_a_taken_default_port_is_replaced_and_a_chosen_one_is_refused(monkeypatc
 
     with socket.create_server(("127.0.0.1", 0)) as taken:
         asyncio.run(main(taken.getsockname()[1]))
+
+
+@pytest.mark.real
+def test_a_port_that_the_node_has_chosen_is_taken_again(monkeypatch, tmp_path):
+    async def url():
+        port = DashboardPort(NodeSettings(dashboard=DashboardSettings()))
+        await port.open(None, tmp_path)
+        try:
+            return port.url
+        finally:
+            await port.close()
+
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        monkeypatch.setattr("crewlet.node.http_ports.DASHBOARD_PORT", taken.getsockname()[1])
+        first = asyncio.run(url())
+        assert asyncio.run(url()) == first
+    assert asyncio.run(url()) == first
 
 
 @pytest.mark.parametrize(
