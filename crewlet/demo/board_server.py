@@ -1,6 +1,7 @@
 """The issue board as an MCP server over stdio: `python board_server.py FILE`.
 
-It acts as the account in `BOARD_USER`. It runs as a script, without importing the package.
+It acts as the account in `BOARD_USER`, which a hired seat lacks. It runs as a script, without
+importing the package.
 """
 
 from __future__ import annotations
@@ -89,7 +90,7 @@ def answer(board: Board, user: str, method: str, params: Json) -> Json:
 
 def main() -> None:
     board = Board(Path(sys.argv[1]))
-    user = os.environ["BOARD_USER"]
+    user = os.environ.get("BOARD_USER", "octo-hire")
     for line in sys.stdin:
         request = json.loads(line)
         if "id" in request and "method" in request:
