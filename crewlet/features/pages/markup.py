@@ -19,7 +19,8 @@ _FILE_LINK: Final = re.compile(
     r"(?<![!\\])\[[^\[\]\n]{0,500}+\]"
     r'\(([^\s()#?:]{1,500}+)(?:#[^\s()]{0,300}+)?(?: "[^"]{0,200}+")?\)'
 )
-_SECTION: Final = re.compile(r"#\S.*")
+_SECTION: Final = re.compile(r"(?<!\s)#\S.*")
+"""After a space, the sign belongs to a title such as `Issue #12`."""
 _FENCE: Final = re.compile(r"\s*+(`{3,}+(?!.*`)|~{3,}+)(.*)")
 _CODE_SPAN: Final = re.compile(r"``[^`]++``|`[^`]++`")
 _HANDLE: Final = re.compile(r"(?<![\w@/])@([a-z0-9][a-z0-9_-]*+)(?![\w@/]|\.\w)", re.I | re.ASCII)

@@ -4,7 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from crewlet.features.pages import commands, questions
+from crewlet.features.pages import commands, markup, questions
 from crewlet.features.pages.names import MAX_BODY_BYTES, MAX_DEPTH
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import WriteRefused
@@ -265,3 +265,8 @@ def test_a_due_review_wakes_the_owner_once_for_each_date(wiki):
     assert due == [{"dev": "review_due"}] * 2
     with rejected("owner_needed"):
         wiki.change(id, owner=None)
+
+
+def test_a_number_sign_after_a_space_belongs_to_the_title():
+    found = markup.links("[[Issue #12]] [[Issue #13#Cause]] [[Deploys#Roll back]]", ())
+    assert [link.text for link in found] == ["Issue #12", "Issue #13", "Deploys"]
