@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import codecs
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -195,25 +195,21 @@ def import_file(
 
     The delimiter and the types of new columns are recognised. The whole file is
     checked before the first row is written. `-` is standard input."""
+    from crewlet.features.artifact_data.importing import keep_held_ids, lack_of_room
+
     stores = {one["store"]: one for one in call.read("data.ls")["stores"]}
     present = stores.get(store.lower(), {"columns": {}, "row_count": 0})
     sheet = _sheet(file, present["columns"], given(options))
     if sheet.respelled and present["row_count"]:
-        # The store may have a row that is really called 1.0.
         reader = StateCall(call.data, False, {})
-        held_ids = {row["id"] for row in _selected(reader, {"store": store})["rows"]}
-        for row in sheet.rows:
-            if sheet.respelled.get(row.id) in held_ids:
-                row.id = sheet.respelled[row.id]
+        keep_held_ids(sheet, {row["id"] for row in _selected(reader, {"store": store})["rows"]})
     for line in (*sheet.notes, f"columns: {_described(sheet.columns)}"):
         note(visible(line))
     if dry_run:
         Output("jsonl").rows((encode({"id": r.id or None, **r.values}) for r in sheet.rows), ())
         return
-    added = sum(not row.id for row in sheet.rows)
-    if present["row_count"] + added > ALL_ROWS and "op_id" not in call.options:
-        held = f"{store} has {counted(present['row_count'], 'row')} and the file adds {added}"
-        raise Failed(f"{held}, but a store has at most {ALL_ROWS}\nnothing was imported", REFUSED)
+    if "op_id" not in call.options and (why := lack_of_room(sheet, store, present["row_count"])):
+        raise Failed(f"{why}\nnothing was imported", REFUSED)
     reply = _write_rows(call, store, sheet)
     reply = {name: reply.get(name) for name in ("store", "row_count", "outcome", "position")}
     columns = columns_of("store imported row_count:rows outcome")
@@ -239,12 +235,13 @@ def _sheet(file: BinaryIO, present: Json, options: Json) -> Sheet:
 
 def _write_rows(call: StateCall, store: str, sheet: Sheet) -> Json:
     """The ids of all writes derive from one, so a repeat with `--op-id` adds no row twice."""
+    from crewlet.features.artifact_data.importing import batches
     from crewlet.storage.statelog.operation_id import new_op_id
 
     op_id = str(call.options.get("op_id") or new_op_id(datetime.now(UTC), SystemRandom()))
     done = 0
     reply = {}
-    for number, ops in enumerate(_batches(sheet)):
+    for number, ops in enumerate(batches(sheet)):
         step = replace(call, options={"op_id": f"{op_id.partition('.')[0]}.{number}"})
         try:
             reply = step("data.put", {"store": store, "ops": ops, "columns": sheet.columns})
@@ -257,24 +254,6 @@ def _write_rows(call: StateCall, store: str, sheet: Sheet) -> Json:
         if done < len(sheet.rows) and sys.stderr.isatty():
             note(f"{done} of {counted(len(sheet.rows), 'row')}")
     return reply
-
-
-def _batches(sheet: Sheet) -> Iterator[list[Json]]:
-    from crewlet.features.artifact_data.columns import MAX_OPS, MAX_WRITE_BYTES
-
-    batch: list[Json] = []
-    size = 0
-    # A new row's id must not be one that a later line of the file names.
-    sheet.rows.sort(key=lambda row: not row.id)
-    for row in sheet.rows:
-        op: Json = {"set": row.id, "values": row.values} if row.id else {"append": row.values}
-        if len(batch) == MAX_OPS or size > MAX_WRITE_BYTES * 3 // 4:
-            yield batch
-            batch = []
-            size = 0
-        batch.append(op)
-        size += len(encode(op))
-    yield batch
 
 
 @click.command(

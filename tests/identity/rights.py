@@ -16,9 +16,10 @@ VERBS = [
     ("viewer", True, "schedule.ls search.status seat.show seat.waiting seats skill.ls skill.show"),
     ("viewer", True, "answer seat.requests status task.delayed task.show todo token.ls why"),
     ("viewer", True, "work.changes work.history work.load work.ls work.projects work.show"),
+    ("viewer", True, "data.export work.labels"),
     ("viewer", False, "iam.ls iam.show token.create token.revoke"),
     ("operator", False, "artifact.publish artifact.purge artifact.revoke artifact.set"),
-    ("operator", False, "artifact.share artifact.upload data.drop data.put"),
+    ("operator", False, "artifact.share artifact.upload data.drop data.import data.put"),
     ("operator", True, "lesson.ls lesson.show node.drain node.undrain run.complete run.fail"),
     (
         "operator",

@@ -84,7 +84,7 @@ class Selection(OfStore, frozen=True, kw_only=True):
 
 
 class DataQuery(Selection, frozen=True, kw_only=True):
-    """`where` has conditions such as `score>=3`; as one text, they are separated by line breaks."""
+    """`where` has conditions such as `score>=3`; line breaks and semicolons separate them."""
 
     where: Where | Annotated[str, Meta(max_length=4000)] = ()
 

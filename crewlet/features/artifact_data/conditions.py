@@ -5,6 +5,7 @@ from __future__ import annotations
 import operator
 import re
 from collections.abc import Callable, Mapping, Sequence
+from itertools import pairwise
 from typing import Any, Final, TypeAlias
 
 from crewlet.features.artifact_data.columns import ID, Cell, Columns, Kind, checked, unknown_column
@@ -15,6 +16,9 @@ Test: TypeAlias = Callable[[str, Sequence[Cell]], bool]
 """Both take a row's id and its cells."""
 
 _REST: Final = re.compile(r" *(==|!=|<=|>=|=|<|>|~) *(.*?) *", re.DOTALL)
+_PART: Final = re.compile(r"""[=<>~] *("[^"]*"|'[^']*') *(?=;|$)|(;)(?=[^;=<>~]+[=<>~]| *$)""")
+"""A quoted value, or a semicolon before another condition."""
+_TRUTH: Final = {"yes": "true", "no": "false"}
 _EQUALITY: Final = {"=": operator.eq, "==": operator.eq, "!=": operator.ne}
 _ORDER: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
     "<": operator.lt,
@@ -34,6 +38,15 @@ def getter(columns: Columns, name: str) -> tuple[Getter, Kind]:
     return lambda id, cells: cells[at] if at < len(cells) else None, columns[name]
 
 
+def separated(texts: Sequence[str]) -> tuple[str, ...]:
+    """Split texts such as `city=Oslo; score>=9` into their conditions."""
+    conditions = []
+    for text in texts:
+        cuts = [found.start() for found in _PART.finditer(text) if found[2]]
+        conditions += [text[start + 1 : end] for start, end in pairwise([-1, *cuts, len(text)])]
+    return tuple(one for one in conditions if one.strip())
+
+
 def matcher(columns: Columns, conditions: Sequence[str], *, searches: bool = True) -> Test:
     """All conditions must hold. Without `searches`, `~` is refused: what it matches depends on the
     Unicode tables of a node's Python, so no record may use it."""
@@ -49,6 +62,8 @@ def _test(columns: Columns, condition: str, searches: bool) -> Test:
             raise Rejected("bad_where", "`~` works on text columns, and not in a claim")
         part = text.casefold()
         return lambda id, cells: part in str(get(id, cells) or "").casefold()
+    if kind == "boolean" and searches:  # a record's condition must keep the meaning that it had
+        text = _TRUTH.get(text.lower(), text.lower())
     wanted = checked(name, kind, text)
     if sign in _EQUALITY:
         return lambda id, cells: bool(_EQUALITY[sign](get(id, cells), wanted))

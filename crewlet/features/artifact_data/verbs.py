@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from msgspec import structs
 
-from crewlet.features.artifact_data import domain, questions
+from crewlet.features.artifact_data import domain, files, questions
 from crewlet.features.artifact_data.arguments import (
     Arguments,
     DataQuery,
@@ -19,6 +19,7 @@ from crewlet.features.artifact_data.arguments import (
     Where,
 )
 from crewlet.features.artifact_data.columns import MAX_WRITE_BYTES, store_name
+from crewlet.features.artifact_data.conditions import separated
 from crewlet.features.artifact_data.results import DataRows, StoreList
 from crewlet.features.domains.parts import Access, DomainParts, DomainTool, Run
 from crewlet.features.operation import Operation
@@ -41,10 +42,10 @@ async def _list(access: Access, args: Arguments) -> Answer[StoreList]:
 
 
 async def _query(access: Access, args: DataQuery | ToolQuery, **more: int) -> Answer[DataRows]:
-    lines = args.where.splitlines() if isinstance(args.where, str) else args.where
-    if len(lines) > MAX_CONDITIONS:
+    where = separated(args.where.splitlines() if isinstance(args.where, str) else args.where)
+    if len(where) > MAX_CONDITIONS:
         raise Rejected("bad_where", f"a query has at most {MAX_CONDITIONS} conditions")
-    own = {"store": store_name(args.store), "where": tuple(filter(None, lines))}
+    own = {"store": store_name(args.store), "where": where}
     now_us = int(access.clock.now().timestamp() * 10**6)
     select = Select(**{**structs.asdict(args), **own, **more}, now_us=now_us)
     return await access.read(questions.SELECT, select)
@@ -75,6 +76,20 @@ VERBS: Final[Mapping[str, Operation[Run]]] = {
         route="POST /data/{store}",
         about="Create a store, or change and claim its rows",
         body_bytes=6 * MAX_WRITE_BYTES,  # a client may write each byte as a JSON escape
+    ),
+    "data.import": Operation(
+        files.DataImport,
+        files.import_file,
+        route="POST /data/{store}/import",
+        about="Add or update rows from a file",
+        body_bytes=2 * files.MAX_IMPORT_BYTES,
+    ),
+    "data.export": Operation(
+        files.DataExport,
+        files.export_file,
+        route="GET /data/{store}/export",
+        about="The rows of a store as CSV",
+        row=files.Exported,
     ),
     "data.drop": Operation(
         OfStore, _drop, route="DELETE /data/{store}", about="Delete a store with all its rows"

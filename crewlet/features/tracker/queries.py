@@ -109,6 +109,13 @@ class LoadOf(Arguments, kw_only=True):
         self.project = self.project and fields.project(self.project)
 
 
+class LabelsWith(Arguments, kw_only=True):
+    """The labels that contain `text`: an equal one first, then the most used."""
+
+    text: Annotated[str, Meta(max_length=200)] = ""
+    limit: Annotated[int, Meta(ge=1, le=500)] = 100
+
+
 def start_of(since: str) -> int:
     """Return the packed position of a token, or 0 for none. Raises ValueError."""
     return packed(Position.parse(since)) if since else 0

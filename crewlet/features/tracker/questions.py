@@ -28,6 +28,7 @@ from crewlet.features.tracker.queries import (
     Changes,
     Filter,
     ItemHistory,
+    LabelsWith,
     LoadOf,
     OneItem,
     Show,
@@ -39,6 +40,7 @@ from crewlet.features.tracker.results import (
     Detail,
     Entry,
     History,
+    Labels,
     Listing,
     Load,
     Projects,
@@ -221,6 +223,16 @@ def _projects(tables: Tables, args: Arguments) -> Projects:
     )
 
 
+def _labels(tables: Tables, args: LabelsWith) -> Labels:
+    text = args.text.strip().lower()
+    found = tables.all(
+        "SELECT value FROM tag WHERE kind = 'labels' AND instr(value, ?)"
+        " GROUP BY value ORDER BY value != ?, count(*) DESC, value LIMIT ?",
+        (text, text, args.limit),
+    )
+    return Labels([label for (label,) in found])
+
+
 def _whole_log(tables: Tables, args: Arguments) -> tuple[str, ...]:
     return ()
 
@@ -254,6 +266,7 @@ SHOW: Final = Question(NAME, "show", Show, Detail, _item_scope, _show, point=Tru
 HISTORY: Final = Question(NAME, "history", ItemHistory, History, _item_scope, _history, point=True)
 CHANGES: Final = Question(NAME, "changes", Changes, History, _project_scope, _changes)
 LOAD: Final = Question(NAME, "load", LoadOf, Load, _project_scope, _load)
+LABELS: Final = Question(NAME, "labels", LabelsWith, Labels, _whole_log, _labels)
 PROJECTS: Final = Question(NAME, "projects", Arguments, Projects, _whole_log, _projects)
 
 QUESTIONS: Final[tuple[Question[Any, Any], ...]] = (
@@ -267,5 +280,6 @@ QUESTIONS: Final[tuple[Question[Any, Any], ...]] = (
     HISTORY,
     CHANGES,
     LOAD,
+    LABELS,
     PROJECTS,
 )

@@ -172,5 +172,9 @@ class ProjectSummary(ProjectView, frozen=True):
     archived: bool = False
 
 
+class Labels(Struct, frozen=True):
+    labels: list[str]
+
+
 class Projects(Struct, frozen=True):
     projects: list[ProjectSummary]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from crewlet.features.domains.parts import DomainParts, Run
+from crewlet.features.domains.parts import DomainParts, Run, read_verb
 from crewlet.features.operation import Operation
 from crewlet.features.tracker import operations
 from crewlet.features.tracker.arguments import (
@@ -17,6 +17,7 @@ from crewlet.features.tracker.arguments import (
 )
 from crewlet.features.tracker.domain import TRACKER
 from crewlet.features.tracker.queries import Changes, ItemHistory, ListItems, LoadOf, Show
+from crewlet.features.tracker.questions import LABELS
 from crewlet.features.tracker.results import Detail, History, Listing, Load, Projects
 from crewlet.features.tracker.tools import TOOLS
 
@@ -42,6 +43,7 @@ VERBS: Final[Mapping[str, Operation[Run]]] = {
         about="Count the open items and questions of each seat, and list the projects.",
         row=Load,
     ),
+    "work.labels": read_verb("List the labels that items have.", "/work/labels", LABELS),
     "work.projects": Operation(
         Arguments,
         operations.list_projects,

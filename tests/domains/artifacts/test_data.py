@@ -1,6 +1,7 @@
 """Stores: writes that are all or nothing, claims, and queries."""
 
 import asyncio
+import base64
 from datetime import date, timedelta
 
 import msgspec
@@ -55,6 +56,32 @@ def test_thirty_writers_on_three_nodes_add_one_each():
         assert (await as_seat(nodes[0], "dev", "data_query"))["stores"][0]["row_count"] == 1
         await nodes[0].http.delete("/data/votes")
         assert error(await nodes[0].read("/data/votes")) == (404, "not_found")
+
+    on_fleet(test)
+
+
+def test_a_file_is_imported_once_and_a_filter_is_read_alike_everywhere():
+    csv = "City,score,active\nOslo,9,true\nOslo,3,true\na; b=c,9,false\nx; y,1,false\n"
+
+    async def test(fleet):
+        node = await start(fleet)
+        body = {"base64": base64.b64encode(csv.encode()).decode()}
+        tried = await node.http.post("/data/leads/import", json=body | {"dry_run": True})
+        assert error(await node.read("/data/leads")) == (404, "not_found")
+        for _ in range(2):
+            await node.http.post("/data/leads/import", json=body | {"op_id": tried.json()["op_id"]})
+        for where, count in {
+            "": 4,
+            "City=Oslo; score>=9": 1,
+            "active=Yes;": 2,
+            "City='a; b=c'; active=no": 1,
+            "City=x; y": 1,
+        }.items():
+            assert (await node.read("/data/leads", where=where)).json()["total"] == count
+            assert (await node.read("/data/leads/export", where=where)).json()["row_count"] == count
+            rows = await as_seat(node, "dev", "data_query", store="leads", where=[where])
+            assert rows["total"] == count
+        assert (await node.read("/data/leads", where="City=Oslo; scroe>=9")).is_error
 
     on_fleet(test)
 

@@ -169,6 +169,8 @@ def test_rest_files_reads_and_changes_with_if_match():
         fields = [change["field"] for change in changes.json()["changes"]]
         assert fields == ["assignee", "due", "labels", "comment"]
         assert len((await http.get("/work/ENG-1/history")).json()["changes"]) == 6
+        for text, labels in {"BU": ["bug"], "x": []}.items():
+            assert (await http.get(f"/work/labels?text={text}")).json()["labels"] == labels
         load = (await http.get("/work/load")).json()
         assert load["projects"] == [{"key": "ENG", "unit": "Workshop", "lead": "lead"}]
         assert (await http.get("/work/changes", params={"since": "OTHER@1:1"})).status_code == 400
