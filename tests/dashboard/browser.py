@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import json
 import os
 import re
@@ -82,8 +83,17 @@ class Tab:
     def __init__(self, browser, link: str, **options) -> None:
         self.context = browser.new_context(**{"viewport": DESKTOP, **options})
         self.context.set_default_timeout(WAIT_MS)
-        self.page = self.context.new_page()
         self.base = link.partition("#")[0]
+        self._open(link)
+
+    def beside(self) -> Tab:
+        """Another tab of the same browser."""
+        other = copy.copy(self)
+        other._open(self.base)
+        return other
+
+    def _open(self, link: str) -> None:
+        self.page = self.context.new_page()
         self.errors: list[str] = []
         self.page.on("pageerror", lambda error: self.errors.append(str(error)))
         self.page.on("console", self._logged)

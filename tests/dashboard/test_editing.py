@@ -96,9 +96,10 @@ def test_a_title_that_changed_meanwhile_is_not_replaced_unseen(open_tab, node):
     main.get_by_label("Title").fill("Mine")
     write(node, "work.set", key=key, title="Theirs")
     tab.page.keyboard.press("Enter")
-    shows(tab.page, "the title is now “Theirs”")
+    shows(main.get_by_role("radiogroup", name="Title"), "Theirs")
     assert read(node, "work.show", key=key)["title"] == "Theirs"
-    tab.page.keyboard.press("Enter")
+    main.get_by_label("Keep mine").check()
+    button(main, "Save").click()
     becomes(node, key, title="Mine")
 
 
@@ -127,6 +128,8 @@ def test_drafts_survive_escape_and_a_reload_but_not_the_logout(open_tab, node):
     assert title.input_value() == ""
     page.keyboard.press("Escape")
     button(page, "Log out").click()
+    shows(page.get_by_role("dialog"), "c is a letter here")
+    button(page.get_by_role("dialog"), "Log out").click()
     until(lambda: "a letter here" not in page.evaluate("JSON.stringify(localStorage)"), 30)
 
 

@@ -16,6 +16,7 @@ from crewlet.web.api import static
 from tests.dashboard import busy_company, site
 from tests.dashboard.browser import HOSTILE, PHONE
 from tests.dashboard.busy_company import ROUNDS, asking
+from tests.dashboard.test_work_pages import pick
 from tests.end_to_end.commands import nats_server
 from tests.end_to_end.harness import until
 
@@ -212,7 +213,7 @@ def test_events_are_filtered_in_the_url_paged_and_zoomed(open_tab, busy):
     assert main.locator(".events tbody tr").count() < 40
     main.get_by_role("group", name="Events").press("End")
     main.locator(f"tr[aria-rowindex='{total + 1}']").wait_for()
-    main.get_by_label("Seat").fill("dev")
+    pick(main, "Agent", "dev")
     tab.page.wait_for_url("**seat=dev")
     main.get_by_label("Failed only").check()
     main.get_by_label("Type").fill("agent_turn_*")

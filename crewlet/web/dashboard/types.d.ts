@@ -10,4 +10,4 @@ type Ref<T> = { current: T };
 type State<T> = [T, (next: T | ((old: T) => T)) => void];
 
 /** A request that the user started. */
-type Attempt = { busy?: boolean; error?: Error };
+type Attempt = { busy?: boolean; error?: Error & { details?: Json } };

@@ -1,4 +1,4 @@
-// The client of the read API: the session, reads and acts.
+// The client of the read API: the session and reads.
 
 import { store, useEffect, useState } from "./lib.js";
 import { queryString } from "./router.js";
@@ -29,7 +29,9 @@ export class ApiError extends Error {
 
 export async function request(method, path, body, headers = {}) {
   const options = { method, headers, signal: AbortSignal.timeout(TIMEOUT_MS) };
-  if (body !== undefined) {
+  if (body instanceof FormData) {
+    Object.assign(options, { body, signal: null }); // the node limits the time of an upload
+  } else if (body !== undefined) {
     options.headers = { ...headers, "Content-Type": "application/json" };
     options.body = JSON.stringify(body);
   }
@@ -63,15 +65,6 @@ export async function get(path, query) {
       if (error.status !== 429 || attempt === BUSY_TRIES) throw error;
       await new Promise((resolve) => setTimeout(resolve, 500 * attempt));
     }
-  }
-}
-
-/** Run a verb such as "seat.pause" and return its rows. The page then reads its data again. */
-export async function act(verb, args) {
-  try {
-    return (await request("POST", `/acts/${verb}`, args)).rows;
-  } finally {
-    if (!args.dry_run) refresh();
   }
 }
 

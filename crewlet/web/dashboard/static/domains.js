@@ -1,8 +1,7 @@
-// Reads and writes of the state logs' domains: the level, own positions and operation ids.
+// Reads of the state logs' domains: the level, and the positions that this tab has seen.
 
-import { ApiError, get, refresh, request, useGet, useLoad } from "./api.js";
-import { notify } from "./components.js";
-import { store, useEffect, useRef } from "./lib.js";
+import { get, refresh, useGet, useLoad } from "./api.js";
+import { store, useEffect } from "./lib.js";
 
 const REFRESH_S = 3;
 const DOMAINS_REFRESH_S = 10;
@@ -64,22 +63,32 @@ export function byPosition(a, b) {
   return a.generation - b.generation || a.seq - b.seq;
 }
 
-// By domain: the position of this tab's last write, and the highest that it has written or read.
+// By the first segment of a domain's paths: the position of this tab's last write, and the highest
+// that it has written or read.
 const written = {};
 const seen = {};
 
-function raise(floors, domain, position) {
-  if (!floors[domain] || byPosition(position, floors[domain]) > 0) floors[domain] = position;
+const rootOf = (path) => path.split("/")[1];
+
+function raise(floors, root, position) {
+  if (!floors[root] || byPosition(position, floors[root]) > 0) floors[root] = position;
 }
 
-async function readAtLevel(domain, path, query) {
+/** Later reads below `path` wait for the write at `position`. */
+export function noteWrite(path, position) {
+  for (const floors of [written, seen]) raise(floors, rootOf(path), parsed(position));
+}
+
+/** Read at the chosen level. */
+export async function read(path, query) {
+  const root = rootOf(path);
   const chosen = level.get();
   // `session` requires a position, and a new tab has none yet.
-  if (chosen === "session" && !seen[domain]) raise(seen, domain, (await get(path, query)).position);
-  const floor = (chosen === "session" ? seen : written)[domain];
+  if (chosen === "session" && !seen[root]) raise(seen, root, (await get(path, query)).position);
+  const floor = (chosen === "session" ? seen : written)[root];
   const freshness = { read_level: chosen, min_position: floor && token(floor) };
   const answer = await get(path, { ...query, ...freshness });
-  raise(seen, domain, answer.position);
+  raise(seen, root, answer.position);
   return answer;
 }
 
@@ -90,7 +99,7 @@ export function useReading(domain, subject, load, { variant = null, every = REFR
   async function loadWithAnswers() {
     const answers = [];
     const data = await load(async (path, query) => {
-      const answer = await readAtLevel(domain, path, query);
+      const answer = await read(path, query);
       answers.push(answer);
       return answer;
     });
@@ -103,63 +112,19 @@ export function useReading(domain, subject, load, { variant = null, every = REFR
 }
 
 /** Read up to `count` rows of a listing's `field`, passing each `next` as the argument `cursor`. */
-export async function readRows(read, path, query, { field, count, cursor = "after" }) {
+export async function readRows(reader, path, query, { field, count, cursor = "after" }) {
   const rows = [];
   let answer, more;
   do {
     const limit = Math.min(MAX_ROWS, count - rows.length);
-    answer = await read(path, { ...query, limit, [cursor]: answer?.next });
+    answer = await reader(path, { ...query, limit, [cursor]: answer?.next });
     rows.push(...answer[field]);
     more = answer.more ?? answer.next != null;
   } while (more && rows.length < count);
   return { rows, more, last: answer };
 }
 
-/** A UUID of version 7. */
-function newOpId() {
-  const bytes = crypto.getRandomValues(new Uint8Array(10));
-  bytes[0] = 0x70 | (bytes[0] & 0x0f);
-  bytes[2] = 0x80 | (bytes[2] & 0x3f);
-  const random = [...bytes].map((byte) => byte.toString(16).padStart(2, "0")).join("");
-  const digits = Date.now().toString(16).padStart(12, "0") + random;
-  return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
-}
-
-function unsettled(why) {
-  const advice = "The change may have been made. Send it again unchanged: it takes effect once.";
-  return new ApiError(0, "unsettled", `${why} ${advice}`);
-}
-
-/** Returns `write(method, path, body, version)`, which throws unless the write took effect.
- *  The repeat of a write that has no final outcome yet has the same operation id. */
-export function useWrite(domain) {
-  const open = useRef(new Map());
-  return async function write(method, path, body, version) {
-    const call = JSON.stringify([method, path, body, version]);
-    if (!open.current.has(call)) open.current.set(call, newOpId());
-    const headers = version ? { "If-Match": `"${version}"` } : {};
-    try {
-      const sent = { ...body, op_id: open.current.get(call) };
-      const answer = await request(method, path, sent, headers);
-      if (answer.position) {
-        for (const floors of [written, seen]) raise(floors, domain, parsed(answer.position));
-      }
-      if (answer.outcome === "pending") throw unsettled("This node has not applied it yet.");
-      if (answer.outcome === "unknown") throw unsettled("The broker did not confirm it.");
-      open.current.delete(call);
-      if (domain === "tracker" && answer.note) notify(answer.note, "bad");
-      return answer;
-    } catch (error) {
-      if (isFinal(error)) open.current.delete(call);
-      throw error.code === "unreachable" ? unsettled(error.message) : error;
-    } finally {
-      refresh();
-    }
-  };
-}
-
-/** Whether the error settles the operation. Other refusals say nothing of an earlier attempt. */
-function isFinal({ status, code }) {
-  const spent = ["abandoned", "overtaken", "superseded", "op_reused"];
-  return [400, 404, 409, 412].includes(status) || spent.includes(code);
+/** Read what an edit is merged with: no change that was confirmed before is missing. */
+export function readLatest(path, query) {
+  return get(path, { ...query, read_level: "linearizable" });
 }

@@ -1,40 +1,116 @@
-// Text that is typed and not yet sent. It stays in this browser until it is sent or its author
-// logs out.
+// What is typed into a form and not yet confirmed. Each draft belongs to one tab at a time.
+//
+// A draft is `{key, user, name, title, place, tab, at, base, typed, sent, preview}`:
+// - `base` is `{values, version}`, what the form began from, and `typed` has the values that differ;
+// - `sent` is `{op, typed}`, a write without an outcome, and `preview` what the form showed before it;
+// - `tab` is null once its tab has closed or reloaded. The next tab that opens the form takes it.
 
 import { session } from "./api.js";
+import { store } from "./lib.js";
+import { newOpId } from "./writes.js";
 
-const KEY = "crewlet.drafts";
-const KEPT = 30;
+const PREFIX = "crewlet.draft ";
+const TAB = newOpId();
 
-function all() {
-  try {
-    return new Map(JSON.parse(localStorage.getItem(KEY)) ?? []);
-  } catch {
-    return new Map(); // the browser forbids storage, or the value is damaged
+function stored() {
+  const found = new Map();
+  for (const key of Object.keys(localStorage).filter((one) => one.startsWith(PREFIX))) {
+    found.set(key, JSON.parse(localStorage.getItem(key)));
   }
+  return found;
 }
 
-function keyOf(name) {
+/** By key, of all tabs. One that is `unkept` did not fit into the browser's storage. */
+export const drafts = store(stored());
+
+/** By name: what this tab has discarded, for Undo. */
+const discarded = new Map();
+
+function user() {
   const { login, person } = session.get();
-  return JSON.stringify([location.pathname, login ?? person, name]);
+  return `${location.pathname} ${login ?? person ?? ""}`;
 }
 
-export function draftOf(name) {
-  return all().get(keyOf(name));
+function remember(key, draft) {
+  const next = new Map(drafts.get());
+  if (draft) next.set(key, draft);
+  else next.delete(key);
+  drafts.set(next);
 }
 
-/** Null removes the draft. Beyond the limit, the one that was changed longest ago is removed. */
-export function saveDraft(name, value) {
-  const drafts = all();
-  drafts.delete(keyOf(name));
-  if (value) drafts.set(keyOf(name), value);
+export const isOwn = (draft) => draft.tab === TAB;
+
+/** This person's drafts, the latest first. `name` is that of a form. */
+export function draftsOf(name = null) {
+  const fits = (draft) => draft.user === user() && (name === null || draft.name === name);
+  return [...drafts.get().values()].filter(fits).sort((a, b) => b.at - a.at);
+}
+
+/** Whether the form would open with a draft. */
+export const hasDraft = (name) => draftsOf(name).some((draft) => isOwn(draft) || !draft.tab);
+
+export function newDraft(name, title, base) {
+  const place = location.hash;
+  return { key: PREFIX + newOpId(), user: user(), name, title, place, tab: TAB, base, typed: {} };
+}
+
+export function keep(changed) {
+  const draft = { ...changed, at: Date.now(), unkept: false };
   try {
-    localStorage.setItem(KEY, JSON.stringify([...drafts].slice(-KEPT)));
+    localStorage.setItem(draft.key, JSON.stringify(draft));
   } catch {
-    // The storage is full or forbidden, so the draft lasts only while its form is open.
+    draft.unkept = true;
   }
+  discarded.delete(draft.name);
+  remember(draft.key, draft);
 }
 
-export function dropDrafts() {
-  localStorage.removeItem(KEY);
+export function remove({ key }) {
+  localStorage.removeItem(key);
+  remember(key, null);
 }
+
+/** Make the draft this tab's. One that the tab had for the same form is set aside. */
+export function take(draft) {
+  for (const own of draftsOf(draft.name).filter(isOwn)) keep({ ...own, tab: null });
+  keep({ ...draft, tab: TAB });
+}
+
+/** Hand this tab's draft to a form that has got another name. */
+export function renameDraft(name, next) {
+  for (const draft of draftsOf(name).filter(isOwn)) keep({ ...draft, name: next });
+}
+
+export function discard(draft) {
+  discarded.set(draft.name, draft);
+  remove(draft);
+}
+
+export const discardedOf = (name) => discarded.get(name);
+
+/** Delete the drafts of all people and tabs, and the ids of their clicks. */
+export function dropDrafts() {
+  for (const key of Object.keys(localStorage)) {
+    if (/^crewlet\.(draft|click)/.test(key)) localStorage.removeItem(key);
+  }
+  discarded.clear();
+  drafts.set(new Map());
+}
+
+addEventListener("storage", ({ key, newValue }) => {
+  if (key?.startsWith(PREFIX)) remember(key, JSON.parse(newValue));
+});
+
+const own = () => [...drafts.get().values()].filter(isOwn);
+
+addEventListener("beforeunload", (event) => {
+  if (own().some((draft) => draft.unkept)) event.preventDefault();
+});
+
+addEventListener("pagehide", () => {
+  const left = own();
+  for (const draft of left) keep({ ...draft, tab: null });
+  // The browser may keep the page for Back, with its forms open.
+  const isFree = ({ key }) => JSON.parse(localStorage.getItem(key))?.tab === null;
+  addEventListener("pageshow", () => left.filter(isFree).forEach(take), { once: true });
+});

@@ -1,13 +1,14 @@
 // The menu of routes.js: beside the page, or four tabs on a phone.
 
 import { logOut, session } from "./api.js";
-import { Avatar, Dialog, Icon, IconButton, notify } from "./components.js";
+import { Avatar, Dialog, Icon, IconButton, notifyFailure } from "./components.js";
 import { domains, isFleet } from "./domains.js";
-import { dropDrafts } from "./drafts.js";
+import { drafts, draftsOf, dropDrafts } from "./drafts.js";
 import { capped } from "./format.js";
 import { waiting } from "./inbox.js";
 import { html, useEffect, useState } from "./lib.js";
 import { connection } from "./live.js";
+import { Drafts } from "./pages/parts/drafts-dialog.js";
 import { companyName, nameOf, roster } from "./roster.js";
 import { ROUTES } from "./routes.js";
 import { theme, toggleTheme } from "./theme.js";
@@ -51,6 +52,17 @@ function Entry({ page: { path, icon, title }, current, nested = false }) {
   </a>`;
 }
 
+function DraftsEntry() {
+  const [open, setOpen] = useState(false);
+  drafts.use();
+  const count = draftsOf().length;
+  return html`${count > 0 &&
+    html`<button type="button" class="ghost" onClick=${() => setOpen(true)}>
+      <${Icon} name="pencil" />Drafts <span class="badge">${capped(count)}</span>
+    </button>`}
+    ${open && html`<${Drafts} onClose=${() => setOpen(false)} />`}`;
+}
+
 export function Menu({ page, unfolded = false }) {
   const entries = useEntries();
   const current = entryOf(page);
@@ -72,6 +84,7 @@ export function Menu({ page, unfolded = false }) {
       <summary>System<${Icon} name="chevron-right" /></summary>
       <div>${below("system").map((one) => link(one))}</div>
     </details>
+    <${DraftsEntry} />
   </nav>`;
 }
 
@@ -79,7 +92,8 @@ export function Account() {
   const [{ name, role, person }, state] = [session.use(), connection.use()];
   roster.use();
   const [other, icon] = theme.use() === "dark" ? ["Light", "sun"] : ["Dark", "moon"];
-  const leave = () => logOut().then(dropDrafts, (error) => notify(error.message, "bad"));
+  const [asks, setAsks] = useState(false);
+  const leave = () => logOut().then(dropDrafts, notifyFailure);
   return html`<div class="account">
     <${Avatar} name=${person ?? name} />
     <div class="who">
@@ -89,7 +103,9 @@ export function Account() {
       <span class="connection ${state}" role="status">${CONNECTION[state]}</span>
     </div>
     <${IconButton} icon=${icon} label="${other} theme" onClick=${toggleTheme} />
-    <${IconButton} icon="log-out" label="Log out" onClick=${leave} />
+    <${IconButton} icon="log-out" label="Log out"
+      onClick=${() => (drafts.get().size ? setAsks(true) : leave())} />
+    ${asks && html`<${Drafts} logOut=${leave} onClose=${() => setAsks(false)} />`}
   </div>`;
 }
 

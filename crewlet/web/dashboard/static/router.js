@@ -2,7 +2,7 @@
 
 import { store } from "./lib.js";
 
-function decoded(segment) {
+export function decoded(segment) {
   try {
     return decodeURIComponent(segment);
   } catch {

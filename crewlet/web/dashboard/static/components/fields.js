@@ -1,48 +1,104 @@
-// The fields of a form. They are uncontrolled, so a refresh of the page leaves them alone.
+// The fields of a `Form`. Each has a `name`, under which the form's draft keeps its value.
 
-import { html, useState } from "../lib.js";
+import { createContext, html, useContext, useEffect, useLayoutEffect, useRef, useState } from "../lib.js";
+import { Prose } from "./text.js";
+
+export const FormContext = createContext(null);
+
+/** The state of the form around the component: its `values`, and `set(name, value)`. */
+export const useForm = () => useContext(FormContext);
 
 let fields = 0;
 
-/** A label around a control, with an optional `hint` or `error` below it. The child is the
- *  control, or a function of the attributes that tie it to that note. */
-export function Field({ label, hint = "", error = "", children }) {
+/** A label around a control. Below it stands the `hint`, or the form's error if that is about
+ *  `name`. The child is the control, or a function of the attributes that tie it to that note. */
+export function Field({ label, name = null, hint = "", children }) {
   const [id] = useState(() => `note-${++fields}`);
+  const failure = useForm()?.error;
+  const error = name && failure?.details?.field === name && failure.message;
+  /** @type {Ref<HTMLLabelElement>} */
+  const element = useRef();
+  useLayoutEffect(() => void (error && element.current.control?.focus()), [failure]);
   const note = error || hint;
   const tied = { "aria-describedby": note ? id : null, "aria-invalid": error ? "true" : null };
   return html`<div>
-    <label class="field">
+    <label class="field" ref=${element}>
       <span>${label}</span>${typeof children === "function" ? children(tied) : children}
     </label>
-    ${note && html`<p id=${id} class="field-note ${error ? "bad" : ""}">${note}</p>`}
+    ${note &&
+    html`<p id=${id} class="field-note ${error ? "bad" : ""}" role=${error ? "alert" : null}>
+      <${Prose} text=${note} />
+    </p>`}
   </div>`;
 }
 
-/** `initial` is the first value, and `rows` makes it a text area. Other attributes pass through. */
-export function TextField({ label, hint, error, initial = "", rows = 0, ...rest }) {
-  const [first] = useState(initial ?? "");
-  const fill = (element) => element && (element.defaultValue = first);
-  return html`<${Field} label=${label} hint=${hint} error=${error}>
-    ${(tied) => html`<${rows ? "textarea" : "input"} ref=${fill} rows=${rows || null}
-      autocomplete="off" ...${tied} ...${rest} />`}
+/** An input without a label around it. `rows` makes it a text area. */
+export function Input({ name, rows = 0, ...rest }) {
+  const { values, set, locked } = useForm();
+  return html`<${rows ? "textarea" : "input"} name=${name} rows=${rows || null} autocomplete="off"
+    value=${values[name] ?? ""} readonly=${locked} onInput=${(event) => set(name, event.target.value)}
+    ...${rest} />`;
+}
+
+/** Other attributes pass through to the `Input`. */
+export function TextField({ label, name, hint, ...rest }) {
+  return html`<${Field} label=${label} name=${name} hint=${hint}>
+    ${(tied) => html`<${Input} name=${name} ...${tied} ...${rest} />`}
   <//>`;
 }
 
-/** `options` is a list of values or of [value, text]. */
-export function SelectField({ label, hint, error, options, initial, ...rest }) {
-  const [first] = useState(initial);
-  function option(one) {
-    const [value, text] = Array.isArray(one) ? one : [one, one];
-    const mark = (element) => element && (element.defaultSelected = value === first);
-    return html`<option key=${value} value=${value} ref=${mark}>${text}</option>`;
+/** Only the input has its value, so it is in no draft. */
+export function SecretField({ label, name, hint }) {
+  return html`<${Field} label=${label} name=${name} hint=${hint}>
+    ${(tied) => html`<input type="password" name=${name} autocomplete="off" required ...${tied} />`}
+  <//>`;
+}
+
+/** A value to copy. It needs no form. */
+export function ShownField({ label, hint, value }) {
+  return html`<${Field} label=${label} hint=${hint}>
+    ${(tied) => html`<input readonly value=${value} ...${tied}
+      onFocus=${(event) => event.target.select()} />`}
+  <//>`;
+}
+
+/** `options` is a list of values or of [value, text]. `first` is chosen until there is a value. */
+export function SelectField({ label, name, hint, options, first = null }) {
+  const { values, set } = useForm();
+  const pairs = options.map((one) => (Array.isArray(one) ? one : [one, one]));
+  const value = values[name] ?? first ?? pairs[0]?.[0];
+  // A draft may name what is gone. The node then refuses it, where another choice might pass unseen.
+  if (value && !pairs.some(([known]) => known === value)) pairs.push([value, value]);
+  return html`<${Field} label=${label} name=${name} hint=${hint}>
+    ${(tied) => html`<select name=${name} value=${value} ...${tied}
+      onChange=${(event) => set(name, event.target.value)}>
+      ${pairs.map(([known, text]) => html`<option key=${known} value=${known}>${text}</option>`)}
+    </select>`}
+  <//>`;
+}
+
+/** Its value is true, or the empty text. */
+export function CheckField({ label, name }) {
+  const { values, set } = useForm();
+  return html`<label class="check">
+    <input type="checkbox" checked=${Boolean(values[name])}
+      onChange=${(event) => set(name, event.target.checked || "")} />${label}
+  </label>`;
+}
+
+/** A draft cannot hold files. Its value has their names and sizes, so that a repeat is known. */
+export function FileField({ label, name, hint, onFiles, ...rest }) {
+  const { values, set, back } = useForm();
+  const [chosen, setChosen] = useState(false);
+  useEffect(back, []); // a restored draft may stand at its preview, but it lacks the files
+  function changed({ target: { files } }) {
+    set(name, [...files].map((file) => `${file.name} (${file.size} bytes)`).join(", "));
+    setChosen(true);
+    onFiles([...files]);
   }
-  return html`<${Field} label=${label} hint=${hint} error=${error}>
-    ${(tied) => html`<select ...${tied} ...${rest}>${options.map(option)}</select>`}
+  const again = values[name] && !chosen && `Choose again: ${values[name]}`;
+  return html`<${Field} label=${label} name=${name} hint=${again || hint}>
+    ${(tied) => html`<input type="file" name=${name} required onChange=${changed} ...${tied}
+      ...${rest} />`}
   <//>`;
-}
-
-export function CheckField({ label, initial = false, ...rest }) {
-  const [first] = useState(initial);
-  const mark = (element) => element && (element.defaultChecked = first);
-  return html`<label class="check"><input type="checkbox" ref=${mark} ...${rest} />${label}</label>`;
 }

@@ -2,6 +2,9 @@
 
 import { html, useEffect, useLayoutEffect, useRef } from "../lib.js";
 import { route, setQuery } from "../router.js";
+import { useSeatChoices } from "./choices.js";
+import { Icon } from "./icons.js";
+import { Picker } from "./picker.js";
 
 const TYPING_MS = 250;
 
@@ -42,6 +45,26 @@ export function SelectFilter({ name, label, options, any = "All" }) {
       ${pairs.map(([known, text]) => html`<option value=${known}>${text}</option>`)}
     </select>
   </label>`;
+}
+
+/** `value` and `onPick` replace the query's key. The `Picker` gets the other properties. */
+export function PickFilter({ name, label, any = "All", options = [], ...picker }) {
+  const { query } = route.use();
+  const { value = query[name] ?? "", ...rest } = picker;
+  const all = [{ value: "", text: any }, ...options];
+  return html`<div class="field">
+    <span aria-hidden="true">${label}</span>
+    <${Picker} label=${label} options=${all} chosen=${[value]}
+      onPick=${(picked) => setQuery({ [name]: picked })} ...${rest}>
+      <span class="cut">${all.find((one) => one.value === value)?.text ?? value}</span>
+      <${Icon} name="chevron-down" />
+    <//>
+  </div>`;
+}
+
+export function AgentFilter() {
+  const agents = useSeatChoices({ wanted: ({ kind }) => kind === "agent" });
+  return html`<${PickFilter} name="seat" label="Agent" ...${agents} />`;
 }
 
 export function CheckFilter({ name, label }) {

@@ -29,7 +29,7 @@ export function Coverage({ coverage }) {
 }
 
 /** `title` is a string. `lead`, such as an avatar, stands before it, `about` below it, and
- *  `actions` beside it. `heading` is markup that is shown in place of the title. */
+ *  `actions` beside it. `heading` is markup with an `h1`, in place of the title. */
 export function Page({ title, heading, lead, about, actions, coverage, children }) {
   useEffect(() => {
     function show() {
@@ -42,7 +42,7 @@ export function Page({ title, heading, lead, about, actions, coverage, children 
     <div class="page-head">
       ${lead}
       <div class="page-title">
-        <h1>${heading || title}</h1>
+        ${heading || html`<h1>${title}</h1>`}
         ${about && html`<div class="about">${about}</div>`}
       </div>
       ${actions && html`<div class="actions">${actions}</div>`}

@@ -4,7 +4,7 @@ import { useGet } from "../api.js";
 import { html } from "../lib.js";
 import { href } from "../router.js";
 import { ActButton } from "./acts.js";
-import { TextField } from "./fields.js";
+import { SecretField } from "./fields.js";
 
 const PAGES = new Map(
   Object.entries({
@@ -22,7 +22,7 @@ function SetKey({ label, name }) {
   if (!useGet("/secrets").data?.rows.some((row) => row.name === name)) return null;
   return html`<${ActButton} verb="secret.set" args=${({ value }) => ({ name, value })} primary
     label=${label} confirm="Set ${name}">
-    <${TextField} label="Key" name="value" type="password" required
+    <${SecretField} label="Key" name="value"
       hint="This node stores it in the file .env beside the company file." />
   <//>`;
 }

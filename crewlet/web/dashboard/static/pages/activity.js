@@ -1,9 +1,8 @@
 // What the agents did: one line for each turn, the latest first.
 
-import { CheckFilter, Empty, Filters, Loaded, Page, SelectFilter } from "../components.js";
+import { AgentFilter, CheckFilter, Empty, Filters, Loaded, Page } from "../components.js";
 import { html, useEffect } from "../lib.js";
 import { useNews } from "../live.js";
-import { roster } from "../roster.js";
 import { NoRows, pick } from "./parts/bits.js";
 import { More, usePages } from "./parts/paging.js";
 import { TurnLines } from "./parts/turn-lines.js";
@@ -15,7 +14,6 @@ export default function Activity({ query }) {
   const news = useNews("", NEWS_MS);
   // A new first page would discard the older ones, so the list stands still once it has those.
   useEffect(() => void (news && !turns.paged && turns.reload()), [news]);
-  const agents = [...roster.use().values()].filter((seat) => seat.kind === "agent");
   function list(page) {
     if (page.rows.length) return html`<${TurnLines} turns=${page.rows} />`;
     if (page.cursor || !page.coverage.complete || Object.keys(query).length) {
@@ -30,8 +28,7 @@ export default function Activity({ query }) {
   return html`<div class="column-page wide">
     <${Page} title="Activity" coverage=${coverage?.complete ? null : coverage}>
       <${Filters}>
-        <${SelectFilter} name="seat" label="Agent"
-          options=${agents.map((one) => [one.handle, one.name])} />
+        <${AgentFilter} />
         <${CheckFilter} name="failed" label="Failed only" />
       <//>
       <${Loaded} of=${turns}>

@@ -3,6 +3,7 @@
 import { useGet, useOperator } from "../api.js";
 import { ActButton, Badge, Card, Empty, Facts, Filters, Loaded, Page } from "../components.js";
 import { Prose, SeatLink, Table, Time } from "../components.js";
+import { Markdown } from "../components/markdown.js";
 import { counted } from "../format.js";
 import { html } from "../lib.js";
 import { coverage } from "../live.js";
@@ -21,7 +22,7 @@ function Request({ run }) {
     return html`<p>It wants to ${actionOf(asked)}.</p>
       <${Publication} handle=${run.handle} id=${run.run_id} asked=${asked} />`;
   }
-  if (run.kind !== "approval") return html`<p class="said question" dir="auto">${run.text}</p>`;
+  if (run.kind !== "approval") return html`<div class="question"><${Markdown} text=${run.text} /></div>`;
   return html`<pre class="json arguments">${indented(run.arguments)}</pre>`;
 }
 

@@ -2,12 +2,13 @@
 
 import { ApiError, request, useLoad, useOperator } from "../api.js";
 import { Card, Confirm, Empty, Failure, Icon, Loaded, Name, SelectField } from "../components.js";
-import { Dialog, TextField, Time, notify } from "../components.js";
+import { Dialog, ShownField, Time, notify, notifyFailure } from "../components.js";
 import { Markdown } from "../components/markdown.js";
-import { useReading, useWrite } from "../domains.js";
+import { useReading } from "../domains.js";
 import { bytes, counted } from "../format.js";
 import { html, useEffect, useState } from "../lib.js";
 import { href, navigate } from "../router.js";
+import { write } from "../writes.js";
 import { Publish } from "./parts/publish.js";
 import { DomainPage } from "./parts/served.js";
 
@@ -98,14 +99,12 @@ function Versions({ artifact }) {
   <//>`;
 }
 
-function Links({ artifact: { id, shares }, write }) {
+function Links({ artifact: { id, shares } }) {
   const operator = useOperator();
   if (!shares.length) return null;
   const revoke = () =>
-    write("DELETE", `/artifacts/${id}/shares`).then(
-      () => notify("The links no longer work."),
-      (error) => notify(error.message, "bad"),
-    );
+    write("DELETE", `/artifacts/${id}/shares`)
+      .then(() => notify("The links no longer work."), notifyFailure);
   const line = ({ by, expires }) =>
     html`<li><span><${Name} handle=${by} /></span>
       <span class="muted">until <${Time} at=${expires} /></span></li>`;
@@ -115,47 +114,42 @@ function Links({ artifact: { id, shares }, write }) {
   <//>`;
 }
 
-function Share({ id, write }) {
+function Share({ id }) {
   const [asking, setAsking] = useState(false);
   const [url, setUrl] = useState("");
-  async function run({ days }) {
-    setUrl((await write("POST", `/artifacts/${id}/shares`, { days: Number(days) })).url);
-  }
+  const run = ({ days }, form) =>
+    form.write("POST", `/artifacts/${id}/shares`, { days: Number(days) });
   return html`<button type="button" class="primary" onClick=${() => setAsking(true)}>
       <${Icon} name="link" />Share
     </button>
     ${asking &&
-    html`<${Confirm} title="Share by link" label="Make link" run=${run}
+    html`<${Confirm} title="Share by link" draft="share ${id}" label="Make link" run=${run}
+      initial=${{ days: "7" }} onDone=${(made) => setUrl(made.url)}
       onClose=${() => setAsking(false)}>
       <p>Anyone who has the link sees the latest version, without a login.</p>
-      <${SelectField} label="Works for" name="days" options=${DAYS} initial="7" />
+      <${SelectField} label="Works for" name="days" options=${DAYS} />
     <//>`}
     ${url && !asking &&
     html`<${Dialog} title="The link" onClose=${() => setUrl("")}>
-      <${TextField} label="Link" hint="Copy it now. It is not shown again." initial=${url} readonly
-        onFocus=${(event) => event.target.select()} />
+      <${ShownField} label="Link" hint="Copy it now. It is not shown again." value=${url} />
       <div class="actions"><button type="button" onClick=${() => setUrl("")}>Close</button></div>
     <//>`}`;
 }
 
-function Actions({ artifact, write }) {
+function Actions({ artifact }) {
   const [purging, setPurging] = useState(false);
   if (!useOperator()) return null;
   const path = `/artifacts/${artifact.id}`;
-  const move = (trashed) => () =>
-    write("PATCH", path, { trashed }).catch((error) => notify(error.message, "bad"));
-  async function purge() {
-    await write("DELETE", path);
-    navigate(href("artifacts"));
-  }
+  const move = (trashed) => () => write("PATCH", path, { trashed }).catch(notifyFailure);
   if (!artifact.trashed) {
     return html`<button type="button" onClick=${move(true)}><${Icon} name="trash" />Trash</button>
-      <${Publish} artifact=${artifact} /><${Share} id=${artifact.id} write=${write} />`;
+      <${Publish} artifact=${artifact} /><${Share} id=${artifact.id} />`;
   }
   return html`<button type="button" onClick=${() => setPurging(true)}>Delete for good</button>
     <button type="button" class="primary" onClick=${move(false)}>Restore</button>
     ${purging &&
-    html`<${Confirm} title="Delete this artifact?" label="Delete" danger run=${purge}
+    html`<${Confirm} title="Delete this artifact?" draft="delete ${path}" label="Delete" danger
+      run=${(_values, form) => form.write("DELETE", path)} onDone=${() => navigate(href("artifacts"))}
       onClose=${() => setPurging(false)}>
       <p>All its versions are deleted. This cannot be undone.</p>
     <//>`}`;
@@ -170,7 +164,6 @@ export default function Artifact({ params: { id }, query }) {
   const { version } = query;
   const load = (read) => read(`/artifacts/${encodeURIComponent(id)}`, { version });
   const result = useReading("artifacts", [id, version], load);
-  const write = useWrite("artifacts");
   const head = result.data;
   function content(artifact) {
     const named = (path) => artifact.files.find((one) => one.path === path);
@@ -185,14 +178,14 @@ export default function Artifact({ params: { id }, query }) {
         <div><${Preview} artifact=${artifact} file=${file} /></div>
         <div class="aside stack">
           <${Files} artifact=${artifact} current=${file.path} query=${query} />
-          <${Links} artifact=${artifact} write=${write} />
+          <${Links} artifact=${artifact} />
           <${Versions} artifact=${artifact} />
         </div>
       </div>`;
   }
   return html`<${DomainPage} domain="artifacts" title=${head?.title ?? "Artifact"} of=${result}
     about=${head && html`<${About} artifact=${head} />`}
-    actions=${head && html`<${Actions} artifact=${head} write=${write} />`}>
+    actions=${head && html`<${Actions} artifact=${head} />`}>
     ${content}
   <//>`;
 }

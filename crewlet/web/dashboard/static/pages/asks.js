@@ -2,7 +2,7 @@
 
 import { useGet } from "../api.js";
 import { Badge, Card, Empty, Facts, Failure, Filters, Loaded, Page, Prose } from "../components.js";
-import { SeatLink, SelectFilter, Table, TextFilter, Time } from "../components.js";
+import { AgentFilter, SeatLink, SelectFilter, Table, Time } from "../components.js";
 import { counted } from "../format.js";
 import { groupBy, html } from "../lib.js";
 import { live } from "../live.js";
@@ -147,7 +147,7 @@ function Listing({ query }) {
     coverage=${record.data?.coverage}
   >
     <${Filters}>
-      <${TextFilter} name="seat" label="Seat" />
+      <${AgentFilter} />
       <${SelectFilter} name="state" label="State" options=${STATES} />
     <//>
     <${Failure} error=${record.error} retry=${record.reload} />

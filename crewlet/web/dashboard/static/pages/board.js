@@ -3,23 +3,23 @@
 import { get, useLoad, useOperator } from "../api.js";
 import { Avatar, Badge, Card, CheckFilter, Empty, Filters, Icon, notify } from "../components.js";
 import { IconButton, Person, SelectFilter, Table, Tabs, TextFilter } from "../components.js";
-import { domains, readRows, useReading, useWrite } from "../domains.js";
+import { PickFilter, UNASSIGNED, searchLabels, useSeatChoices } from "../components.js";
+import { domains, readRows, useReading } from "../domains.js";
 import { number } from "../format.js";
 import { inbox } from "../inbox.js";
 import { html, useLayoutEffect, useRef, useState } from "../lib.js";
 import { useNews } from "../live.js";
 import { fileItem, useMayFile } from "../overlays.js";
 import { nameOf, roster } from "../roster.js";
-import { href, route } from "../router.js";
+import { href, route, setQuery } from "../router.js";
 import { capital } from "../words.js";
 import { Chips, pick } from "./parts/bits.js";
+import { setField } from "./parts/item-edit.js";
 import { DomainPage, SearchNotes } from "./parts/served.js";
 import { Status, statusOf, useSeats } from "./parts/status.js";
 import { Due, ItemLink, PriorityMark, STATES, StateMark, commas, isOpen } from "./parts/work.js";
-import { itemPath } from "./parts/work.js";
 
-const FROM_LINKS = ["unassigned", "parent"];
-const FILTERS = ["project", "assignee", "asked_of", "label", "text", "blocked", ...FROM_LINKS];
+const FILTERS = ["project", "assignee", "unassigned", "asked_of", "label", "text", "blocked", "parent"];
 const TABS = { items: "Items", seats: "Who carries what" };
 const ARROWS = new Map(
   Object.entries({ ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] }),
@@ -97,7 +97,6 @@ function Column({ column: { state, rows, more }, total, showMore, activity, drag
 /** Returns the columns with each moved card already in its new one, and `move(item, state)`. The
  *  writes go out one after another, so that two quick moves of a card keep their order. */
 function useMoves(columns) {
-  const write = useWrite("tracker");
   const [moves, setMoves] = useState(new Map());
   const queue = useRef(Promise.resolve(null));
   const settle = (key, entry, next) => setMoves((old) => {
@@ -107,7 +106,7 @@ function useMoves(columns) {
   function move(item, state) {
     const entry = { item: { ...item, state }, version: Infinity };
     setMoves((old) => new Map([...old, [item.key, entry]]));
-    queue.current = queue.current.then(() => write("PATCH", itemPath(item.key), { state })).then(
+    queue.current = queue.current.then(() => setField(item, "state", state)).then(
       ({ version }) => settle(item.key, entry, { ...entry, version }),
       (error) => {
         settle(item.key, entry, null);
@@ -269,22 +268,22 @@ async function readBoard(read, filter, counts, states) {
 }
 
 function Controls({ projects, seats, bySeat }) {
-  const named = ({ assignee }) => [assignee, nameOf(assignee)];
-  const handles = seats.filter((seat) => seat.assignee).map(named);
-  const asked = seats.filter((seat) => seat.asked).map(named);
-  const { project, asked_of: askedOf } = route.use().query;
+  const { project, assignee, unassigned, asked_of: askedOf } = route.use().query;
+  const [assignees, everyone] = [useSeatChoices({ first: [UNASSIGNED] }), useSeatChoices()];
+  const assign = (handle) => setQuery({ assignee: handle, unassigned: handle === null });
   return html`<${Tabs} tabs=${TABS} />
     <${Filters}>
       ${(projects.length > 1 || project) &&
       html`<${SelectFilter} name="project" label="Project" options=${projects} />`}
       ${!bySeat &&
-      html`<${SelectFilter} name="assignee" label="Assignee" options=${handles} />
-        ${(asked.length > 0 || askedOf) &&
-        html`<${SelectFilter} name="asked_of" label="Question to" options=${asked} any="Any" />`}
-        <${TextFilter} name="label" label="Label" placeholder="Any" />
+      html`<${PickFilter} label="Assignee" ...${assignees} onPick=${assign}
+          value=${assignee ?? (unassigned ? null : "")} />
+        ${(seats.some((seat) => seat.asked) || askedOf) &&
+        html`<${PickFilter} name="asked_of" label="Question to" any="Any" ...${everyone} />`}
+        <${PickFilter} name="label" label="Label" any="Any" search=${searchLabels} />
         <${TextFilter} name="text" label="Text" placeholder="Any words" />
         <${CheckFilter} name="blocked" label="Blocked" />
-        <${Chips} names=${FROM_LINKS} />`}
+        <${Chips} names=${["parent"]} />`}
     <//>`;
 }
 
@@ -297,7 +296,7 @@ export default function Board({ query }) {
   if (filter.assignee) delete filter.unassigned;
   const load = (read) => readBoard(read, filter, counts, bySeat ? [] : [...STATES.keys()]);
   const board = useReading("tracker", [filter, bySeat], load, { variant: counts });
-  // The options of the assignee filter stay while another filter loads.
+  // The filter of questions stays while another filter loads.
   const seats = useRef([]);
   seats.current = board.data?.seats ?? seats.current;
   const showMore = ({ state, rows }) => setCounts({ ...counts, [state]: rows.length + MORE_CARDS });

@@ -1,18 +1,21 @@
 // A conversation with one agent, and the earlier ones.
 
-import { act, get, session, useGet, useLoad, useOperator } from "../api.js";
+import { get, session, useGet, useLoad, useOperator } from "../api.js";
 import { Avatar, Empty, Failure, Loaded, Page, Time } from "../components.js";
 import { Markdown } from "../components/markdown.js";
+import { renameDraft } from "../drafts.js";
 import { isMine } from "../inbox.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib.js";
 import { fileItem, useMayFile } from "../overlays.js";
 import { nameOf } from "../roster.js";
 import { href, navigate } from "../router.js";
 import { causeOf } from "../states.js";
+import { act } from "../writes.js";
 import { subjectHref } from "./parts/bits.js";
 import { useSeats } from "./parts/status.js";
 import { Composer, Message, RequestEntry, TRY_AGAIN, Thread } from "./parts/thread.js";
 import { TurnEntry, useConversation, useTurnTexts } from "./parts/thread.js";
+import { WordsSoFar } from "./parts/words-so-far.js";
 
 const PREFIX = "chat:";
 const REQUESTS = ["question", "approval", "loop"];
@@ -51,7 +54,8 @@ function Exchange({ turn, retry, onInputs, children }) {
   const task = html`<${MakeTask} seat=${turn.seat} asked=${asked} answer=${texts.answer} />`;
   return html`${inputs.map(said)}${children}
     <${TurnEntry} turn=${turn} answer=${texts.answer} texts=${texts} retry=${retry}
-      action=${task} />`;
+      action=${task} />
+    <${WordsSoFar} turn=${turn} answer=${texts.answer} />`;
 }
 
 /** Keep the end of the thread in view while it grows, unless the reader has scrolled up. */
@@ -118,17 +122,22 @@ export function Conversation({ agent, name, isNew, onSent }) {
   const question = only?.kind === "question" && !more.length && isMine(only) ? only : null;
   const seat = useSeats().get(handle);
   const sender = session.use().person ?? "operator";
-  async function send({ text }) {
-    const [{ event_id: id }] = await act("send", { handle, text, sender, conversation: name });
+  async function send(acting, text, conversation) {
+    const [{ event_id: id }] = await acting("send", { handle, text, sender, conversation });
     setSent((old) => [...old, { id, text, at: Date.now() }]);
-    onSent();
   }
-  async function answer({ text }) {
+  async function run({ text, chat, asked }, form) {
     const at = Date.now();
-    await act("run.answer", { handle: question.handle, run_id: question.id, text });
-    setAnswers((old) => [...old, { id: identity(question), question, text, at }]);
+    if (!asked) return send(form.act, text, chat).then(() => chat);
+    await form.act("run.answer", { handle: asked.handle, run_id: asked.id, text });
+    setAnswers((old) => [...old, { id: identity(asked), question: asked, text, at }]);
+    return chat;
   }
-  const retry = () => send({ text: TRY_AGAIN });
+  function done(chat) {
+    if (isNew) renameDraft(`chat ${handle} `, `chat ${handle} ${chat}`);
+    onSent(chat);
+  }
+  const retry = () => send(act, TRY_AGAIN, name);
   const onInputs = (ids) => setTaken((old) => [...old, ...ids]);
   const last = (view) => ({ at: Number.MAX_SAFE_INTEGER, view });
   const waiting = useWaiting(handle).filter(
@@ -176,9 +185,10 @@ export function Conversation({ agent, name, isNew, onSent }) {
       ${causeOf(seat.state)}, so messages wait.${" "}
       <a href=${href("seats", handle)}>Open ${nameOf(handle)}</a>
     </p>`}
-    <${Composer} label="Message" draft="chat ${handle} ${isNew ? "" : name}" enterSends
+    <${Composer} about="Message" draft="chat ${handle} ${isNew ? "" : name}" enterSends
+      title="Message to ${nameOf(handle)}" initial=${{ chat: name, asked: question }}
       placeholder="${question ? "Answer" : "Write to"} ${nameOf(question?.handle ?? handle)}…"
-      button=${question ? "Send answer" : "Send"} send=${question ? answer : send} />
+      label=${question ? "Send answer" : "Send"} run=${run} onDone=${done} />
   </div>`;
 }
 
@@ -214,7 +224,7 @@ function Chats({ agents, query }) {
   const waiting = useWaiting(seat).map(asChat);
   const byKey = new Map([...waiting, ...(earlier ?? [])].map((row) => [row.key, row]));
   const chats = [...byKey.values()].filter(({ key }) => key.startsWith(PREFIX)).slice(0, EARLIER);
-  const onSent = () => navigate(href("chat", { seat, name }), { replace: true });
+  const onSent = (sent) => navigate(href("chat", { seat, name: sent }), { replace: true });
   const choose = (event) => navigate(href("chat", { seat: event.target.value }));
   const option = (one) => html`<option value=${one.handle}>${one.name ?? one.handle}</option>`;
   const link = (row) => html`<${Earlier} key=${row.key} row=${row} seat=${seat} current=${name} />`;

@@ -1,6 +1,6 @@
 // The conversations of the fleet, the one with the latest turn first.
 
-import { Badge, Card, Filters, Loaded, Page, Table, TextFilter, Time } from "../components.js";
+import { AgentFilter, Badge, Card, Filters, Loaded, Page, Table, Time } from "../components.js";
 import { number } from "../format.js";
 import { html } from "../lib.js";
 import { href } from "../router.js";
@@ -51,7 +51,7 @@ export default function Conversations({ query }) {
     actions=${html`<${Refresh} />`}
     coverage=${found.data?.coverage}
   >
-    <${Filters}><${TextFilter} name="seat" label="Seat" /><${PeriodFilter} /><//>
+    <${Filters}><${AgentFilter} /><${PeriodFilter} /><//>
     <${Card} class="conversations"><${Loaded} of=${found}>${table}<//><//>
   <//>`;
 }

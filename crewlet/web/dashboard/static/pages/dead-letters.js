@@ -1,6 +1,6 @@
 // Dead letters by seat and reason. A replay always shows its dry run first.
 
-import { act, useGet, useOperator } from "../api.js";
+import { request, useGet, useOperator } from "../api.js";
 import { Card, Confirm, Dialog, Empty, Failure, Filters, Json, Loaded } from "../components.js";
 import { Page, Prose, SeatLink, SelectFilter, Table, TextFilter, Time } from "../components.js";
 import { notify } from "../components.js";
@@ -16,7 +16,7 @@ const letters = (count) => counted(count, "dead letter");
 const groupOf = (letter) => `${letter.topic}\n${letter.reason}`;
 
 /** Run a verb for many ids in several requests, so that each ends well within its timeout. */
-async function actOn(verb, ids, args = {}) {
+async function actOn(act, verb, ids, args = {}) {
   const rows = [];
   for (let start = 0; start < ids.length; start += PER_REQUEST) {
     rows.push(...(await act(verb, { ...args, ids: ids.slice(start, start + PER_REQUEST) })));
@@ -24,18 +24,20 @@ async function actOn(verb, ids, args = {}) {
   return rows;
 }
 
+const dryRun = async (verb, args) => (await request("POST", `/acts/${verb}`, args)).rows;
+
 function Replay({ ids, onClose }) {
   /** @type {State<{ rows?: Json[], error?: Error }>} */
   const [{ rows, error }, setDryRun] = useState({});
   useEffect(() => {
-    actOn("dlq.replay", ids, { dry_run: true }).then(
+    actOn(dryRun, "dlq.replay", ids, { dry_run: true }).then(
       (found) => setDryRun({ rows: found }),
       (failure) => setDryRun({ error: failure }),
     );
   }, []);
   const ready = rows?.filter((row) => row.message_id).map((row) => row.id) ?? [];
-  async function run() {
-    const done = await actOn("dlq.replay", ready);
+  async function run(_values, { act }) {
+    const done = await actOn(act, "dlq.replay", ready);
     const skipped = done.filter((row) => !row.replayed);
     const rest = skipped.length ? ` ${skipped.length} not: ${skipped[0].note}` : "";
     notify(`Replayed ${letters(done.length - skipped.length)}.${rest}`, rest ? "warn" : "good");
@@ -53,8 +55,8 @@ function Replay({ ids, onClose }) {
 }
 
 function Drop({ ids, onClose }) {
-  async function run() {
-    const done = await actOn("dlq.drop", ids);
+  async function run(_values, { act }) {
+    const done = await actOn(act, "dlq.drop", ids);
     notify(`Dropped ${letters(done.filter((row) => row.dropped).length)}.`);
   }
   return html`<${Confirm} title="Drop ${letters(ids.length)}" label="Drop ${ids.length}" danger

@@ -1,7 +1,7 @@
 // The search of the record: filters, counts over time, and the events that match.
 
 import { useGet } from "../api.js";
-import { Card, CheckFilter, Filters, Loaded, Page } from "../components.js";
+import { AgentFilter, Card, CheckFilter, Filters, Loaded, Page } from "../components.js";
 import { SelectFilter, TextFilter } from "../components.js";
 import { Chart } from "../components/chart.js";
 import { counted, duration, number } from "../format.js";
@@ -65,7 +65,7 @@ function Search({ query }) {
       <${TextFilter} name="text" label="Text" placeholder="in the summary" />
       <${SelectFilter} name="category" label="Category" options=${CATEGORIES} />
       <${TextFilter} name="type" label="Type" placeholder="agent_turn_*" />
-      <${TextFilter} name="seat" label="Seat" />
+      <${AgentFilter} />
       <${PeriodFilter} />
       <${CheckFilter} name="failed" label="Failed only" />
       <${Chips} names=${FROM_LINKS} />

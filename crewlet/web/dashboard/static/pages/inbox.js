@@ -3,6 +3,7 @@
 import { get, session, useOperator } from "../api.js";
 import { Avatar, Empty, Icon, Loaded, Name, Page, Prose } from "../components.js";
 import { Rows, Section, Time, notify } from "../components.js";
+import { Markdown } from "../components/markdown.js";
 import { inbox, isMine } from "../inbox.js";
 import { html, useEffect, useState } from "../lib.js";
 import { canNotify, notifying, toggleNotifications } from "../notifications.js";
@@ -107,7 +108,7 @@ function AskedRow({ row: item }) {
           <span class="key">${item.key}</span> <bdi>${item.title}</bdi>
         </a>
       </div>
-      <p class="said" dir="auto"><${Prose} text=${item.need.question} /></p>
+      <${Markdown} text=${item.need.question} />
       ${item.need.options.length > 0 &&
       html`<p class="said muted">Options: ${item.need.options.join(" | ")}</p>`}
       ${useOperator() && isMine(item.need) &&

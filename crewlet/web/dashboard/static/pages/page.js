@@ -2,15 +2,16 @@
 
 import { useOperator } from "../api.js";
 import { Card, Diff, Empty, Facts, Filters, Icon, IconButton, Person } from "../components.js";
-import { Section, SelectFilter, Table, Time, notify } from "../components.js";
+import { Section, SelectFilter, Table, Time, notifyFailure } from "../components.js";
 import { Markdown } from "../components/markdown.js";
-import { readRows, useReading, useWrite } from "../domains.js";
-import { draftOf } from "../drafts.js";
+import { readRows, useReading } from "../domains.js";
+import { hasDraft } from "../drafts.js";
 import { number } from "../format.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib.js";
 import { href } from "../router.js";
+import { write } from "../writes.js";
 import { EditPage, pagePath } from "./parts/page-editor.js";
-import { fileLinksOf, linksOf, titleOf } from "./parts/page-links.js";
+import { linksOf, relativeLinksOf, titleOf } from "./parts/page-links.js";
 import { Author, DomainPage } from "./parts/served.js";
 import { commas } from "./parts/work.js";
 
@@ -50,7 +51,7 @@ function Side({ page }) {
 
 function Text({ page, section }) {
   const pageLink = useMemo(() => linksOf(page), [JSON.stringify([page.space, page.links])]);
-  const fileLink = useMemo(() => fileLinksOf(page), [pageLink]);
+  const relativeLink = useMemo(() => relativeLinksOf(page), [pageLink]);
   /** @type {Ref<HTMLElement>} */
   const article = useRef();
   useEffect(() => {
@@ -67,7 +68,7 @@ function Text({ page, section }) {
     <div class="with-aside">
       <article ref=${article}>
         ${page.body
-          ? html`<${Markdown} text=${page.body} pageLink=${pageLink} fileLink=${fileLink}
+          ? html`<${Markdown} text=${page.body} pageLink=${pageLink} relativeLink=${relativeLink}
               below=${1} wrapped />`
           : html`<${Empty}>This page has no text.<//>`}
       </article>
@@ -124,14 +125,12 @@ function Above({ page }) {
 }
 
 function Actions({ page: { id, space, trashed } }) {
-  const write = useWrite("pages");
-  const failed = (error) => notify(error.message, "bad");
-  const toggle = () => write("PATCH", pagePath(id), { trashed: !trashed }).catch(failed);
+  const toggle = () => write("PATCH", pagePath(id), { trashed: !trashed }).catch(notifyFailure);
   if (trashed) return html`<button type="button" onClick=${toggle}>Restore</button>`;
   return html`<${IconButton} icon="trash" label="Move to the trash" onClick=${toggle} />
     <a class="button" href=${href("pages", { tab: "new", space, parent: id })}>New page below</a>
     <a class="button primary" href=${href("pages", id, { tab: "edit" })}>
-      <${Icon} name="pencil" />${draftOf(`page ${id}`) ? "Edit my draft" : "Edit"}
+      <${Icon} name="pencil" />${hasDraft(`page ${id}`) ? "Edit my draft" : "Edit"}
     </a>`;
 }
 

@@ -1,12 +1,14 @@
 // The people who may log in, their tokens, and the history of changes to them.
 
-import { refresh, request, session, useGet } from "../api.js";
+import { session, useGet } from "../api.js";
 import { Badge, CheckField, Confirm, Dialog, Empty, Filters, IconButton } from "../components.js";
 import { Loaded, Page, Person, SelectField, Table, Tabs, TextField } from "../components.js";
-import { Prose, TextFilter, Time, notify } from "../components.js";
-import { readRows, useReading, useWrite } from "../domains.js";
+import { Prose, ShownField, TextFilter, Time, notify, notifyFailure } from "../components.js";
+import { readLatest, readRows, useReading } from "../domains.js";
 import { html, useState } from "../lib.js";
+import { same } from "../merge.js";
 import { nameOf, roster } from "../roster.js";
+import { outdated, write } from "../writes.js";
 
 const MOST_PEOPLE = 10_000;
 const TRAIL_STEP = 200;
@@ -38,8 +40,7 @@ function Secret({ title, label, value, hint, warnings = [], onClose }) {
     );
   return html`<${Dialog} title=${title} onClose=${onClose}>
     <div class="stack">
-      <${TextField} label=${label} initial=${value} hint=${hint} readonly
-        onFocus=${(event) => event.target.select()} />
+      <${ShownField} label=${label} value=${value} hint=${hint} />
       ${warnings.map((text) => html`<p class="banner" role="status">${text}</p>`)}
       <div class="actions">
         ${navigator.clipboard &&
@@ -50,23 +51,22 @@ function Secret({ title, label, value, hint, warnings = [], onClose }) {
   <//>`;
 }
 
-async function invite(open, args) {
-  const { rows: [{ url, warnings }] } = await request("POST", "/iam/invitations", args);
+async function invite(writing, open, args) {
+  const { rows: [{ url, warnings }] } = await writing("POST", "/iam/invitations", args);
   const hint = `It is for ${args.person} alone, and works once, within a day.`;
   open(Secret, { title: `Login link for ${args.person}`, label: "Link", value: url, hint, warnings });
 }
 
 function InviteForm({ open, onClose }) {
   const warning = useGet("/company").data?.rows[0].restart_warning;
-  async function run({ name, login, role, email }) {
-    await invite(open, { person: login.trim(), name, role, email });
-    refresh();
-  }
-  return html`<${Confirm} title="Invite a person" label="Invite" run=${run} onClose=${onClose}>
+  const run = ({ name, login, role, email }, form) =>
+    invite(form.write, open, { person: login.trim(), name, role, email });
+  return html`<${Confirm} title="Invite a person" label="Invite" initial=${{ role: "operator" }}
+    run=${run} onClose=${onClose}>
     <${TextField} label="Name" name="name" required maxlength="200" />
     <${TextField} label="Login" name="login" required maxlength="63" autocapitalize="off"
       hint="Lower-case letters, digits and hyphens. Others mention them by it." />
-    <${SelectField} label="Role" name="role" options=${ROLES} initial="operator"
+    <${SelectField} label="Role" name="role" options=${ROLES}
       hint="Operators and admins get a seat in the team." />
     <${TextField} label="E-mail address" name="email" inputmode="email"
       hint="Their first sign-in finds them by it. No mail is sent." />
@@ -79,35 +79,42 @@ function confirmed(text, { warnings = [] }) {
   notify([text, ...warnings].join(" "), warnings.length > 0 ? "bad" : "good");
 }
 
-function PersonForm({ person, people, write, onClose }) {
+const valuesOf = ({ role, seat, email, state }) =>
+  ({ role, seat, email, active: state === "active" || "" });
+
+function PersonForm({ person, people, onClose }) {
   const taken = new Set(people.map(({ seat }) => seat));
   const humans = [...roster.use().values()].filter(({ kind }) => kind === "human");
   const free = humans.map(({ handle }) => handle).filter((handle) => !taken.has(handle));
   const seats = [person.seat, ...free].filter(Boolean).map((handle) => [handle, nameOf(handle)]);
-  async function run({ role, seat, email, active, unlink }) {
-    // Only what was edited is sent, so that another admin's change to the rest stays.
-    const edited = Object.entries({ role, seat, email }).filter(([key, to]) => to !== person[key]);
-    if (Boolean(active) !== (person.state === "active")) edited.push(["disabled", !active]);
+  const reread = async () => ({ values: valuesOf(await readLatest(pathOf(person.login))) });
+  async function run({ role, seat, email, active, unlink }, form) {
+    // A person has no version, so the values stand in for one. Only what was edited is sent.
+    if (!same((await reread()).values, form.was)) throw outdated();
+    const edited = Object.entries({ role, seat, email }).filter(([key, to]) => to !== form.was[key]);
+    if (active !== form.was.active) edited.push(["disabled", !active]);
     if (unlink) edited.push(["unlink", true]);
-    const reply = await write("PATCH", pathOf(person.login), Object.fromEntries(edited));
+    const reply = await form.write("PATCH", pathOf(person.login), Object.fromEntries(edited));
     confirmed(`Saved ${person.login}.`, reply);
   }
-  return html`<${Confirm} title="Edit ${person.login}" label="Save" run=${run} onClose=${onClose}>
-    <${SelectField} label="Role" name="role" options=${ROLES} initial=${person.role} />
+  return html`<${Confirm} title="Edit ${person.login}" draft="person ${person.id}" label="Save"
+    initial=${valuesOf(person)} reread=${reread} run=${run} onClose=${onClose}>
+    <${SelectField} label="Role" name="role" options=${ROLES} />
     <${SelectField} label="Seat" name="seat" options=${[["", "None"], ...seats]}
-      initial=${person.seat} hint="They comment, take work and approve as this seat." />
-    <${TextField} label="E-mail address" name="email" inputmode="email" initial=${person.email}
+      hint="They comment, take work and approve as this seat." />
+    <${TextField} label="E-mail address" name="email" inputmode="email"
       hint="Their first sign-in finds them by it." />
-    <${CheckField} label="May log in" name="active" initial=${person.state === "active"} />
+    <${CheckField} label="May log in" name="active" />
     ${person.subject &&
     html`<${CheckField} label="Forget the account that they signed in with" name="unlink" />`}
   <//>`;
 }
 
-function Ending({ person: { login }, removes, write, onClose }) {
-  async function run() {
-    if (removes) confirmed(`Removed ${login}.`, await write("DELETE", pathOf(login)));
-    else confirmed(`Logged ${login} out everywhere.`, await write("POST", "/iam/end-all", { login }));
+function Ending({ person: { login }, removes, onClose }) {
+  async function run(_values, form) {
+    if (removes) return confirmed(`Removed ${login}.`, await form.write("DELETE", pathOf(login)));
+    const reply = await form.write("POST", "/iam/end-all", { login });
+    return confirmed(`Logged ${login} out everywhere.`, reply);
   }
   return html`<${Confirm} title=${removes ? `Remove ${login}` : `Log ${login} out everywhere`}
     label=${removes ? "Remove" : "Log out"} danger run=${run} onClose=${onClose}>
@@ -116,21 +123,20 @@ function Ending({ person: { login }, removes, write, onClose }) {
   <//>`;
 }
 
-function People({ people, query, open, write }) {
+function People({ people, query, open }) {
   const { role, login: own } = session.use();
   const wanted = (query.text ?? "").toLowerCase();
   const rows = people.filter((one) => `${one.login} ${one.seat} ${one.email}`.includes(wanted));
   const actions = (person) => html`<div class="actions">
     <${IconButton} icon="pencil" label="Edit ${person.login}"
-      onClick=${() => open(PersonForm, { person, people, write })} />
+      onClick=${() => open(PersonForm, { person, people })} />
     ${person.state === "active" &&
     html`<${IconButton} icon="link" label="Login link for ${person.login}"
-        onClick=${() => invite(open, { person: person.login })
-          .catch((error) => notify(error.message, "bad"))} />
+        onClick=${() => invite(write, open, { person: person.login }).catch(notifyFailure)} />
       <${IconButton} icon="log-out" label="Log ${person.login} out everywhere"
-        onClick=${() => open(Ending, { person, write })} />`}
+        onClick=${() => open(Ending, { person })} />`}
     <${IconButton} icon="trash" label="Remove ${person.login}"
-      onClick=${() => open(Ending, { person, write, removes: true })} />
+      onClick=${() => open(Ending, { person, removes: true })} />
   </div>`;
   const who = ({ login, state }) => html`<bdi>${login}</bdi>
     ${login === own && html` <${Badge}>You<//>`}
@@ -155,25 +161,23 @@ function People({ people, query, open, write }) {
 
 function TokenForm({ open, onClose }) {
   const own = ROLES.findIndex(([role]) => role === session.get().role);
-  async function run({ name, role, days }) {
-    const { rows } = await request("POST", "/iam/tokens", { name, role, days: Number(days) });
-    refresh();
+  async function run({ name, role, days }, form) {
+    const { rows } = await form.write("POST", "/iam/tokens", { name, role, days: Number(days) });
     const hint = "Copy it now: it cannot be shown again. Send it as a bearer token.";
     open(Secret, { title: `Token ${name}`, label: "Token", value: rows[0].token, hint });
   }
-  return html`<${Confirm} title="New token" label="Create" run=${run} onClose=${onClose}>
+  return html`<${Confirm} title="New token" label="Create" run=${run}
+    initial=${{ role: "viewer", days: "90" }} onClose=${onClose}>
     <${TextField} label="Name" name="name" required maxlength="63" autocapitalize="off"
       hint="A program or an assistant acts with it in your name." />
-    <${SelectField} label="Role" name="role" options=${ROLES.slice(0, own + 1)} initial="viewer" />
-    <${TextField} label="Valid for (days)" name="days" type="number" min="1" max="3650" required
-      initial="90" />
+    <${SelectField} label="Role" name="role" options=${ROLES.slice(0, own + 1)} />
+    <${TextField} label="Valid for (days)" name="days" type="number" min="1" max="3650" required />
   <//>`;
 }
 
 function Revoke({ name, onClose }) {
-  async function run() {
-    await request("DELETE", `/iam/tokens/${encodeURIComponent(name)}`);
-    refresh();
+  async function run(_values, form) {
+    await form.write("DELETE", `/iam/tokens/${encodeURIComponent(name)}`);
     notify(`Revoked ${name}.`);
   }
   return html`<${Confirm} title="Revoke ${name}" label="Revoke" danger run=${run}
@@ -224,7 +228,6 @@ function Trail() {
 
 function WithIdentity({ query }) {
   const { role, login } = session.use();
-  const write = useWrite("iam");
   /** @type {State<{ View: Function, props: Json } | null>} */
   const [dialog, setDialog] = useState(null);
   const open = (View, props = {}) => setDialog({ View, props });
@@ -249,7 +252,7 @@ function WithIdentity({ query }) {
     ${login && html`<${Tabs} tabs=${tabs} />`}
     ${tab === "people" &&
     html`<${Loaded} of=${reading}>
-      ${() => html`<${People} people=${people} query=${query} open=${open} write=${write} />`}
+      ${() => html`<${People} people=${people} query=${query} open=${open} />`}
     <//>`}
     ${tab === "tokens" && html`<${Tokens} open=${open} />`}
     ${tab === "history" && html`<${Trail} />`}

@@ -3,6 +3,7 @@
 import { useGet } from "../api.js";
 import { ActButton, Badge, Empty, Facts, Loaded, Page, Prose, Rows } from "../components.js";
 import { Avatar, Coverage, Loading, Person, SeatLink, Table, Tabs, Time } from "../components.js";
+import { CheckField, SelectField, TextField } from "../components.js";
 import { duration, number } from "../format.js";
 import { inbox } from "../inbox.js";
 import { html, useState } from "../lib.js";
@@ -32,9 +33,7 @@ const OUTAGES = ["provider", "setup", "budget"];
 const NOT_RELEASED = [...OUTAGES, "paused", "unconfirmed", "run", "no handler"];
 
 function Message({ label }) {
-  return html`<label class="field">
-    <span>${label}</span><textarea name="text" rows="4" required maxlength="8000" />
-  </label>`;
+  return html`<${TextField} label=${label} name="text" rows=${4} required />`;
 }
 
 function Move({ seat }) {
@@ -45,12 +44,7 @@ function Move({ seat }) {
   return html`<${ActButton} verb="seat.move" args=${args} label="Move"
     confirm="Move ${seat.handle}">
     <p>The seat moves when its running turn has ended. Its mail moves with it.</p>
-    <label class="field">
-      <span>To node</span>
-      <select name="node">
-        ${others.map(({ id }) => html`<option value=${id}>${id}</option>`)}
-      </select>
-    </label>
+    <${SelectField} label="To node" name="node" options=${others.map(({ id }) => id)} />
   <//>`;
 }
 
@@ -61,18 +55,16 @@ function Pause({ seat: { handle, paused_at } }) {
   const args = ({ stop, reason }) => ({ handle, reason, stop_running: Boolean(stop) });
   return html`<${ActButton} verb="seat.pause" args=${args} label="Pause" confirm="Pause ${handle}">
     <p>The seat starts no turn, on any node, until it is resumed. Its mail waits.</p>
-    <label class="field"><span>Why (optional)</span><input name="reason" maxlength="200" /></label>
-    <label class="check"><input type="checkbox" name="stop" />Also stop its running turn</label>
+    <${TextField} label="Why (optional)" name="reason" maxlength="200" />
+    <${CheckField} label="Also stop its running turn" name="stop" />
   <//>`;
 }
 
 function TurnChoice({ handle }) {
   const turns = useGet("/turns", { seat: handle, limit: 200 }).data?.rows ?? [];
   const running = turns.filter((turn) => turn.outcome === "running");
-  const option = (turn) => html`<option value=${turn.id}>${turn.conversation || turn.id}</option>`;
-  return running.length > 1 && html`<label class="field">
-    <span>Turn</span><select name="turn_id">${running.map(option)}</select>
-  </label>`;
+  const options = running.map((turn) => [turn.id, turn.conversation || turn.id]);
+  return running.length > 1 && html`<${SelectField} label="Turn" name="turn_id" options=${options} />`;
 }
 
 function Acts({ seat, working }) {
@@ -85,11 +77,9 @@ function Acts({ seat, working }) {
   return html`${seat.holds.filter((hold) => !NOT_RELEASED.includes(hold)).map(release)}
     <${Pause} seat=${seat} />
     <${ActButton} verb="seat.hold" args=${({ reason }) => ({ handle, reason })} label="Hold"
-      confirm="Hold ${handle}">
+      confirm="Hold ${handle}" form=${{ initial: { reason: "operator" } }}>
       <p>The seat starts no turn until the hold is released, or the seat leaves its node.</p>
-      <label class="field">
-        <span>Reason</span><input name="reason" defaultValue="operator" required maxlength="60" />
-      </label>
+      <${TextField} label="Reason" name="reason" required maxlength="60" />
     <//>
     <${Move} seat=${seat} />
     <${ActButton} verb="seat.tell" args=${toTurn} label="Tell" confirm="Tell ${handle}">
@@ -234,7 +224,7 @@ function Chat({ handle, member, query }) {
   const name = query.name || fresh;
   return html`<a class="small" href=${href("chat", { seat: handle })}>Earlier chats</a>
     <${Conversation} key=${name} agent=${member ?? { handle }} name=${name}
-      onSent=${() => setQuery({ name })} />`;
+      isNew=${!query.name} onSent=${(sent) => setQuery({ name: sent })} />`;
 }
 
 const TABS = {

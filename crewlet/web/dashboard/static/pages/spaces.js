@@ -7,7 +7,7 @@ import { domains, readRows, useReading } from "../domains.js";
 import { counted, number } from "../format.js";
 import { groupBy, html, useEffect, useRef, useState } from "../lib.js";
 import { href, navigate } from "../router.js";
-import { NewPage } from "./parts/page-editor.js";
+import { NewPage, pagePath } from "./parts/page-editor.js";
 import { DomainPage, SearchNotes } from "./parts/served.js";
 
 const PAGES = 2000;
@@ -105,11 +105,26 @@ function NoPages({ query: { space, title, trashed }, complete }) {
   <//>`;
 }
 
-async function readPages(read, { space, text, title, trashed }, count) {
-  const listing = text
-    ? read("/pages/search", { query: text, space, limit: HITS })
-    : readRows(read, "/pages", { space, title, trashed }, { field: "pages", count });
-  const [{ spaces }, found] = await Promise.all([read("/pages/spaces"), listing]);
+/** The pages that a link may mean. The node also knows the titles that they had before. */
+async function readLinked(read, { space, title, whole }) {
+  const missing = (error) => ([400, 404].includes(error.status) ? [] : Promise.reject(error));
+  const spaces = space ? [space] : (await read("/pages/spaces")).spaces.map(({ key }) => key);
+  for (const wanted of [whole, title].filter(Boolean)) {
+    const find = (key) => read(pagePath(`${key}/${wanted}`), { max_bytes: 1 }).catch(missing);
+    const rows = (await Promise.all(spaces.map(find))).flat();
+    if (rows.length) return { rows };
+  }
+  return readRows(read, "/pages", { space, title }, { field: "pages", count: PAGES });
+}
+
+async function readPages(read, query, count) {
+  const { space, text, title, trashed } = query;
+  function listing() {
+    if (text) return read("/pages/search", { query: text, space, limit: HITS });
+    if (title) return readLinked(read, query);
+    return readRows(read, "/pages", { space, trashed }, { field: "pages", count });
+  }
+  const [{ spaces }, found] = await Promise.all([read("/pages/spaces"), listing()]);
   return { spaces, found };
 }
 

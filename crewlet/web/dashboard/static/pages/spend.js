@@ -2,7 +2,7 @@
 
 import { useGet } from "../api.js";
 import { Badge, Card, Empty, Filters, Loaded, Meter, Page, Person } from "../components.js";
-import { SelectFilter, Stats, Table, Tabs, Time } from "../components.js";
+import { AgentFilter, SelectFilter, Stats, Table, Tabs, Time } from "../components.js";
 import { Chart } from "../components/chart.js";
 import { counted, duration, money, number } from "../format.js";
 import { html, useMemo } from "../lib.js";
@@ -196,7 +196,7 @@ export default function Spend({ query }) {
   const about = usage.data && `Days are counted in ${usage.data.timezone}.`;
   return html`<${Page} title="Spend" about=${about}>
     <${Filters}>
-      <${SelectFilter} name="seat" label="Agent" options=${agents.map((id) => [id, nameOf(id)])} />
+      <${AgentFilter} />
       <${SelectFilter} name="days" label="Period" options=${PERIODS} any=${null} />
     <//>
     ${usage.data?.current === false &&

@@ -3,11 +3,13 @@
 import { useOperator } from "../api.js";
 import { Badge, Card, Confirm, Empty, Filters, Icon, Name, SelectField } from "../components.js";
 import { CheckField, Table, TextField, TextFilter } from "../components.js";
-import { readRows, useReading, useWrite } from "../domains.js";
+import { readLatest, readRows, useReading } from "../domains.js";
 import { counted, number } from "../format.js";
 import { html, useState } from "../lib.js";
+import { same } from "../merge.js";
 import { href } from "../router.js";
 import { DomainPage } from "./parts/served.js";
+import { ExportButton, TableButtons } from "./parts/table-forms.js";
 
 const PAGE = 200;
 const REFRESH_S = 5;
@@ -20,32 +22,49 @@ function shown(value) {
   return html`<bdi>${String(value)}</bdi>`;
 }
 
-function CellField({ name, kind, at, value }) {
-  const own = { label: name, name: `c${at}`, initial: String(value) };
+// With the prefix, no column has the name of another field of the form.
+const fieldOf = (column) => `cell ${column}`;
+
+function valuesOf(columns, row) {
+  const text = (name) => String(cellOf(row, name)).replace(/\r\n?/g, "\n");
+  return Object.fromEntries(Object.keys(columns).map((name) => [fieldOf(name), text(name)]));
+}
+
+function CellField({ name, kind, value }) {
+  const own = { label: name, name: fieldOf(name) };
   if (kind === "boolean") return html`<${SelectField} ...${own} options=${TRUTH} />`;
   if (kind === "text") return html`<${TextField} ...${own} rows=${/\n/.test(value) ? 3 : 0} />`;
   return html`<${TextField} ...${own} type=${kind === "date" ? "date" : "number"}
     step=${kind === "number" ? "any" : null} />`;
 }
 
-/** Only the changed cells are written, so an agent's change to another cell stays. */
-function RowForm({ store, columns, row, onClose }) {
-  const write = useWrite("artifact_data");
-  const entries = Object.entries(columns);
-  const lines = (value) => String(value).replace(/\r\n?/g, "\n");
-  async function run(form) {
-    const typed = entries.map(([name], at) => [name, form[`c${at}`]]);
-    const values = Object.fromEntries(
-      typed.filter(([name, text]) => lines(text) !== lines(cellOf(row, name))),
-    );
+/** `row` is empty for a new one. `table` is the reading that it is from. */
+function RowForm({ table: { store, columns, version }, row, onClose }) {
+  const path = `/data/${store}`;
+  async function reread(was, typed) {
+    const { rows: [now], version: latest } = await readLatest(path, { where: `id="${row.id}"` });
+    if (!now) {
+      const warning = !typed.delete && "The row was deleted meanwhile. Save again to bring it back.";
+      return { values: { ...was, gone: true }, version: latest, warning };
+    }
+    const values = valuesOf(columns, now);
+    const warning = typed.delete && !same(values, was) &&
+      "The row has changed meanwhile. Save again to delete it all the same.";
+    return { values, version: latest, by: now.by, warning };
+  }
+  function run(form, { write, was, version: seen }) {
+    const isWritten = (name) => was.gone || form[fieldOf(name)] !== was[fieldOf(name)];
+    const cells = Object.keys(columns).filter(isWritten).map((name) => [name, form[fieldOf(name)]]);
+    const values = Object.fromEntries(cells);
+    if (!row.id) return write("POST", path, { ops: [{ append: values }] });
     const change = form.delete ? { delete: row.id } : { set: row.id, values };
-    const ops = row.id ? [form.release && { release: row.id }, change] : [{ append: values }];
-    await write("POST", `/data/${store}`, { ops: ops.filter(Boolean) });
+    return write("POST", path, { ops: form.release ? [{ release: row.id }, change] : [change] }, seen);
   }
   return html`<${Confirm} title=${row.id ? `Row ${row.id}` : "New row"} label="Save" run=${run}
-    onClose=${onClose}>
-    ${entries.map(([name, kind], at) =>
-      html`<${CellField} name=${name} kind=${kind} at=${at} value=${cellOf(row, name)} />`)}
+    draft="row ${store} ${row.id ?? ""}" initial=${valuesOf(columns, row)} version=${version}
+    reread=${row.id && reread} onClose=${onClose}>
+    ${Object.entries(columns).map(([name, kind]) =>
+      html`<${CellField} name=${name} kind=${kind} value=${cellOf(row, name)} />`)}
     ${row.claimed_by &&
     html`<${CheckField} name="release" label="End the claim of ${row.claimed_by}" />`}
     ${row.id && html`<${CheckField} name="delete" label="Delete this row" />`}
@@ -81,7 +100,7 @@ export default function Store({ params: { store }, query }) {
   const [count, setCount] = useState(PAGE);
   const [editing, setEditing] = useState(null);
   const operator = useOperator();
-  const filter = { where: query.where?.split(/ *; */).join("\n"), order: query.order };
+  const filter = { where: query.where, order: query.order };
   const path = `/data/${encodeURIComponent(store)}`;
   const load = (read) => readRows(read, path, filter, { field: "rows", count });
   const options = { variant: count, every: REFRESH_S };
@@ -97,7 +116,8 @@ export default function Store({ params: { store }, query }) {
   const empty = html`<${Empty} title=${query.where ? "No rows match" : "No rows yet"} />`;
   return html`<${DomainPage} domain="artifact_data" title=${store} of=${result}
     about=${head && matching + counted(head.row_count, "row")} controls=${controls}
-    actions=${operator && head && add}>
+    actions=${head && html`<${ExportButton} store=${store} filter=${filter} />
+      <${TableButtons} store=${store} />${operator && add}`}>
     ${({ rows, more, last }) => html`<${Card}>
         <${Table} label=${store} rows=${rows} rowKey=${({ id }) => id} empty=${empty}
           columns=${columnsOf(last, rows, query, operator && setEditing)} />
@@ -107,7 +127,6 @@ export default function Store({ params: { store }, query }) {
         </div>`}
       <//>
       ${editing &&
-      html`<${RowForm} store=${last.store} columns=${last.columns} row=${editing}
-        onClose=${() => setEditing(null)} />`}`}
+      html`<${RowForm} table=${last} row=${editing} onClose=${() => setEditing(null)} />`}`}
   <//>`;
 }

@@ -6,6 +6,7 @@ import { number } from "../format.js";
 import { html } from "../lib.js";
 import { href } from "../router.js";
 import { DomainPage } from "./parts/served.js";
+import { TableButtons } from "./parts/table-forms.js";
 
 const COLUMNS = [
   { title: "Table", cell: ({ store }) => html`<a href=${href("data", store)}>${store}</a>` },
@@ -18,9 +19,10 @@ const COLUMNS = [
 export default function Stores() {
   const result = useReading("artifact_data", "stores", (read) => read("/data"));
   const empty = html`<${Empty} icon="table" title="No tables yet">
-    Ask an agent to keep a list in a table, or bring a sheet with <code>crewlet data import</code>.
+    Ask an agent to keep a list in a table, make one yourself, or import a sheet.
   <//>`;
-  return html`<${DomainPage} domain="artifact_data" title="Data" of=${result}>
+  return html`<${DomainPage} domain="artifact_data" title="Data" of=${result}
+    actions=${html`<${TableButtons} />`}>
     ${({ stores }) => html`<${Card}>
       <${Table} label="Tables" columns=${COLUMNS} rows=${stores} rowKey=${({ store }) => store}
         empty=${empty} />

@@ -146,8 +146,8 @@ function Changes({ revision, onClose }) {
   <//>`;
 }
 
-function RevertForm({ revision, onClose }) {
-  return html`<${ChangeDialog} title="Revert to revision ${revision}" onClose=${onClose}
+function RevertForm({ chart, revision, onClose }) {
+  return html`<${ChangeDialog} title="Revert to revision ${revision}" chart=${chart} onClose=${onClose}
     edit=${() => ({ revert_to: revision })} done="Reverted to revision ${revision}" />`;
 }
 

@@ -1,6 +1,6 @@
 // The turns of the fleet, the latest first.
 
-import { Card, CheckFilter, Filters, Loaded, Page, TextFilter } from "../components.js";
+import { AgentFilter, Card, CheckFilter, Filters, Loaded, Page, TextFilter } from "../components.js";
 import { html } from "../lib.js";
 import { NoRows, pick } from "./parts/bits.js";
 import { More, usePages } from "./parts/paging.js";
@@ -17,7 +17,7 @@ export default function Turns({ query }) {
   const coverage = turns.data?.coverage;
   return html`<${Page} title="Turns" actions=${html`<${Refresh} />`} coverage=${coverage}>
     <${Filters}>
-      <${TextFilter} name="seat" label="Seat" />
+      <${AgentFilter} />
       <${TextFilter} name="conversation" label="Conversation" />
       <${PeriodFilter} />
       <${CheckFilter} name="failed" label="Failed only" />

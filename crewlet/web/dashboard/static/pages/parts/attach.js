@@ -3,7 +3,7 @@
 import { Failure, Icon } from "../../components.js";
 import { domains } from "../../domains.js";
 import { html, useLayoutEffect, useRef, useState } from "../../lib.js";
-import { upload } from "./publish.js";
+import { write } from "../../writes.js";
 
 export const ATTACHMENT = "attachment";
 
@@ -17,10 +17,7 @@ async function linkTo(file, item) {
   if (!domains.get().artifacts) throw new Error(OFF);
   if (file.size > MAX_MIB * 2 ** 20) throw new Error(`${file.name} is larger than ${MAX_MIB} MiB.`);
   const title = file.name.replace(/[[\]]/g, "").slice(0, 200);
-  const form = new FormData();
-  for (const pair of Object.entries({ title, item, note: ATTACHMENT })) form.append(...pair);
-  form.append("files", file, file.name);
-  const { id } = await upload(form);
+  const { id } = await write("POST", "/artifacts", { title, item, note: ATTACHMENT, files: [file] });
   return `${/^image\/(png|jpeg|gif|webp)$/.test(file.type) ? "!" : ""}[${title}](#/artifacts/${id})`;
 }
 

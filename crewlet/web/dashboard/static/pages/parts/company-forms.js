@@ -1,9 +1,10 @@
 // The forms that change the company file. An input is named by its key, and only changes are sent.
 
-import { CheckField, IconButton, SelectField, TextField } from "../../components.js";
+import { CheckField, IconButton, SelectField, TextField, useForm } from "../../components.js";
 import { html, useState } from "../../lib.js";
+import { same } from "../../merge.js";
 import { href, navigate } from "../../router.js";
-import { ChangeDialog, samePath } from "./company.js";
+import { ChangeDialog } from "./company.js";
 
 const LISTS = ["responsibilities", "goals", "policies"];
 const PERIODS = { day: "Per day", week: "Per week", month: "Per month" };
@@ -13,27 +14,26 @@ const SYSTEM_KEYS = {
   program: "handler.system",
 };
 const BLANK = { values: {}, locked: [] };
+const NO_MANAGER = "(none)";
 
-/** Keep the first value, so that a refresh of the page does not count as a change in the form. */
-const useFirst = (value) => useState(value)[0];
-
-function textOf(form, key) {
-  const value = form.values[key] ?? "";
-  return (Array.isArray(value) ? value.join("\n") : value).trim();
+/** The values of a level's `Text` fields with these keys. */
+function textsOf(form, keys, prefix = "") {
+  const text = (value = "") => (Array.isArray(value) ? value.join("\n") : value).trim();
+  return Object.fromEntries(keys.map((key) => [prefix + key, text(form.values[key])]));
 }
 
-function Text({ form, name, prefix = "", hint, ...rest }) {
+function Text({ form = BLANK, name, prefix = "", hint, ...rest }) {
   const locked = form.locked.includes(name);
-  return html`<${TextField} name=${prefix + name} initial=${textOf(form, name)} disabled=${locked}
+  return html`<${TextField} name=${prefix + name} disabled=${locked}
     hint=${locked ? "This uses a variable, so it is changed in the file." : hint} ...${rest} />`;
 }
 
 /** The changed values of the `Text` fields with these keys. */
-function changedTexts(values, form, keys, prefix = "") {
+function changedTexts(values, was, keys, prefix = "") {
   const set = {};
-  for (const key of keys.filter((one) => values.has(prefix + one))) {
-    const text = values.get(prefix + key).replaceAll("\r\n", "\n").trim();
-    if (text === textOf(form, key)) continue;
+  for (const key of keys) {
+    const text = (values[prefix + key] ?? "").trim();
+    if (text === (was[prefix + key] ?? "")) continue;
     if (LISTS.includes(key)) set[key] = text.split("\n");
     else set[key] = key.startsWith("budget.") ? text.replace(/^\$?([\d.]+)$/, "$1 USD") : text;
   }
@@ -52,34 +52,28 @@ function Budget({ form, title = "Budget", prefix = "" }) {
   </fieldset>`;
 }
 
+/** The field `schedules` is the whole list. */
 function Schedules({ form }) {
-  const stored = form.values.schedules ?? [];
-  const [rows, setRows] = useState(stored.map((_, index) => index));
+  const { values: { schedules }, set } = useForm();
   if (form.locked.includes("schedules")) return null;
-  const add = () => setRows([...rows, Math.max(stored.length - 1, ...rows) + 1]);
-  const row = (at) => html`<div class="schedule" key=${at}>
-    <input type="hidden" name="schedule" value=${at} />
-    <${TextField} name="schedule.${at}.name" label="Schedule" initial=${stored[at]?.name} required />
-    <${TextField} name="schedule.${at}.cron" label="When (cron)" required
-      initial=${stored[at]?.cron ?? "0 9 * * MON-FRI"} />
-    <${IconButton} icon="trash" label="Remove schedule"
-      onClick=${() => setRows(rows.filter((one) => one !== at))} />
-    <${TextField} name="schedule.${at}.text" label="Task" initial=${stored[at]?.text} rows="2"
-      required />
-  </div>`;
-  return html`${rows.map(row)}
+  const add = () => set("schedules", [...schedules, { name: "", cron: "0 9 * * MON-FRI", text: "" }]);
+  function row(schedule, at) {
+    const typed = (key) => (event) =>
+      set("schedules", schedules.with(at, { ...schedule, [key]: event.target.value }));
+    const field = (key, label, rows = 0) => html`<${TextField} name="schedules[${at}].${key}"
+      label=${label} rows=${rows} required value=${schedule[key]} onInput=${typed(key)} />`;
+    return html`<div class="schedule">
+      ${field("name", "Schedule")}${field("cron", "When (cron)")}
+      <${IconButton} icon="trash" label="Remove schedule"
+        onClick=${() => set("schedules", schedules.toSpliced(at, 1))} />
+      ${field("text", "Task", 2)}
+    </div>`;
+  }
+  return html`${schedules.map(row)}
     <button type="button" class="link" onClick=${add}>Add a schedule</button>`;
 }
 
-function changedSchedules(values, form) {
-  const stored = form.values.schedules ?? [];
-  const schedules = values.getAll("schedule").map((at) => {
-    const typed = (key) => values.get(`schedule.${at}.${key}`).replaceAll("\r\n", "\n");
-    return { ...stored[at], name: typed("name"), cron: typed("cron"), text: typed("text") };
-  });
-  const texts = (list) => list.map(({ name, cron, text }) => [name, cron, text]);
-  return samePath(texts(stored), texts(schedules)) ? {} : { schedules };
-}
+const changedSchedules = ({ schedules }, was) => (same(schedules, was.schedules) ? {} : { schedules });
 
 const unitOptions = (chart) => [
   ["[]", chart.name],
@@ -105,22 +99,21 @@ function reportingChanges(chart, seat, chosen) {
 
 /** Where a unit has no lead, a new seat reports to the one agent at the top. */
 function firstManager(chart, unit) {
-  if (chart.units.some(({ path, lead }) => lead && samePath(path, unit))) return null;
+  if (chart.units.some(({ path, lead }) => lead && same(path, unit))) return null;
   const agents = chart.seats.filter((one) => one.kind === "agent");
   const isTop = (one) => !agents.some(({ handle }) => one.reports_to.includes(handle));
   const tops = agents.filter((one) => one.manages.length && isTop(one));
   return tops.length === 1 ? tops[0] : null;
 }
 
-function Place({ chart, seat, unit, manager = seat && managerOf(chart, seat), onUnit }) {
+/** `manager` is chosen until the field has a value. */
+function Place({ chart, seat, manager = null }) {
   const none = chart.units.some(({ lead }) => lead) ? "The unit's lead" : "No manager";
-  const others = seatOptions(chart.seats.filter((one) => one !== seat));
+  const others = seatOptions(chart.seats.filter((one) => one.handle !== seat?.handle));
   return html`<div class="pairs">
-    <${SelectField} name="unit" label="Unit" options=${unitOptions(chart)}
-      initial=${JSON.stringify(unit)}
-      onChange=${(event) => onUnit?.(JSON.parse(event.target.value))} />
-    <${SelectField} key=${manager?.handle} name="manager" label="Reports to"
-      options=${[["", none], ...others]} initial=${manager?.handle ?? ""} />
+    <${SelectField} name="unit" label="Unit" options=${unitOptions(chart)} />
+    <${SelectField} name="manager" label="Reports to" options=${[[NO_MANAGER, none], ...others]}
+      first=${manager?.handle} />
   </div>`;
 }
 
@@ -138,42 +131,57 @@ function formOf(seat, { form: company }) {
 }
 
 const ROLE_KEYS = ["name", "goal", "backstory", "responsibilities", ...BUDGET_KEYS];
+const SEAT_KEYS = [...ROLE_KEYS, ...Object.values(SYSTEM_KEYS)];
+const UNIT_KEYS = ["name", "purpose", "goals", ...BUDGET_KEYS];
+const COMPANY_KEYS = ["mission", "vision", "policies", ...BUDGET_KEYS, ...Object.values(SYSTEM_KEYS)];
 
-export function HireForm({ chart: current, unit = [], onClose }) {
-  const chart = useFirst(current);
-  const [kind, setKind] = useState("agent");
-  const [chosenUnit, setChosenUnit] = useState(unit);
+function found(level, name) {
+  if (!level) throw new Error(`${name} is no longer in the company.`);
+  return level;
+}
+
+const seatIn = (chart, { handle, name }) =>
+  found(chart.seats.find((one) => one.handle === handle), name);
+const unitIn = (chart, path) => found(chart.units.find((one) => same(one.path, path)), path.at(-1));
+
+/** Only a model may share the repository of a colleague. */
+const runsModel = ({ kind, model = "" }, { runs }) =>
+  kind === "agent" && Boolean(model || ["", "agent", "program"].includes(runs));
+
+function hireOf(values, _was, chart) {
+  const isAgent = values.kind === "agent";
+  const set = changedTexts(values, {}, ["name", "goal", "handle", ...(isAgent ? BUDGET_KEYS : [])]);
+  if (!isAgent) set.kind = values.kind;
+  if (isAgent && values.model) set["handler.agent.models"] = [values.model];
+  const hire = { op: "hire", unit: JSON.parse(values.unit), set };
+  if (runsModel(values, chart) && values.workspace_of) hire.workspace_of = values.workspace_of;
+  const hired = { handle: set.handle ?? set.name };
+  return { changes: [hire, ...reportingChanges(chart, hired, values.manager)] };
+}
+
+export function HireForm({ chart, onClose }) {
   const models = [...(chart.runs ? [["", "The company's default"]] : []), ...modelOptions(chart)];
   const owners = chart.seats.filter((one) => one.own_repo);
   const repositories = owners.map(({ handle, name }) => [handle, `The same as ${name}`]);
-  function edit(values) {
-    const set = changedTexts(values, BLANK, [...ROLE_KEYS, "handle"]);
-    if (kind === "human") set.kind = kind;
-    if (values.get("model")) set["handler.agent.models"] = [values.get("model")];
-    const hired = { handle: set.handle ?? set.name };
-    const hire = { op: "hire", unit: JSON.parse(values.get("unit")), set };
-    if (values.get("workspace_of")) hire.workspace_of = values.get("workspace_of");
-    return { changes: [hire, ...reportingChanges(chart, hired, values.get("manager"))] };
-  }
-  return html`<${ChangeDialog} title="Hire" edit=${edit} done="Hired" onClose=${onClose}>
+  const first = { kind: "agent", unit: "[]", workspace_of: owners[0]?.handle };
+  const fields = ({ values, values: { kind, unit } }) => html`
     <div class="pairs">
-      <${Text} form=${BLANK} name="name" label="Name" placeholder="Researcher" required />
-      <${SelectField} label="Kind" options=${[["agent", "Agent"], ["human", "Person"]]}
-        initial="agent" onChange=${(event) => setKind(event.target.value)} />
+      <${Text} name="name" label="Name" placeholder="Researcher" required />
+      <${SelectField} name="kind" label="Kind" options=${[["agent", "Agent"], ["human", "Person"]]} />
     </div>
-    <${Text} form=${BLANK} name="goal" label="Goal" rows="2" />
-    <${Place} chart=${chart} unit=${unit} onUnit=${setChosenUnit}
-      manager=${kind === "agent" ? firstManager(chart, chosenUnit) : null} />
-    ${kind === "agent" && repositories.length > 0 &&
-    html`<${SelectField} name="workspace_of" label="Repository" initial=${repositories[0][0]}
+    <${Text} name="goal" label="Goal" rows="2" />
+    <${Place} chart=${chart} manager=${kind === "agent" ? firstManager(chart, JSON.parse(unit)) : null} />
+    ${runsModel(values, chart) && repositories.length > 0 &&
+    html`<${SelectField} name="workspace_of" label="Repository"
       options=${[...repositories, ["", "That of its unit or the company, if any"]]} />`}
     <div class="pairs">
-      <${Text} form=${BLANK} name="handle" label="Handle" placeholder="Made from the name" />
+      <${Text} name="handle" label="Handle" placeholder="Made from the name" />
       ${kind === "agent" && models.length > 0 &&
-      html`<${SelectField} name="model" label="Model" options=${models} initial=${models[0][0]} />`}
+      html`<${SelectField} name="model" label="Model" options=${models} />`}
     </div>
-    ${kind === "agent" && html`<${Budget} form=${BLANK} />`}
-  <//>`;
+    ${kind === "agent" && html`<${Budget} form=${BLANK} />`}`;
+  return html`<${ChangeDialog} title="Hire" chart=${chart} valuesOf=${() => first} edit=${hireOf}
+    done="Hired" onClose=${onClose}>${fields}<//>`;
 }
 
 function AgentFields({ chart, seat, form }) {
@@ -183,57 +191,62 @@ function AgentFields({ chart, seat, form }) {
     ${system && html`<${Text} form=${form} name=${system} label="Instructions" rows="4" />`}
     ${seat.runs === "agent" &&
     html`<div class="pairs">
-      <${SelectField} name="model" label="Model" options=${modelOptions(chart)}
-        initial=${seat.models[0]} />
-      <${SelectField} name="fallback" label="If it is unavailable" initial=${seat.models[1] ?? ""}
+      <${SelectField} name="model" label="Model" options=${modelOptions(chart)} />
+      <${SelectField} name="fallback" label="If it is unavailable"
         options=${[["", "Wait"], ...modelOptions(chart)]} />
     </div>`}
     ${servers.length > 0 &&
     html`<fieldset class="actions"><legend>Tools</legend>
-      ${servers.map(({ name, on }) =>
-        html`<${CheckField} name="tools.${name}" label=${name} initial=${on} />`)}
+      ${servers.map(({ name }) => html`<${CheckField} name="tools.${name}" label=${name} />`)}
     </fieldset>`}
     <${Budget} form=${form} /><${Schedules} form=${form} />`;
 }
 
-function agentChanges(values, seat, form) {
-  const set = changedSchedules(values, form);
-  const models = [values.get("model"), values.get("fallback")].filter(Boolean);
-  if (models.length && !samePath(models, seat.models.slice(0, 2))) {
-    set["handler.agent.models"] = [...new Set([...models, ...seat.models.slice(2)])];
-  }
-  for (const { name, on, switchable } of seat.tools) {
-    if (switchable && values.has(`tools.${name}`) !== on) set[`tools.${name}`] = on ? "none" : null;
-  }
-  return set;
+function valuesOfSeat(chart, seat) {
+  const switches = seat.tools.filter((one) => one.switchable);
+  return {
+    ...textsOf(formOf(seat, chart), SEAT_KEYS),
+    ...Object.fromEntries(switches.map(({ name, on }) => [`tools.${name}`, on || ""])),
+    unit: JSON.stringify(seat.unit),
+    manager: managerOf(chart, seat)?.handle ?? NO_MANAGER,
+    model: seat.models[0] ?? "",
+    fallback: seat.models[1] ?? "",
+    schedules: seat.form.values.schedules ?? [],
+  };
 }
 
-function Removal({ title, change, onDone, onClose }) {
-  return html`<${ChangeDialog} title=${title} done="Removed" onDone=${onDone} onClose=${onClose}
+function seatChanges(values, was, chart, seat) {
+  const set = { ...changedTexts(values, was, SEAT_KEYS), ...changedSchedules(values, was) };
+  if (values.model !== was.model || values.fallback !== was.fallback) {
+    const models = [values.model, values.fallback, ...seat.models.slice(2)];
+    set["handler.agent.models"] = [...new Set(models.filter(Boolean))];
+  }
+  for (const key of Object.keys(was).filter((one) => one.startsWith("tools."))) {
+    if (values[key] !== was[key]) set[key] = values[key] ? null : "none";
+  }
+  const move = values.unit === was.unit ? [] : [{ seat: seat.handle, unit: JSON.parse(values.unit) }];
+  const lines = reportingChanges(chart, seat, values.manager);
+  return { changes: [...lines, ...move, ...nonEmpty([{ seat: seat.handle, set }])] };
+}
+
+function Removal({ change, ...dialog }) {
+  return html`<${ChangeDialog} draft="remove ${JSON.stringify(change)}" done="Removed" ...${dialog}
     edit=${() => ({ changes: [{ op: "remove", ...change }] })} />`;
 }
 
-export function SeatForm(props) {
-  const { chart, seat, onClose } = useFirst(props);
+export function SeatForm({ chart, seat, onClose }) {
   const [removes, setRemoves] = useState(false);
-  const form = formOf(seat, chart);
-  function edit(values) {
-    const texts = changedTexts(values, form, [...ROLE_KEYS, ...Object.values(SYSTEM_KEYS)]);
-    const set = { ...texts, ...(seat.kind === "agent" && agentChanges(values, seat, form)) };
-    const unit = JSON.parse(values.get("unit"));
-    const move = samePath(unit, seat.unit) ? [] : [{ seat: seat.handle, unit }];
-    const lines = reportingChanges(chart, seat, values.get("manager"));
-    return { changes: [...lines, ...move, ...nonEmpty([{ seat: seat.handle, set }])] };
-  }
   if (removes) {
-    return html`<${Removal} title="Remove ${seat.name}" change=${{ seat: seat.handle }}
+    return html`<${Removal} title="Remove ${seat.name}" chart=${chart} change=${{ seat: seat.handle }}
       onDone=${() => navigate(href("team"))} onClose=${onClose} />`;
   }
-  return html`<${ChangeDialog} title="Edit ${seat.name}" edit=${edit} done="Saved"
-    onClose=${onClose}>
+  const form = formOf(seat, chart);
+  return html`<${ChangeDialog} title="Edit ${seat.name}" draft="seat ${seat.handle}" chart=${chart}
+    valuesOf=${(now) => valuesOfSeat(now, seatIn(now, seat))} done="Saved" onClose=${onClose}
+    edit=${(values, was, now) => seatChanges(values, was, now, seatIn(now, seat))}>
     <${Text} form=${form} name="name" label="Name" required />
     <${Text} form=${form} name="goal" label="Goal" rows="2" />
-    <${Place} chart=${chart} seat=${seat} unit=${seat.unit} />
+    <${Place} chart=${chart} seat=${seat} />
     <${Text} form=${form} name="responsibilities" label="Responsibilities" rows="2"
       placeholder="One on each line" />
     ${seat.kind === "agent" && html`<${AgentFields} chart=${chart} seat=${seat} form=${form} />`}
@@ -244,31 +257,32 @@ export function SeatForm(props) {
 }
 
 /** Without `unit`, it adds one. */
-export function UnitForm(props) {
-  const { chart, unit, onClose } = useFirst(props);
+export function UnitForm({ chart, unit, onClose }) {
   const [removes, setRemoves] = useState(false);
-  const [form, lead] = [unit?.form ?? BLANK, unit?.lead ?? ""];
-  function edit(values) {
-    const texts = changedTexts(values, form, ["name", "purpose", "goals", ...BUDGET_KEYS]);
-    const leads = values.get("lead") !== lead && { lead: values.get("lead") };
-    const set = { ...texts, ...leads, ...changedSchedules(values, form) };
-    const where = unit ? { unit: unit.path } : { op: "add_unit", unit: JSON.parse(values.get("in")) };
+  function valuesOf(now) {
+    const { form, lead } = unit ? unitIn(now, unit.path) : { form: BLANK, lead: "" };
+    return { ...textsOf(form, UNIT_KEYS), lead, in: "[]", schedules: form.values.schedules ?? [] };
+  }
+  function edit(values, was) {
+    const leads = values.lead !== was.lead && { lead: values.lead };
+    const set = { ...changedTexts(values, was, UNIT_KEYS), ...leads, ...changedSchedules(values, was) };
+    const where = unit ? { unit: unit.path } : { op: "add_unit", unit: JSON.parse(values.in) };
     return { changes: nonEmpty([{ ...where, set }]) };
   }
-  const name = unit?.path.at(-1);
+  const [form, name] = [unit?.form ?? BLANK, unit?.path.at(-1)];
   if (removes) {
-    return html`<${Removal} title="Remove ${name}" change=${{ unit: unit.path }}
+    return html`<${Removal} title="Remove ${name}" chart=${chart} change=${{ unit: unit.path }}
       onClose=${onClose} />`;
   }
-  return html`<${ChangeDialog} title=${unit ? `Edit ${name}` : "New unit"} edit=${edit} done="Saved"
+  return html`<${ChangeDialog} title=${unit ? `Edit ${name}` : "New unit"} chart=${chart}
+    draft="unit ${JSON.stringify(unit?.path ?? [])}" valuesOf=${valuesOf} edit=${edit} done="Saved"
     onClose=${onClose}>
     <div class="pairs">
       <${Text} form=${form} name="name" label="Name" required />
-      <${SelectField} name="lead" label="Lead" initial=${lead}
+      <${SelectField} name="lead" label="Lead"
         options=${[["", "No lead"], ...seatOptions(chart.seats)]} />
     </div>
-    ${!unit &&
-    html`<${SelectField} name="in" label="Part of" options=${unitOptions(chart)} initial="[]" />`}
+    ${!unit && html`<${SelectField} name="in" label="Part of" options=${unitOptions(chart)} />`}
     <${Text} form=${form} name="purpose" label="Purpose" rows="2" />
     <${Text} form=${form} name="goals" label="Goals" rows="2" placeholder="One on each line" />
     <${Budget} form=${form} /><${Schedules} form=${form} />
@@ -278,11 +292,12 @@ export function UnitForm(props) {
   <//>`;
 }
 
-export function CompanyForm(props) {
-  const { chart: { name, form, runs }, onClose } = useFirst(props);
-  const keys = ["mission", "vision", "policies", ...BUDGET_KEYS, ...Object.values(SYSTEM_KEYS)];
-  const edit = (values) => ({ changes: nonEmpty([{ set: changedTexts(values, form, keys) }]) });
-  return html`<${ChangeDialog} title="Edit ${name}" edit=${edit} done="Saved" onClose=${onClose}>
+export function CompanyForm({ chart, onClose }) {
+  const { name, form, runs } = chart;
+  const edit = (values, was) =>
+    ({ changes: nonEmpty([{ set: changedTexts(values, was, COMPANY_KEYS) }]) });
+  return html`<${ChangeDialog} title="Edit ${name}" draft="company" chart=${chart} edit=${edit}
+    valuesOf=${(now) => textsOf(now.form, COMPANY_KEYS)} done="Saved" onClose=${onClose}>
     <${Text} form=${form} name="mission" label="Mission" rows="2" />
     <${Text} form=${form} name="vision" label="Vision" rows="2" />
     <${Text} form=${form} name="policies" label="Policies" rows="3" placeholder="One on each line" />
@@ -295,20 +310,32 @@ export function CompanyForm(props) {
 
 /** The seat's own budget, and those of its units and the company, which may be what holds it.
  *  Without a `seat`, those of `unit`, which is a path, and of all around it. */
-export function BudgetForm(props) {
-  const { chart, seat, unit = seat?.unit ?? [], onClose } = useFirst(props);
-  const around = chart.units.filter(({ path }) => samePath(path, unit.slice(0, path.length)));
+function budgetLevels(chart, seat, unit) {
+  const level = (title, form, where) => ({ title, form, where, prefix: JSON.stringify(where) });
+  const around = chart.units.filter(({ path }) => same(path, unit.slice(0, path.length)));
   const outer = [
-    ...around.toReversed().map(({ path, form }) => [path.at(-1), form, { unit: path }]),
-    [chart.name, chart.form, {}],
-  ].filter(([, form]) => BUDGET_KEYS.some((key) => form.values[key] || form.locked.includes(key)));
-  const levels = seat ? [[seat.name, seat.form, { seat: seat.handle }], ...outer] : outer;
-  const changeOf = (values) => ([, form, where], at) =>
-    ({ ...where, set: changedTexts(values, form, BUDGET_KEYS, `${at}.`) });
-  return html`<${ChangeDialog} title="Budget of ${levels[0]?.[0]}" done="The budget is changed"
-    edit=${(values) => ({ changes: nonEmpty(levels.map(changeOf(values))) })} onClose=${onClose}>
-    ${levels.length > 1 && html`<p class="muted">A request must fit all of these limits.</p>`}
-    ${levels.map(([title, form], at) =>
-      html`<${Budget} form=${form} title=${title} prefix="${at}." />`)}
+    ...around.toReversed().map(({ path, form }) => level(path.at(-1), form, { unit: path })),
+    level(chart.name, chart.form, {}),
+  ];
+  const own = seat && level(seat.name, seatIn(chart, seat).form, { seat: seat.handle });
+  return own ? [own, ...outer] : outer;
+}
+
+export function BudgetForm({ chart, seat, unit = seat?.unit ?? [], onClose }) {
+  const levelsOf = (now) => budgetLevels(now, seat, unit);
+  const isShown = ({ form, where }) =>
+    where.seat || BUDGET_KEYS.some((key) => form.values[key] || form.locked.includes(key));
+  const shown = levelsOf(chart).filter(isShown);
+  const valuesOf = (now) =>
+    Object.assign({}, ...levelsOf(now).map(({ form, prefix }) => textsOf(form, BUDGET_KEYS, prefix)));
+  function edit(values, was, now) {
+    const change = ({ where, prefix }) =>
+      ({ ...where, set: changedTexts(values, was, BUDGET_KEYS, prefix) });
+    return { changes: nonEmpty(levelsOf(now).map(change)) };
+  }
+  return html`<${ChangeDialog} title="Budget of ${shown[0]?.title}" draft="budget ${shown[0]?.prefix}"
+    chart=${chart} valuesOf=${valuesOf} edit=${edit} done="The budget is changed" onClose=${onClose}>
+    ${shown.length > 1 && html`<p class="muted">A request must fit all of these limits.</p>`}
+    ${shown.map((level) => html`<${Budget} ...${level} />`)}
   <//>`;
 }

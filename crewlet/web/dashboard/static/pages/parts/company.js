@@ -1,16 +1,16 @@
 // The company file in the browser: its chart, and the dialog that turns a form into a revision.
 
 import { get, refresh, request, useGet } from "../../api.js";
-import { Dialog, Diff, Failure, Icon, Prose, notify } from "../../components.js";
-import { html, useEffect, useState } from "../../lib.js";
+import { Dialog, Diff, Form, Icon, Prose, notify, notifyFailure } from "../../components.js";
+import { saveFile } from "../../files.js";
+import { html, useState } from "../../lib.js";
 import { reloadRoster } from "../../roster.js";
+import { outdated } from "../../writes.js";
 
 const EVERY_S = 15;
 const RUNS = { python: "Python function", command: "Command" };
 
 export const useCompany = () => useGet("/company", null, { every: EVERY_S });
-
-export const samePath = (a, b) => JSON.stringify(a) === JSON.stringify(b);
 
 /** What does a seat's work, in a few words. */
 export function modelOf({ kind, runs, models }, chart) {
@@ -20,29 +20,26 @@ export function modelOf({ kind, runs, models }, chart) {
 
 export async function download() {
   const [{ text }] = (await get("/company/file")).rows;
-  const link = URL.createObjectURL(new Blob([text], { type: "application/yaml" }));
-  Object.assign(document.createElement("a"), { href: link, download: "company.yaml" }).click();
-  URL.revokeObjectURL(link);
+  saveFile("company.yaml", "application/yaml", text);
 }
 
 export function Download({ primary = false }) {
   return html`<button type="button" class=${primary ? "primary" : ""}
-    onClick=${() => download().catch((error) => notify(error.message, "bad"))}>
+    onClick=${() => download().catch(notifyFailure)}>
     <${Icon} name="download" />Download file
   </button>`;
 }
 
-const patch = async (body) => (await request("PATCH", "/company", body)).rows[0];
+const latest = async () => (await get("/company")).rows[0];
 
 function Review({ diff, warnings, saved }) {
   return html`<${Diff} text=${diff.join("\n")} />
     ${warnings.map((text) => html`<p class="banner warn"><${Prose} text=${text} /></p>`)}
-    ${diff.length > 0 &&
-    html`<p class="muted small">
+    <p class="muted small">
       ${saved === "file"
         ? "Apply changes the running company and writes these lines to its file."
         : "Apply changes the running company. You then download the file, to keep it in git."}
-    </p>`}`;
+    </p>`;
 }
 
 function NotSaved({ note, onClose }) {
@@ -55,62 +52,48 @@ function NotSaved({ note, onClose }) {
   </div>`;
 }
 
-/** The children are a form's fields. `edit(values)` returns `{changes}` or `{revert_to}` for their
- *  FormData. Without children, the diff is shown at once. `done` is the notice after Apply. */
-export function ChangeDialog({ title, edit, done, onDone, onClose, children }) {
-  /** @type {State<Attempt & { body?: Json, tried?: Json, unsaved?: Json }>} */
-  const [state, setState] = useState({});
-  const { busy, error, body, tried, unsaved } = state;
-  async function step(run) {
-    if (busy) return;
-    setState({ ...state, busy: true, error: null });
-    // After a failure the diff may be out of date, so the next step is a new review.
-    setState(await run().catch((failure) => ({ error: failure })));
+/** A form that ends in a diff and the next revision. The children are its fields.
+ *
+ *  `valuesOf(chart)` returns the values that a chart has for them. `edit(values, was, chart)` returns
+ *  `{changes}` or `{revert_to}`. `done` is the notice after Apply. */
+export function ChangeDialog(props) {
+  const { chart, valuesOf = () => ({}), edit, done, onDone, onClose, ...form } = props;
+  const [unsaved, setUnsaved] = useState(null);
+  async function reread() {
+    const now = await latest();
+    return { values: valuesOf(now), version: now.revision };
   }
-  async function review(values) {
-    const change = edit(values);
-    if (change.changes?.length === 0) throw new Error("Nothing was changed.");
-    const next = { revision: (await get("/company")).rows[0].revision, ...change };
-    return { body: next, tried: await patch({ ...next, dry_run: true }) };
+  async function preview(values, { was, version }) {
+    const now = await latest();
+    if (now.revision !== version) throw outdated();
+    const body = { revision: version, ...edit(values, was, now) };
+    if (body.changes?.length === 0) throw new Error("Nothing was changed.");
+    const [tried] = (await request("PATCH", "/company", { ...body, dry_run: true })).rows;
+    if (!tried.diff.length) throw new Error("Nothing was changed.");
+    return { ...tried, body };
+  }
+  async function run(_values, { write, preview: { body } }) {
+    const [applied] = (await write("PATCH", "/company", body)).rows;
+    await reloadRoster();
+    return applied;
   }
   function finish() {
     onClose();
     onDone?.();
     refresh();
   }
-  async function apply() {
-    const applied = await patch(body);
-    await reloadRoster();
-    if (applied.saved !== "file") return { unsaved: applied };
+  function applied(result) {
+    if (result.saved !== "file") return setUnsaved(result);
     notify(done);
-    finish();
-    return {};
+    return finish();
   }
-  function submit(event) {
-    event.preventDefault();
-    step(tried ? apply : () => review(new FormData(event.target)));
-  }
-  useEffect(() => {
-    if (!children) step(review);
-  }, []);
-  const back = tried && children;
-  return html`<${Dialog} title=${title} class=${tried ? "wide" : ""}
-    onClose=${unsaved ? finish : onClose}>
+  return html`<${Dialog} title=${form.title} class="change" onClose=${unsaved ? finish : onClose}>
     ${unsaved
       ? html`<${NotSaved} note=${unsaved.note} onClose=${finish} />`
-      : html`<form onSubmit=${submit}>
-          <div class="change-fields" hidden=${Boolean(tried)}>${children}</div>
-          ${tried && html`<${Review} ...${tried} />`}
-          <${Failure} error=${error} />
-          <div class="actions">
-            <button type="button" onClick=${back ? () => setState({}) : onClose}>
-              ${back ? "Back" : "Cancel"}
-            </button>
-            <button class="primary" aria-busy=${busy} disabled=${tried?.diff.length === 0}>
-              ${tried ? "Apply" : "Review"}
-            </button>
-          </div>
-        </form>`}
+      : html`<${Form} draft=${form.title} initial=${valuesOf(chart)} version=${chart.revision}
+          label=${({ draft }) => (draft.preview ? "Apply" : "Review")} preview=${preview}
+          Preview=${Review} reread=${reread} run=${run} onDone=${applied} onClose=${onClose}
+          ...${form} />`}
   <//>`;
 }
 

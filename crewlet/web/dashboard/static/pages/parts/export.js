@@ -2,6 +2,7 @@
 
 import { get } from "../../api.js";
 import { notify } from "../../components.js";
+import { saveFile } from "../../files.js";
 import { counted, number } from "../../format.js";
 import { html, useState } from "../../lib.js";
 
@@ -48,14 +49,6 @@ async function search(filter, onProgress) {
   return { rows, cut: Boolean(cursor), complete };
 }
 
-function save(text, { ending, type }, partial) {
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob([text], { type }));
-  link.download = `crewlet-events${partial ? "-partial" : ""}.${ending}`;
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
-}
-
 export function Export({ filter }) {
   const [read, setRead] = useState(null);
   async function run(format) {
@@ -63,7 +56,8 @@ export function Export({ filter }) {
     setRead(0);
     try {
       const { rows, cut, complete } = await search(filter, setRead);
-      save(format.write(rows), format, cut || !complete);
+      const name = `crewlet-events${cut || !complete ? "-partial" : ""}.${format.ending}`;
+      saveFile(name, format.type, format.write(rows));
       const notes = [
         `Exported ${counted(rows.length, "event")}.`,
         cut && "Older events match too; choose a shorter period to export them.",

@@ -2,9 +2,9 @@
 
 import { useOperator } from "../../api.js";
 import { Confirm, Meter, Section, TextField } from "../../components.js";
-import { useWrite } from "../../domains.js";
 import { money } from "../../format.js";
 import { html, useState } from "../../lib.js";
+import { itemForm } from "./item-edit.js";
 import { ItemLink } from "./work.js";
 
 function Limit(props) {
@@ -16,15 +16,16 @@ export const NewField = () => html`<${Limit} label="Budget (USD)" />`;
 
 export const newArgs = ({ budget_usd: usd }) => (usd ? { budget_usd: Number(usd) } : {});
 
+const ownOf = (item) => item.budgets?.find(({ key }) => key === item.key);
+const valuesOf = (item) => ({ budget_usd: String(ownOf(item)?.usd ?? "") });
+const fieldsOf = (values) => ({ budget_usd: null, ...newArgs(values) });
+
 export function Aside({ item }) {
   const [open, setOpen] = useState(false);
-  const write = useWrite("tracker");
   const operator = useOperator();
   const budgets = item.budgets ?? [];
-  const own = budgets.find(({ key }) => key === item.key);
+  const own = ownOf(item);
   if (!budgets.length && !operator) return null;
-  const save = (values) =>
-    write("PATCH", `/work/${encodeURIComponent(item.key)}`, { budget_usd: null, ...newArgs(values) });
   const meter = (one) => html`<div key=${one.id}>
     <p class="small">
       ${money(one.recorded_usd)} of ${money(one.usd)}
@@ -36,9 +37,9 @@ export function Aside({ item }) {
     ${own ? "Change budget" : "Set a budget"}
   </button>`;
   return html`<${Section} title="Budget" actions=${button}>${budgets.map(meter)}<//>
-    ${open && html`<${Confirm} title="Budget of ${item.key}" label="Save" run=${save}
-      onClose=${() => setOpen(false)}>
-      <${Limit} label="At most (USD)" initial=${own?.usd}
+    ${open && html`<${Confirm} title="Budget of ${item.key}" label="Save"
+      ...${itemForm(item, "budget", { valuesOf, fieldsOf })} onClose=${() => setOpen(false)}>
+      <${Limit} label="At most (USD)"
         hint="It covers this item and its parts. At the limit, your inbox asks for more." />
     <//>`}`;
 }

@@ -1,95 +1,84 @@
 // The fields of an item. An operator changes each in its place.
 
-import { get, useOperator } from "../../api.js";
-import { Badge, Confirm, Facts, Icon, IconButton, Link, Name, Person } from "../../components.js";
-import { Picker, Section, TextField, Time, notify } from "../../components.js";
-import { ITEM_KEY, domains, useWrite } from "../../domains.js";
-import { draftOf } from "../../drafts.js";
+import { useOperator } from "../../api.js";
+import { Badge, Confirm, Facts, Form, Icon, IconButton, Input, Link } from "../../components.js";
+import { Name, Person, Picker, Section, TextField, Time, notifyFailure } from "../../components.js";
+import { UNASSIGNED, labelChoices, plainOption, useSeatChoices } from "../../components.js";
+import { ITEM_KEY, domains, read } from "../../domains.js";
+import { hasDraft } from "../../drafts.js";
 import { counted, money, number } from "../../format.js";
-import { html, isComposing, useEffect, useLayoutEffect, useRef, useState } from "../../lib.js";
-import { roster } from "../../roster.js";
+import { html, useLayoutEffect, useRef, useState } from "../../lib.js";
+import { fileItem } from "../../overlays.js";
 import { href, navigate } from "../../router.js";
-import { known, readRecent } from "../../titles.js";
 import { Attach } from "./attach.js";
 import { Editor } from "./editor.js";
+import { editList, itemForm, setField } from "./item-edit.js";
 import { Text } from "./item-thread.js";
 import { PartVerdict } from "./item-work.js";
 import { PRIORITY_OPTIONS, Priority, STATES, STATE_OPTIONS, State, StateMark } from "./work.js";
-import { Due, itemPath, seatOptions } from "./work.js";
+import { Due, itemPath } from "./work.js";
 
-const plain = (value) => ({ value, text: value });
-const added = (value) => ({ value, text: `Add ${value}` });
+const RECENT = 200;
+
 const none = (text = "None") => html`<span class="muted">${text}</span>`;
-const latest = (item) => get(itemPath(item.key), { comments: 1, read_level: "linearizable" });
 
-/** Returns `change(fields)`. It sends only these fields, so it undoes no other change. */
-function useChange(item) {
-  const write = useWrite("tracker");
+/** Returns `change(name, value)`. An item that moves to another project gets another address. */
+function changeOf(item) {
   const follow = ({ key }) => key !== item.key && navigate(href("work", key), { replace: true });
-  const failed = (error) => notify(error.message, "bad");
-  return (fields) => write("PATCH", itemPath(item.key), fields).then(follow, failed);
+  return (name, value) => setField(item, name, value).then(follow, notifyFailure);
 }
 
-function TitleInput({ item, onDone }) {
-  const write = useWrite("tracker");
-  const base = useRef(item.title);
-  /** @type {Ref<HTMLTextAreaElement>} */
-  const input = useRef();
-  const busy = useRef(false);
-  useLayoutEffect(() => {
-    input.current.value = item.title;
-    input.current.focus();
-  }, []);
-  async function save() {
-    const title = input.current.value.replace(/\s+/g, " ").trim();
-    if (!title || title === base.current) return onDone();
-    const now = await latest(item);
-    if (now.title !== base.current) {
-      base.current = now.title;
-      throw new Error(`Not saved: the title is now “${now.title}”. Press Enter to replace it.`);
-    }
-    return write("PATCH", itemPath(item.key), { title }, now.version).then(onDone);
-  }
-  function finish() {
-    if (busy.current) return;
-    busy.current = true;
-    save().catch((error) => {
-      busy.current = false;
-      notify(error.message, "bad");
-    });
-  }
-  function pressed(event) {
-    if (isComposing(event) || !["Enter", "Escape"].includes(event.key)) return;
-    event.preventDefault();
-    if (event.key === "Escape") input.current.value = base.current;
-    finish();
-  }
-  return html`<textarea class="in-place" aria-label="Title" rows="1" maxlength="200" ref=${input}
-    onKeyDown=${pressed} onBlur=${finish} />`;
+/** The properties of a `Picker` that adds to the list `name`, and removes from it. */
+function listEdits(item, name) {
+  const edit = (how) => (value) => editList(item, name, how, value).catch(notifyFailure);
+  return { onPick: edit("add"), onRemove: edit("remove") };
+}
+
+const TITLE = {
+  valuesOf: ({ title }) => ({ title }),
+  fieldsOf: ({ title }) => ({ title: title.replace(/\s+/g, " ").trim() }),
+};
+const BODY = { valuesOf: ({ body }) => ({ body }), fieldsOf: ({ body }) => ({ body }) };
+const DUE = {
+  valuesOf: ({ due }) => ({ due: due ?? "" }),
+  fieldsOf: ({ due }) => ({ due: due || null }),
+};
+
+function TitleForm({ item, onClose }) {
+  /** @type {Ref<HTMLElement>} */
+  const box = useRef();
+  useLayoutEffect(() => box.current.querySelector("textarea").focus(), []);
+  return html`<div ref=${box} onKeyDown=${(event) => event.key === "Escape" && onClose()}>
+    <h1 class="unseen">${item.key}: ${item.title}</h1>
+    <${Form} class="editor" title="Title of ${item.key}" label="Save" enterSends
+      ...${itemForm(item, "title", TITLE)} onDone=${onClose} onClose=${onClose}>
+      <${Input} name="title" rows=${1} class="bare title" aria-label="Title" maxlength="200"
+        required />
+    <//>
+  </div>`;
 }
 
 export function Title({ item }) {
-  const [editing, setEditing] = useState(false);
+  const [editing, setEditing] = useState(() => hasDraft(`title ${item.id}`));
   const key = html`<span class="key" aria-hidden="true">${item.key}</span>
     <span class="unseen">${item.key}: </span>`;
-  if (!useOperator()) return html`${key}<bdi>${item.title}</bdi>`;
-  if (editing) return html`${key}<${TitleInput} item=${item} onDone=${() => setEditing(false)} />`;
-  return html`${key}<button type="button" class="in-place" title="Change the title"
-    onClick=${() => setEditing(true)}><bdi>${item.title}</bdi></button>`;
+  if (!useOperator()) return html`<h1>${key}<bdi>${item.title}</bdi></h1>`;
+  if (editing) return html`<${TitleForm} item=${item} onClose=${() => setEditing(false)} />`;
+  return html`<h1>${key}<button type="button" class="in-place" title="Change the title"
+    onClick=${() => setEditing(true)}><bdi>${item.title}</bdi></button></h1>`;
 }
 
 export function Description({ item }) {
-  const name = `description ${item.id}`;
-  const [editing, setEditing] = useState(() => Boolean(draftOf(name)));
-  const write = useWrite("tracker");
+  const form = itemForm(item, "description", BODY);
+  const [editing, setEditing] = useState(() => hasDraft(form.draft));
   const text = item.body && html`<${Text} text=${item.body} />`;
   if (!useOperator()) return text;
-  const textOf = ({ body, version, changed_by }) => ({ body, version, by: changed_by });
   if (editing) {
-    return html`<${Editor} name=${name} label="Description" text=${textOf(item)}
-      preview=${(body) => html`<${Text} text=${body} />`} reread=${() => latest(item).then(textOf)}
-      save=${({ body }, base) => write("PATCH", itemPath(item.key), { body }, base.version)}
-      onDone=${() => setEditing(false)}><${Attach} item=${item.key} /><//>`;
+    const leave = () => setEditing(false);
+    return html`<${Editor} title="Description of ${item.key}" about="Description" ...${form}
+      render=${({ body }) => html`<${Text} text=${body} />`} onDone=${leave} onClose=${leave}>
+      <${Attach} item=${item.key} />
+    <//>`;
   }
   const edit = () => setEditing(true);
   return html`<div class="description">
@@ -101,32 +90,41 @@ export function Description({ item }) {
 
 function DueField({ item }) {
   const [open, setOpen] = useState(false);
-  const write = useWrite("tracker");
   const shown = item.due ? html`<${Due} item=${item} />` : none();
   if (!useOperator()) return item.due && shown;
-  const run = ({ due }) => write("PATCH", itemPath(item.key), { due: due || null });
   return html`<button type="button" class="value" onClick=${() => setOpen(true)}>
       <span class="unseen">Due: </span>${shown}
     </button>
     ${open &&
-    html`<${Confirm} title="When is ${item.key} due?" label="Save" run=${run}
+    html`<${Confirm} title="When is ${item.key} due?" label="Save" ...${itemForm(item, "due", DUE)}
       onClose=${() => setOpen(false)}>
-      <${TextField} label="Date" name="due" type="date" initial=${item.due}
-        hint="Clear it for no date." />
+      <${TextField} label="Date" name="due" type="date" hint="Clear it for no date." />
     <//>`}`;
 }
 
-/** The items that changed last, and any key that is typed. */
-function useItemOptions(item, linked) {
-  const recent = known.use();
-  const all = new Map([...linked.map((one) => [one.key, one]), ...recent]);
+/** A key finds that item alone. The node's search knows whole words, so the start of a word is
+ *  looked for among the items that changed last. */
+async function findItems(text) {
+  const project = text.toUpperCase().split("-")[0];
+  if (ITEM_KEY.test(text) && domains.get().tracker.includes(project)) {
+    const missing = (error) => (error.status === 404 ? [] : Promise.reject(error));
+    return read(itemPath(text), { comments: 1 }).then((item) => [item], missing);
+  }
+  const [recent, found] = await Promise.all([
+    read("/work", { order: "changed", limit: RECENT }),
+    text ? read("/work", { text }) : { items: [] },
+  ]);
+  const words = text.toLowerCase().split(/\s+/);
+  const has = ({ key, title }) => words.every((one) => `${key} ${title}`.toLowerCase().includes(one));
+  return [...recent.items.filter(has), ...(found.partial_match ? [] : found.items)];
+}
+
+function itemChoices(item, linked) {
   const option = ({ key, title, state }) =>
-    ({ value: key, text: `${key} ${title}`, icon: html`<${StateMark} state=${state} />` });
-  return {
-    options: [...all.values()].filter(({ key }) => key !== item.key).map(option),
-    chosen: linked.map(({ key }) => key),
-    create: (key) => ITEM_KEY.test(key) && !all.has(key.toUpperCase()) && plain(key.toUpperCase()),
-  };
+    ({ value: key, text: title, note: key, icon: html`<${StateMark} state=${state} />` });
+  const search = async (text) =>
+    (await findItems(text)).filter(({ key }) => key !== item.key).map(option);
+  return { search, chosen: linked.map(({ key }) => key) };
 }
 
 function Related({ title, items, actions = null, Mark = null, children = null }) {
@@ -144,44 +142,43 @@ function Related({ title, items, actions = null, Mark = null, children = null })
 }
 
 export function Links({ item }) {
-  const [change, operator] = [useChange(item), useOperator()];
+  const [change, operator] = [changeOf(item), useOperator()];
   const parent = item.parent ? [item.parent] : [];
-  const [blockers, parents] = [useItemOptions(item, item.blocked_by), useItemOptions(item, parent)];
-  useEffect(() => void (operator && readRecent()), []);
-  const picker = (label, props, onPick) => operator &&
-    html`<${Picker} class="ghost square" label=${label} ...${props} onPick=${onPick}>
-      <${Icon} name=${props.chosen.length ? "pencil" : "plus"} />
+  const picker = (label, choices, edits) => operator &&
+    html`<${Picker} class="ghost square" label=${label} ...${choices} ...${edits}>
+      <${Icon} name=${choices.chosen.length ? "pencil" : "plus"} />
     <//>`;
-  const toggle = (name, chosen) => (value) =>
-    change({ [name]: { [chosen.includes(value) ? "remove" : "add"]: [value] } });
-  const urls = { options: item.references.map(plain), chosen: item.references, create: added };
-  const setParent = (key) => change({ parent: key === item.parent?.key ? null : key });
-  return html`<${Related} title="Blocked by" items=${item.blocked_by}
-      actions=${picker("Blocked by", blockers, toggle("blocked_by", blockers.chosen))} />
+  const blockers = picker("Blocked by", itemChoices(item, item.blocked_by), listEdits(item, "blocked_by"));
+  const parents = picker("Part of", itemChoices(item, parent), {
+    onPick: (key) => change("parent", key),
+    onRemove: () => change("parent", null),
+  });
+  const addPart = operator && html`<${IconButton} icon="plus" label="Add a part"
+    onClick=${() => fileItem({ parent: item.key, project: item.project })} />`;
+  const urls = { chosen: item.references, create: (value) => ({ value, text: `Add ${value}` }) };
+  return html`<${Related} title="Blocked by" items=${item.blocked_by} actions=${blockers} />
     <${Related} title="Blocks" items=${item.blocks} />
-    <${Related} title="Part of" items=${parent} actions=${picker("Part of", parents, setParent)} />
-    <${Related} title="Parts" items=${item.children} Mark=${PartVerdict}>
+    <${Related} title="Part of" items=${parent} actions=${parents} />
+    <${Related} title="Parts" items=${item.children} Mark=${PartVerdict} actions=${addPart}>
       ${item.child_count > item.children.length &&
       html`<a href=${href("work", { parent: item.key })}>All ${number(item.child_count)} parts</a>`}
     <//>
     ${(operator || item.references.length > 0) &&
     html`<${Section} title="References"
-      actions=${picker("References", urls, toggle("references", item.references))}>
+      actions=${picker("References", urls, listEdits(item, "references"))}>
       ${item.references.map((url) => html`<div class="cut"><${Link} url=${url} /></div>`)}
     <//>`}`;
 }
 
 export function Properties({ item }) {
-  const [change, operator, projects] = [useChange(item), useOperator(), domains.use().tracker];
-  roster.use();
-  function field(label, name, options, shown, create = null) {
-    const [value, isList] = [item[name], Array.isArray(item[name])];
+  const [change, operator, projects] = [changeOf(item), useOperator(), domains.use().tracker];
+  const [assignees, followers] = [useSeatChoices({ first: [UNASSIGNED] }), useSeatChoices()];
+  function field(label, name, choices, shown) {
     if (!operator) return [label, shown];
-    const edit = (one) => (isList ? { [value.includes(one) ? "remove" : "add"]: [one] } : one);
-    return [label, html`<${Picker} class="value" label=${label} options=${options} create=${create}
-      chosen=${isList ? value : [value]} onPick=${(one) => change({ [name]: edit(one) })}>
-      ${shown}
-    <//>`];
+    const edits = Array.isArray(item[name])
+      ? { chosen: item[name], ...listEdits(item, name) }
+      : { chosen: [item[name]], onPick: (value) => change(name, value) };
+    return [label, html`<${Picker} class="value" label=${label} ...${choices} ...${edits}>${shown}<//>`];
   }
   const each = (values, render) => (values.length ? values.map(render) : none());
   const person = (handle) => html`<${Person} handle=${handle} plain=${operator} />`;
@@ -193,13 +190,13 @@ export function Properties({ item }) {
     ${counted(item.cost.turns, "turn")}
   </a>`;
   return html`<${Facts} items=${[
-    field("State", "state", STATE_OPTIONS, html`<${State} state=${item.state} />`),
-    field("Assignee", "assignee", seatOptions({ none: "Unassigned" }), assignee),
-    field("Priority", "priority", PRIORITY_OPTIONS, priority),
+    field("State", "state", { options: STATE_OPTIONS }, html`<${State} state=${item.state} />`),
+    field("Assignee", "assignee", assignees, assignee),
+    field("Priority", "priority", { options: PRIORITY_OPTIONS }, priority),
     (operator || item.due) && ["Due", html`<${DueField} item=${item} />`],
-    field("Labels", "labels", item.labels.map(plain), labels, added),
-    field("Project", "project", (projects ?? []).map(plain), item.project),
-    field("Followers", "followers", seatOptions(), each(item.followers, person)),
+    field("Labels", "labels", labelChoices(item.labels), labels),
+    field("Project", "project", { options: projects?.map(plainOption) }, item.project),
+    field("Followers", "followers", followers, each(item.followers, person)),
     ["Filed", html`<${Time} at=${item.opened_at} short /> by <${Name} handle=${item.opened_by} />`],
     (item.cost.turns > 0 || withParts) &&
       ["Cost", html`${spent(item)} ${withParts ? "with its parts" : html`in ${turns}`}`],

@@ -1,11 +1,12 @@
 // An item's comments, changes, turns and requests as one thread.
 
-import { act, session, useOperator } from "../../api.js";
+import { session, useOperator } from "../../api.js";
 import { Badge, Failure, Name, notify } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
-import { domains, useWrite } from "../../domains.js";
+import { domains } from "../../domains.js";
 import { groupBy, html } from "../../lib.js";
 import { nameOf } from "../../roster.js";
+import { write } from "../../writes.js";
 import { Attach } from "./attach.js";
 import { Mentions, unknownMentions } from "./mentions.js";
 import { linkByTitle } from "./page-links.js";
@@ -81,9 +82,9 @@ function whatChanged({ field, old, new: now }) {
 }
 
 /** One write is one line. Of the fields that an item was filed with, it names only the assignee. */
-function sentenceOf(write) {
-  const isNew = write.some(({ field }) => field === "created");
-  const told = write.filter(({ field }) => !isNew || ["created", "assignee"].includes(field));
+function sentenceOf(fields) {
+  const isNew = fields.some(({ field }) => field === "created");
+  const told = fields.filter(({ field }) => !isNew || ["created", "assignee"].includes(field));
   const parts = told.map(whatChanged);
   return parts.length > 1 ? [commas(parts.slice(0, -1)), " and ", parts.at(-1)] : parts;
 }
@@ -114,10 +115,10 @@ function entriesOf({ item, comments, changes, conversation, answer, retry }) {
   const starts = new Map(turns.map((turn) => [turn.id, new Date(turn.started_at).getTime()]));
   // The tracker's times are cut to the second, but a write follows the start of its turn.
   const timeOf = ({ at, turn }) => Math.max(Date.parse(at), (starts.get(turn) ?? 0) + 1);
-  const change = ([position, write]) => ({
-    at: timeOf(write[0]),
-    view: html`<${Change} key=${position} at=${write[0].at}>
-      <b><${Name} handle=${write[0].by} /></b> ${sentenceOf(write)}
+  const change = ([position, fields]) => ({
+    at: timeOf(fields[0]),
+    view: html`<${Change} key=${position} at=${fields[0].at}>
+      <b><${Name} handle=${fields[0].by} /></b> ${sentenceOf(fields)}
     <//>`,
   });
   const writes = groupBy(changes.filter(({ field }) => field !== "comment"), (one) => one.position);
@@ -160,27 +161,27 @@ function answeredByAct(text, rows) {
 }
 
 export function ItemThread({ item, comments, changes, conversation, answer, added }) {
-  const write = useWrite("tracker");
   const operator = useOperator();
-  const comment = (body) => write("POST", `${itemPath(item.key)}/comments`, body);
+  const path = `${itemPath(item.key)}/comments`;
   const running = conversation.turns.find((turn) => turn.outcome === "running");
-  async function send({ text }) {
+  async function send({ text }, form) {
     const request = answeredByAct(text, conversation.rows);
     if (request) {
       const { handle, id } = request;
-      const [{ note }] = await act("run.answer", { handle, run_id: id, text });
+      const [{ note }] = await form.act("run.answer", { handle, run_id: id, text });
       return notify(note);
     }
-    await comment({ text });
+    await form.write("POST", path, { text });
     const unknown = unknownMentions(text);
     if (unknown.length) notify(`Comment added, but no seat is called ${unknown.join(" or ")}`, "bad");
   }
-  const retry = (turn) => comment({ text: `@${turn.seat} ${TRY_AGAIN}` });
+  const retry = (turn) => write("POST", path, { text: `@${turn.seat} ${TRY_AGAIN}` });
   const parts = { item, comments, changes, conversation, retry, answer: operator && answer };
   const to = running?.seat ?? item.assignee;
   return html`<${Failure} error=${conversation.page.error} retry=${conversation.page.reload} />
     <${Thread} entries=${[...entriesOf(parts), ...added]} />
-    <${Composer} label="New comment" draft="comment ${item.id}" button="Comment" send=${send}
+    <${Composer} about="New comment" draft="comment ${item.id}" title="Comment on ${item.key}"
+      label="Comment" run=${send}
       placeholder=${to ? `Write to ${nameOf(to)}…` : "Write a comment. @handle wakes an agent."}>
       <${Attach} item=${item.key} /><${Mentions} />
     <//>`;

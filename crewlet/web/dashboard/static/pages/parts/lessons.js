@@ -1,6 +1,6 @@
 // Lessons as rows with their acts, for the Learning page, an agent's page and a turn's page.
 
-import { useGet, useOperator } from "../../api.js";
+import { get, useGet, useOperator } from "../../api.js";
 import { ActButton, Badge, Card, Dialog, Empty, Loaded, Name, Person } from "../../components.js";
 import { Rows, Section, SelectField, TextField, Time } from "../../components.js";
 import { counted } from "../../format.js";
@@ -22,9 +22,10 @@ export function Decide({ id, version, text, edit = null }) {
     <${ActButton} verb="lesson.accept" args=${args} label="Accept" name="Accept: ${text}"
       done=${() => "Accepted"} />
     ${edit != null &&
-    html`<${ActButton} verb="lesson.accept" args=${(values) => ({ ...args, ...values })}
-      label="Reword" name="Reword: ${text}" confirm="Accept in other words" done=${() => "Accepted"}>
-      <${TextField} label="Text" name="text" initial=${text} rows=${edit} required />
+    html`<${ActButton} verb="lesson.accept" args=${(values) => ({ ...args, text: values.text })}
+      label="Reword" name="Reword: ${text}" confirm="Accept in other words" done=${() => "Accepted"}
+      form=${{ initial: { text } }}>
+      <${TextField} label="Text" name="text" rows=${edit} required />
     <//>`}
     <${ActButton} verb="lesson.reject" args=${args} label="Reject" name="Reject: ${text}"
       done=${() => "Rejected"} />
@@ -84,6 +85,26 @@ function History({ row, onClose }) {
   <//>`;
 }
 
+/** The browser's `maxlength` would cut a pasted text without a word, so the node checks it. */
+function LessonText() {
+  return html`<${TextField} label="Lesson" name="text" rows=${3} required
+    hint="One rule of up to ${MAX_TEXT} characters. The agent reads it in every later conversation." />`;
+}
+
+function Edit({ row: { handle, key, tool, skill, about, text, version } }) {
+  async function reread(was) {
+    const { rows } = await get("/lessons", { seat: handle, key });
+    const now = rows.find((row) => row.state === "active");
+    const warning = "The lesson was removed meanwhile. Save again to bring it back.";
+    return now ? { values: { text: now.text }, version: now.version, by: now.by }
+      : { values: was, version: 0, warning };
+  }
+  const args = (values, seen) => ({ handle, key, tool, skill, about, text: values.text, version: seen });
+  return html`<${ActButton} verb="lesson.add" args=${args} label="Edit" name="Edit: ${text}"
+    confirm="Edit the lesson" done=${() => "Saved"}
+    form=${{ label: "Save", initial: { text }, version, reread }}><${LessonText} /><//>`;
+}
+
 function Acts({ row }) {
   const { id, text } = row;
   if (row.state === "proposed") {
@@ -92,6 +113,7 @@ function Acts({ row }) {
   if (row.state !== "active") return html`<${State} row=${row} />`;
   const undone = ([{ active }]) => (active ? "The earlier text holds" : "Removed");
   return html`<span class="actions">
+    <${Edit} row=${row} />
     ${row.version > 1 &&
     html`<${ActButton} verb="lesson.undo" args=${{ id }} label="Undo" name="Undo: ${text}"
       done=${undone} />`}
@@ -126,8 +148,7 @@ export function Teach({ handle = "", agents = [], primary = false }) {
   return html`<${ActButton} verb="lesson.add" args=${(values) => ({ handle, ...values })}
     label="Teach" confirm="Teach a lesson" primary=${primary} done=${() => "The lesson is active"}>
     ${!handle && html`<${SelectField} label="Agent" name="handle" options=${agents} />`}
-    <${TextField} label="Lesson" name="text" rows=${3} maxlength=${MAX_TEXT} required
-      hint="One rule. The agent reads it in every later conversation." />
+    <${LessonText} />
   <//>`;
 }
 

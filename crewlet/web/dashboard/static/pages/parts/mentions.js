@@ -1,5 +1,6 @@
 // Completes @handles in the text area of a form, and finds those that name no seat.
 
+import { useForm } from "../../components.js";
 import { html, useLayoutEffect, useRef, useState } from "../../lib.js";
 import { roster } from "../../roster.js";
 
@@ -35,10 +36,9 @@ export function Mentions() {
   const box = useRef();
   const [handles, setHandles] = useState([]);
   const area = () => box.current.closest("form").querySelector("textarea");
+  useLayoutEffect(() => setHandles(handlesFor(area())), [useForm().values.text]);
   useLayoutEffect(() => {
     const text = area();
-    text.addEventListener("input", () => setHandles(handlesFor(text)));
-    text.form.addEventListener("reset", () => setHandles([]));
     text.addEventListener("keydown", (event) => {
       const [first] = event.key === "Tab" && !event.shiftKey ? handlesFor(text) : [];
       if (!first) return;
@@ -48,5 +48,5 @@ export function Mentions() {
   }, []);
   const offer = (handle) =>
     html`<button type="button" onClick=${() => complete(area(), handle)}>@${handle}</button>`;
-  return html`<div class="actions grow" ref=${box} aria-live="polite">${handles.map(offer)}</div>`;
+  return html`<div class="actions" ref=${box} aria-live="polite">${handles.map(offer)}</div>`;
 }

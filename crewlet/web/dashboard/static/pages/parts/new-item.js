@@ -1,78 +1,70 @@
-// The form that files an item. What is typed survives Escape and a reload.
+// The form that files an item.
 
 import { useLoad } from "../../api.js";
-import { Avatar, Confirm, Icon, Picker, notify } from "../../components.js";
-import { domains, useWrite } from "../../domains.js";
-import { draftOf, saveDraft } from "../../drafts.js";
-import { html, useState } from "../../lib.js";
-import { nameOf, roster } from "../../roster.js";
+import { Avatar, Confirm, Icon, Input, Picker, notify, useForm } from "../../components.js";
+import { UNASSIGNED, labelChoices, plainOption, useSeatChoices } from "../../components.js";
+import { domains } from "../../domains.js";
+import { html } from "../../lib.js";
+import { nameOf } from "../../roster.js";
 import { href, navigate, route } from "../../router.js";
 import { ITEM_PARTS } from "../../routes.js";
 import { Attach } from "./attach.js";
-import { PRIORITY_OPTIONS, Priority, STATE_OPTIONS, State, seatOptions } from "./work.js";
+import { PRIORITY_OPTIONS, Priority, STATE_OPTIONS, State } from "./work.js";
 
-const EMPTY = { title: "", body: "", state: "todo", priority: "normal", labels: [] };
+const EMPTY = {
+  title: "", body: "", state: "todo", priority: "normal", labels: [], assignee: null, parent: null,
+};
 
 const loadParts = () => Promise.all(ITEM_PARTS.map((file) => import(`./${file}.js`)));
-const plain = (value) => ({ value, text: value });
 
-function Pills({ item, projects, change }) {
-  const pill = (label, name, options, shown) =>
-    html`<${Picker} label=${label} options=${options} chosen=${[item[name] ?? null]}
-      onPick=${(value) => change({ [name]: value })}>${shown}<//>`;
-  const toggle = (label) => {
-    const others = item.labels.filter((one) => one !== label);
-    change({ labels: item.labels.includes(label) ? others : [...others, label] });
-  };
+function Pills({ projects }) {
+  const { values: item, set } = useForm();
+  const pill = (label, name, choices, shown) =>
+    html`<${Picker} label=${label} ...${choices} chosen=${[item[name] ?? null]}
+      onPick=${(value) => set(name, value)}>${shown}<//>`;
   const assignee = html`<${Avatar} name=${item.assignee} size="sm" />
     <span class="cut">${item.assignee ? nameOf(item.assignee) : "Unassigned"}</span>`;
   const priority = html`<${Priority} priority=${item.priority} />`;
   const project = html`<${Icon} name="folder" />${item.project}`;
-  roster.use();
+  const seats = useSeatChoices({ first: [UNASSIGNED] });
   return html`<div class="actions pills">
-    ${pill("Assignee", "assignee", seatOptions({ none: "Unassigned" }), assignee)}
-    ${pill("State", "state", STATE_OPTIONS, html`<${State} state=${item.state} />`)}
-    ${pill("Priority", "priority", PRIORITY_OPTIONS, priority)}
-    ${projects.length > 1 && pill("Project", "project", projects.map(plain), project)}
-    <${Picker} label="Labels" options=${item.labels.map(plain)} chosen=${item.labels}
-      create=${(value) => ({ value, text: `Add ${value}` })} onPick=${toggle}>
+    ${pill("Assignee", "assignee", seats, assignee)}
+    ${pill("State", "state", { options: STATE_OPTIONS }, html`<${State} state=${item.state} />`)}
+    ${pill("Priority", "priority", { options: PRIORITY_OPTIONS }, priority)}
+    ${projects.length > 1 &&
+    pill("Project", "project", { options: projects.map(plainOption) }, project)}
+    <${Picker} label="Labels" ...${labelChoices(item.labels)}
+      onPick=${(label) => set("labels", [...item.labels, label])}
+      onRemove=${(label) => set("labels", item.labels.filter((one) => one !== label))}>
       <${Icon} name="tag" /><span class="cut">${item.labels.join(", ") || "Labels"}</span>
     <//>
     <${Attach} />
   </div>`;
 }
 
-/** `first` has the first values. A form that starts from a text has a draft of its own. */
+/** `first` has the first values. A form that starts from a text or a goal has a draft of its own. */
 export function NewItem({ first, onClose }) {
-  const write = useWrite("tracker");
   const projects = domains.get().tracker ?? [];
-  const name = `new item ${first.title ?? ""}`;
-  const [item, setItem] = useState(() => {
-    const start = { ...EMPTY, ...(first.title ? first : {}), ...draftOf(name) };
-    const known = [route.get().query.project, start.project].find((one) => projects.includes(one));
-    return { ...start, project: known ?? projects[0], ...(first.title ? {} : first) };
-  });
-  const parts = useLoad("parts", loadParts).data ?? [];
-  function change(fields) {
-    const next = { ...item, ...fields };
-    setItem(next);
-    saveDraft(name, next.title || next.body ? next : null);
+  const project = projects.find((one) => one === route.get().query.project) ?? projects[0];
+  const initial = { ...EMPTY, project, ...first };
+  const parts = useLoad("parts", loadParts).data;
+  async function run(values, { write }) {
+    const more = (await loadParts()).map((part) => part.newArgs?.(values));
+    const own = Object.fromEntries(Object.keys(initial).map((name) => [name, values[name]]));
+    return write("POST", "/work", Object.assign(own, ...more));
   }
-  async function run(values) {
-    const more = Object.assign({}, ...parts.map((part) => part.newArgs?.(values)));
-    const { key } = await write("POST", "/work", { ...item, ...more });
-    saveDraft(name, null);
+  function done({ key }) {
     notify(`Filed ${key}`);
     navigate(href("work", key));
   }
-  const typed = (field) => (event) => change({ [field]: event.target.value });
-  return html`<${Confirm} title="New item" label="File it" cancel="Close" class="new-item"
-    run=${run} onClose=${onClose}>
-    <input class="bare title" aria-label="Title" placeholder="What is to be done?" required
-      maxlength="200" autocomplete="off" autofocus value=${item.title} onInput=${typed("title")} />
-    <textarea class="bare" aria-label="Description" value=${item.body} onInput=${typed("body")}
-      placeholder="What must the assignee know, and when is it done?" rows="5" />
-    <${Pills} item=${item} projects=${projects} change=${change} />
-    ${parts.map(({ NewField }) => NewField && html`<${NewField} />`)}
+  return html`<${Confirm} title=${first.parent ? `New part of ${first.parent}` : "New item"}
+    draft="new item ${first.title ?? first.parent ?? ""}" label="File it" class="new-item"
+    initial=${initial} run=${run} onDone=${done} onClose=${onClose}>
+    <${Input} name="title" class="bare title" aria-label="Title" placeholder="What is to be done?"
+      required maxlength="200" autofocus />
+    <${Input} name="body" rows=${5} class="bare" aria-label="Description"
+      placeholder="What must the assignee know, and when is it done?" />
+    <${Pills} projects=${projects} />
+    ${parts?.map(({ NewField }) => NewField && html`<${NewField} />`)}
   <//>`;
 }

@@ -1,10 +1,9 @@
 // Writes a new page, or edits one.
 
-import { get } from "../../api.js";
-import { notify } from "../../components.js";
+import { notify, useForm } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
-import { useWrite } from "../../domains.js";
-import { html, useState } from "../../lib.js";
+import { readLatest } from "../../domains.js";
+import { html } from "../../lib.js";
 import { href, navigate } from "../../router.js";
 import { Editor } from "./editor.js";
 import { linkByTitle } from "./page-links.js";
@@ -13,40 +12,47 @@ export function pagePath(id) {
   return `/pages/${encodeURIComponent(id)}`;
 }
 
-function previewIn(space) {
-  const pageLink = (target, label) => linkByTitle(target, label, space);
-  return (body) => html`<${Markdown} text=${body} pageLink=${pageLink} below=${1} wrapped />`;
+function preview(body, space) {
+  const pageLink = (text) => linkByTitle(text, space);
+  return html`<${Markdown} text=${body} pageLink=${pageLink} below=${1} wrapped />`;
 }
 
 export function EditPage({ page }) {
-  const write = useWrite("pages");
-  const textOf = ({ title, body, version, by }) => ({ title, body, version, by });
-  const reread = () => get(pagePath(page.id), { read_level: "linearizable" }).then(textOf);
-  function save({ title, body }, base) {
-    const change = { body, title: title === base.title ? undefined : title };
-    return write("PATCH", pagePath(page.id), change, base.version);
+  const valuesOf = ({ title, body }) => ({ title, body });
+  async function reread() {
+    const now = await readLatest(pagePath(page.id));
+    return { values: valuesOf(now), version: now.version, by: now.by };
   }
-  function done(saved, merged) {
-    if (saved) notify(merged ? "Saved, together with the changes made meanwhile" : "Saved");
-    navigate(href("pages", page.id));
+  function run({ title, body }, { write, was, version }) {
+    const change = { body, title: title === was.title ? undefined : title };
+    return write("PATCH", pagePath(page.id), change, version);
   }
-  return html`<${Editor} name="page ${page.id}" label="Text" text=${textOf(page)} titled
-    preview=${previewIn(page.space)} save=${save} reread=${reread} onDone=${done} />`;
+  const leave = () => navigate(href("pages", page.id));
+  function done(_saved, merged) {
+    notify(merged ? "Saved, together with the changes made meanwhile" : "Saved");
+    leave();
+  }
+  return html`<${Editor} draft="page ${page.id}" title=${page.title} about="Text" titled
+    initial=${valuesOf(page)} version=${page.version} reread=${reread} run=${run}
+    render=${({ body }) => preview(body, page.space)} onDone=${done} onClose=${leave} />`;
+}
+
+function Space({ spaces }) {
+  const { values, set } = useForm();
+  return html`<select aria-label="Space" value=${values.space}
+    onChange=${(event) => set("space", event.target.value)}>
+    ${spaces.map((key) => html`<option value=${key}>${key}</option>`)}
+  </select>`;
 }
 
 /** `first` may have a `space`, a `parent` and a `title`. */
-export function NewPage({ spaces, first: { parent, title = "", ...first } }) {
-  const write = useWrite("pages");
-  const [space, setSpace] = useState(first.space ?? spaces[0]);
-  const save = (mine) =>
-    write("POST", "/pages", { title: mine.title, body: mine.body, space, parent });
-  const done = (saved) => navigate(saved ? href("pages", saved.id) : href("pages"));
-  return html`<${Editor} name="new page ${parent ?? ""} ${title}" label="Text" titled
-    text=${{ title, body: "" }} preview=${previewIn(space)} save=${save} onDone=${done}>
-    ${!parent && spaces.length > 1 &&
-    html`<select aria-label="Space" value=${space}
-      onChange=${(event) => setSpace(event.target.value)}>
-      ${spaces.map((key) => html`<option value=${key}>${key}</option>`)}
-    </select>`}
+export function NewPage({ spaces, first: { parent, title = "", space = spaces[0] } }) {
+  const run = (values, { write }) =>
+    write("POST", "/pages", { title: values.title, body: values.body, space: values.space, parent });
+  return html`<${Editor} draft="new page ${parent ?? ""} ${title}" title="New page" about="Text"
+    titled initial=${{ title, body: "", space }} run=${run}
+    render=${(values) => preview(values.body, values.space)}
+    onDone=${({ id }) => navigate(href("pages", id))} onClose=${() => navigate(href("pages"))}>
+    ${!parent && spaces.length > 1 && html`<${Space} spaces=${spaces} />`}
   <//>`;
 }

@@ -40,15 +40,22 @@ function localText(instant) {
   return new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
 }
 
-function Instant({ name, label, value }) {
-  function changed(event) {
-    const date = new Date(event.target.value);
+/** A day and a time are two inputs, because one for both has no value until it has both.
+ *  `bound` is the time of a day that has none yet. */
+function Instant({ name, label, value, bound }) {
+  const [day = "", time = ""] = localText(value).split("T");
+  function change(nextDay, nextTime) {
+    const date = new Date(`${nextDay}T${nextTime || bound}`);
     setQuery({ last: CUSTOM, [name]: Number.isNaN(date.getTime()) ? "" : date.toISOString() });
   }
-  return html`<label class="field instant">
-    <span>${label}</span>
-    <input type="datetime-local" step="1" value=${localText(value)} onChange=${changed} />
-  </label>`;
+  // While its year is typed, a date passes through the first centuries.
+  const dayChanged = ({ target }) => target.validity.valid && change(target.value, time);
+  return html`<div class="field instant">
+    <span aria-hidden="true">${label}</span>
+    <input type="date" aria-label=${label} min="2000-01-01" value=${day} onChange=${dayChanged} />
+    <input type="time" aria-label="${label}, time of day" step="1" value=${time} disabled=${!day}
+      onChange=${({ target }) => change(day, target.value)} />
+  </div>`;
 }
 
 export function PeriodFilter() {
@@ -63,6 +70,6 @@ export function PeriodFilter() {
       </select>
     </label>
     ${custom &&
-    html`<${Instant} name="since" label="From" value=${since} />
-      <${Instant} name="until" label="Until" value=${until} />`}`;
+    html`<${Instant} name="since" label="From" value=${since} bound="00:00:00" />
+      <${Instant} name="until" label="Until" value=${until} bound="23:59:59" />`}`;
 }

@@ -1,47 +1,39 @@
 // The dialog that publishes files from the browser, as a new artifact or as a new version.
 
-import { ApiError, refresh, useOperator } from "../../api.js";
-import { Confirm, Field, Icon, TextField, notify } from "../../components.js";
+import { useOperator } from "../../api.js";
+import { Confirm, FileField, Icon, TextField, notify } from "../../components.js";
+import { readLatest } from "../../domains.js";
 import { html, useState } from "../../lib.js";
+import { nameOf } from "../../roster.js";
 import { href, navigate } from "../../router.js";
-
-export async function upload(form) {
-  const response = await fetch("./artifacts", { method: "POST", body: form }).catch(() => {
-    throw new ApiError(0, "unreachable", "The node does not answer.");
-  });
-  const answer = await response.json().catch(() => ({}));
-  refresh();
-  if (response.status === 200) return answer;
-  const why = response.ok
-    ? "The node could not confirm it. Look at the list before you publish again."
-    : (answer.message ?? `The node answered with status ${response.status}.`);
-  throw new ApiError(response.status, answer.error ?? "failed", why);
-}
 
 /** With `artifact` it adds a version, which has only the chosen files. */
 export function Publish({ artifact = null, primary = false }) {
   const [files, setFiles] = useState(null);
   if (!useOperator()) return null;
-  async function run({ title, note }) {
-    const form = new FormData();
-    const own = artifact ? { key: artifact.id, base_version: artifact.latest_version } : {};
-    for (const [name, value] of Object.entries({ title, note, ...own })) form.append(name, value);
-    for (const file of files) form.append("files", file, file.name);
-    const { id, version, outcome } = await upload(form);
+  const run = ({ title, note }, { write, version }) =>
+    write("POST", "/artifacts", { title, note, key: artifact?.id, base_version: version, files });
+  async function reread() {
+    const { title, version, by } = await readLatest(`/artifacts/${artifact.id}`);
+    const warning = `${nameOf(by)} has published version ${version}. Publish again to replace it.`;
+    return { values: { title }, version, by, warning };
+  }
+  function done({ id, version, outcome }) {
     notify(outcome === "unchanged" ? "Nothing has changed." : `Published version ${version}.`);
     navigate(href("artifacts", id));
   }
   const label = artifact ? "New version" : "Publish files";
+  const edit = artifact &&
+    { initial: { title: artifact.title }, version: artifact.latest_version, reread };
   return html`<button type="button" class=${primary ? "primary" : ""} onClick=${() => setFiles([])}>
       <${Icon} name="upload" />${label}
     </button>
     ${files &&
-    html`<${Confirm} title=${label} label="Publish" run=${run} onClose=${() => setFiles(null)}>
-      <${Field} label="Files" hint="Up to 64 files of 16 MiB each.">
-        ${(tied) => html`<input type="file" multiple required ...${tied}
-          onChange=${(event) => setFiles([...event.target.files])} />`}
-      <//>
-      <${TextField} label="Title" name="title" initial=${artifact?.title} maxlength="200" />
+    html`<${Confirm} title=${label} draft="publish ${artifact?.id ?? ""}" label="Publish" run=${run}
+      onDone=${done} onClose=${() => setFiles(null)} ...${edit}>
+      <${FileField} label="Files" name="files" hint="Up to 64 files of 16 MiB each." multiple
+        onFiles=${setFiles} />
+      <${TextField} label="Title" name="title" maxlength="200" />
       <${TextField} label="Note" name="note" maxlength="500" />
     <//>`}`;
 }

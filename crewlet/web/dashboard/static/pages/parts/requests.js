@@ -1,17 +1,19 @@
 // A row of /todo, with the buttons that settle it in place.
 
-import { act, get, session, useGet, useOperator } from "../../api.js";
-import { ActButton, Failure, Json, Name, Picker, Prose, Time, notify } from "../../components.js";
-import { useWrite } from "../../domains.js";
+import { get, session, useGet, useOperator } from "../../api.js";
+import { ActButton, Failure, Json, Name, Picker, Prose, TextField } from "../../components.js";
+import { Time, notify, useSeatChoices } from "../../components.js";
+import { Markdown } from "../../components/markdown.js";
 import { counted, money } from "../../format.js";
 import { HEADLINES, isMine } from "../../inbox.js";
 import { html, useState } from "../../lib.js";
 import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
 import { toolName } from "../../words.js";
+import { act, write } from "../../writes.js";
 import { Changes, MERGE, actionOf, publicationOf } from "./code.js";
 import { Subject, placeOf } from "./subject.js";
-import { itemPath, seatOptions } from "./work.js";
+import { itemPath } from "./work.js";
 
 const RAISE_BUDGET = "item.raise_budget";
 const TOKEN = /"(?:[^"\\]|\\.)*"|\{\}|\[\]|[{}[\],:]|[^\s"{}[\],:]+/gs;
@@ -34,10 +36,7 @@ export function indented(json) {
 }
 
 export function Words({ label, required }) {
-  return html`<label class="field">
-    <span>${label}</span>
-    <textarea name="words" rows="3" required=${required} />
-  </label>`;
+  return html`<${TextField} label=${label} name="words" rows=${3} required=${required} />`;
 }
 
 export function Answers({ row }) {
@@ -61,7 +60,7 @@ export function Answers({ row }) {
     const drop = { danger: true, confirm: "Drop the held messages for good?" };
     return [button("Continue", yes, { primary: true }), button("Drop", no, drop)];
   }
-  const form = html`<p class="said" dir="auto">${row.text}</p>
+  const form = html`<div class="question"><${Markdown} text=${row.text} /></div>
     <${Words} label="Your answer" required />`;
   const answer = { primary: true, confirm: `Answer ${nameOf(row.handle)}` };
   return button("Answer", (words) => words, answer, form);
@@ -70,8 +69,9 @@ export function Answers({ row }) {
 /** An item gets another assignee, and a person's message is sent to another agent. A vendor's text
  *  is not passed on, because it would arrive as the operator's own words. */
 function Reassign({ row }) {
-  const write = useWrite("tracker");
   const { item } = placeOf(row.conversation);
+  const wanted = (seat) => seat.handle !== row.handle && (Boolean(item) || seat.kind === "agent");
+  const seats = useSeatChoices({ wanted });
   if (!item && row.event_type !== "task_assigned") return null;
   async function reassign(handle) {
     if (item) {
@@ -83,9 +83,7 @@ function Reassign({ row }) {
     await act("dlq.drop", { ids: [row.id] });
     notify(`${nameOf(handle)} has it now`);
   }
-  const wanted = (seat) => seat.handle !== row.handle && (Boolean(item) || seat.kind === "agent");
-  return html`<${Picker} label="Reassign to" aria-label="Reassign"
-    options=${seatOptions({ wanted })}
+  return html`<${Picker} label="Reassign to" aria-label="Reassign" ...${seats}
     onPick=${(handle) => reassign(handle).catch((error) => notify(error.message, "bad"))}>
     Reassign
   <//>`;
@@ -168,6 +166,7 @@ function Content({ row }) {
   if (row.kind === "approval") {
     return html`<pre class="json arguments" tabindex="0">${indented(row.arguments)}</pre>`;
   }
+  if (row.kind === "question") return html`<${Markdown} text=${row.text} />`;
   const text = html`<p class="said" dir="auto"><${Prose} text=${row.text} /></p>`;
   if (row.kind !== "failed" || !row.handle || !row.conversation) return text;
   return html`${text}<${Fold} class="details" head="Details"><${Cause} row=${row} /><//>`;

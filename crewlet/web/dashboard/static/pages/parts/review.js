@@ -1,10 +1,17 @@
 // The buttons of an item in review for which no merge waits.
 
-import { ActButton, Confirm, notify } from "../../components.js";
-import { useWrite } from "../../domains.js";
+import { ActButton, Confirm, notify, notifyFailure } from "../../components.js";
 import { html, useState } from "../../lib.js";
+import { write } from "../../writes.js";
+import { itemForm } from "./item-edit.js";
 import { Words } from "./requests.js";
 import { itemPath } from "./work.js";
+
+const SEND_BACK = {
+  valuesOf: () => ({}),
+  fieldsOf: ({ words }) => ({ state: "doing", comment: words }),
+  warning: "The item has changed meanwhile. Look at it, or send it back all the same.",
+};
 
 /** Passed work can be merged without a request: after a no, after an expiry, and in a hold. */
 function MergeButtons({ item, work }) {
@@ -27,15 +34,10 @@ export function MergeChased({ need: { handle, id, commit } }) {
 
 export function ReviewButtons({ item, branches = [] }) {
   const [open, setOpen] = useState(false);
-  const write = useWrite("tracker");
-  const change = (fields) => write("PATCH", itemPath(item.key), fields, item.version);
   const left = branches.find((work) => work.file_count && work.check?.verdict !== "merged");
   const done = () => notify(`${item.key} is done${left ? `; its work stays on ${left.branch}` : ""}`);
-  const accept = () => change({ state: "done" }).then(done, (error) => notify(error.message, "bad"));
-  async function sendBack({ words }) {
-    await change({ state: "doing", comment: words });
-    notify(`Sent ${item.key} back`);
-  }
+  const accept = () =>
+    write("PATCH", itemPath(item.key), { state: "done" }, item.version).then(done, notifyFailure);
   if (left?.approved && left.pull_request) return html`<span class="status info">Approved</span>`;
   if (left?.approved) return html`<span class="status info busy">Merging</span>`;
   if (left?.mergeable) return html`<${MergeButtons} item=${item} work=${left} />`;
@@ -44,6 +46,7 @@ export function ReviewButtons({ item, branches = [] }) {
       onClick=${() => setOpen(true)}>Send back</button>
     <button type="button" aria-label="${label} ${item.key}" onClick=${accept}>${label}</button>
     ${open &&
-    html`<${Confirm} title="Send ${item.key} back" label="Send back" run=${sendBack}
+    html`<${Confirm} title="Send ${item.key} back" label="Send back"
+      ...${itemForm(item, "send back", SEND_BACK)} onDone=${() => notify(`Sent ${item.key} back`)}
       onClose=${() => setOpen(false)}><${Words} label="What must change?" required /><//>`}`;
 }

@@ -1,12 +1,11 @@
 // The thread of an item or a chat: messages, turns and requests in one list, and its input.
 
 import { get, useLoad, useOperator } from "../../api.js";
-import { ActButton, Avatar, Failure, Json, Name, Prose, Time } from "../../components.js";
+import { ActButton, Avatar, Failure, Form, Input, Json, Name, Prose, Time } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
-import { draftOf, saveDraft } from "../../drafts.js";
 import { duration } from "../../format.js";
 import { inbox } from "../../inbox.js";
-import { html, isComposing, useLayoutEffect, useRef, useState } from "../../lib.js";
+import { html, useState } from "../../lib.js";
 import { useNews } from "../../live.js";
 import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
@@ -141,44 +140,10 @@ export function Thread({ entries }) {
   return html`<ol class="plain thread" aria-label="Thread">${views}</ol>`;
 }
 
-/** The input is uncontrolled, so a refresh leaves it alone. `send` gets the form's values.
- *  `draft` names the draft of its text. */
-export function Composer({ label, draft, placeholder, button, send, enterSends, children }) {
-  /** @type {Ref<HTMLTextAreaElement>} */
-  const input = useRef();
-  useLayoutEffect(() => {
-    if (input.current) input.current.value = draftOf(draft) ?? "";
-  }, []);
-  /** @type {State<Attempt>} */
-  const [state, setState] = useState({});
-  async function submit(event) {
-    event.preventDefault();
-    const form = event.target;
-    const values = Object.fromEntries(new FormData(form));
-    if (state.busy || !String(values.text).trim()) return;
-    setState({ busy: true });
-    try {
-      await send(values);
-      if (form.elements.text.value === values.text) form.reset();
-      saveDraft(draft, form.elements.text.value);
-      setState({});
-    } catch (error) {
-      setState({ error });
-    }
-  }
-  function pressed(event) {
-    const sends = event.ctrlKey || event.metaKey || (enterSends && !event.shiftKey);
-    if (event.key !== "Enter" || !sends || isComposing(event)) return;
-    event.preventDefault();
-    event.target.form.requestSubmit();
-  }
+/** A `Form` with the field `text`. The children stand beside its button. */
+export function Composer({ about, placeholder, children, ...form }) {
   if (!useOperator()) return null;
-  return html`<form class="composer" onSubmit=${submit}>
-    <textarea name="text" rows="2" required aria-label=${label} placeholder=${placeholder}
-      ref=${input} onKeyDown=${pressed} onInput=${() => saveDraft(draft, input.current.value)} />
-    <${Failure} error=${state.error} />
-    <div class="actions">
-      ${children}<button class="primary" aria-busy=${state.busy}>${button}</button>
-    </div>
-  </form>`;
+  return html`<${Form} class="composer" stays tools=${children} ...${form}>
+    <${Input} name="text" rows=${2} required aria-label=${about} placeholder=${placeholder} />
+  <//>`;
 }

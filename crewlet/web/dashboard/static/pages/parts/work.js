@@ -1,8 +1,7 @@
 // The words, marks and links that the board, the inbox and an item share.
 
-import { Avatar, Badge } from "../../components.js";
+import { Badge } from "../../components.js";
 import { html } from "../../lib.js";
-import { roster } from "../../roster.js";
 import { href } from "../../router.js";
 import { capital } from "../../words.js";
 
@@ -62,14 +61,6 @@ export const PRIORITY_OPTIONS = PRIORITIES.map((value) => ({
   text: capital(value),
   icon: html`<${PriorityMark} priority=${value} />`,
 }));
-
-/** The seats as options of a `Picker`. `none` is the text of a first option without a seat. */
-export function seatOptions({ none = "", wanted = (seat) => Boolean(seat) } = {}) {
-  const option = ({ handle, name }) =>
-    ({ value: handle, text: name, icon: html`<${Avatar} name=${handle} size="sm" />` });
-  const seats = [...roster.get().values()].filter(wanted).map(option);
-  return none ? [option({ handle: null, name: none }), ...seats] : seats;
-}
 
 export function State({ state }) {
   return html`<span class="marked">

@@ -1,0 +1,47 @@
+// Changes of an item, each against the version that the person has seen.
+
+import { readLatest } from "../../domains.js";
+import { same } from "../../merge.js";
+import { nameOf } from "../../roster.js";
+import { isOutdated, write } from "../../writes.js";
+import { itemPath } from "./work.js";
+
+const TRIES = 5;
+
+const latest = (item) => readLatest(itemPath(item.key), { comments: 1 });
+const valueOf = (item, name) => item[name]?.key ?? item[name] ?? null;
+
+/** Set one field. It throws if that field has been changed since `item` was read. */
+export async function setField(item, name, value) {
+  let now = item;
+  for (let tries = 1; ; tries++) {
+    try {
+      return await write("PATCH", itemPath(item.key), { [name]: value }, now.version);
+    } catch (error) {
+      if (!isOutdated(error) || tries === TRIES) throw error;
+    }
+    now = await latest(item);
+    if (![valueOf(item, name), value].some((one) => same(one, valueOf(now, name)))) {
+      const who = nameOf(now.changed_by);
+      throw new Error(`${who} has changed the ${name} meanwhile. Choose again to replace that.`);
+    }
+  }
+}
+
+/** Add to a list or remove from it. That undoes no other change, so it needs no version. */
+export function editList(item, name, how, value) {
+  return write("PATCH", itemPath(item.key), { [name]: { [how]: [value] } });
+}
+
+/** The properties of a `Form` that edits `what` of an item. `valuesOf(item)` returns the form's
+ *  values, and `fieldsOf(values)` the change. With a `warning`, any later change stops the form. */
+export function itemForm(item, what, { valuesOf, fieldsOf, warning = "" }) {
+  const stateOf = (one) => ({ values: valuesOf(one), version: one.version, by: one.changed_by });
+  return {
+    draft: `${what} ${item.id}`,
+    initial: valuesOf(item),
+    version: item.version,
+    reread: async () => ({ ...stateOf(await latest(item)), warning }),
+    run: (values, form) => form.write("PATCH", itemPath(item.key), fieldsOf(values), form.version),
+  };
+}

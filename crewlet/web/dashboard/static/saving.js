@@ -1,0 +1,148 @@
+// The state of one form: its draft, the write that sends it, and the merge with a later change.
+
+import { draftsOf, drafts, isOwn, keep, newDraft, remove, take } from "./drafts.js";
+import { useLayoutEffect, useRef, useState } from "./lib.js";
+import { merge, same } from "./merge.js";
+import { isOutdated, isUnsettled, newOpId, writerOf } from "./writes.js";
+
+const MERGES = 5;
+
+/** Store the draft with these values. A draft in which nothing differs from its base is removed. */
+function revise(draft, changes) {
+  const next = { ...draft, ...changes };
+  const differs = ([field, value]) => !same(value, next.base.values[field] ?? "");
+  next.typed = Object.fromEntries(Object.entries(next.typed).filter(differs));
+  if (Object.keys(next.typed).length || next.sent || next.preview) keep(next);
+  else remove(next);
+  return next;
+}
+
+/** What is left of a message that was typed on while `sent` was on its way. */
+function rest(typed, sent) {
+  const after = (text, start = "") => (text.startsWith(start) ? text.slice(start.length) : text);
+  const pairs = Object.entries(typed).map(([field, text]) => [field, after(text, sent[field])]);
+  return Object.fromEntries(pairs.map(([field, text]) => [field, text.trimStart()]));
+}
+
+/** `current()` returns the form's draft, or else an empty one whose base is `opened()`. */
+function useDraft({ draft: name, title, initial = {}, version = null, stays }) {
+  // A form keeps the values that it opened with, so that no text changes under the cursor.
+  const blank = useRef(null);
+  if (stays || blank.current?.name !== name) {
+    blank.current = newDraft(name, title, { values: initial, version });
+  }
+  const [restored, setRestored] = useState(null);
+  drafts.use();
+  useLayoutEffect(() => {
+    const found = draftsOf(name).find(isOwn) ?? draftsOf(name).find((one) => !one.tab);
+    if (found && !isOwn(found)) take(found);
+    setRestored(found);
+    return () => {
+      const left = draftsOf(name).find(isOwn);
+      if (left?.preview && !left.sent) revise(left, { preview: null });
+    };
+  }, [name]);
+  const opened = () => blank.current.base;
+  const current = () => draftsOf(name).find(isOwn) ?? newDraft(name, title, opened());
+  const restart = (base) => (blank.current = { ...blank.current, base });
+  return { current, opened, restart, restored };
+}
+
+/** See `Form` for the properties. */
+export function useSaving(props) {
+  const { run, preview, reread, stays, onDone } = props;
+  const { current, opened, restart, restored } = useDraft(props);
+  /** @type {State<Attempt & { asks?: Json, note?: string }>} */
+  const [state, setState] = useState({});
+  const isRunning = useRef(false);
+
+  function rebase(base, typed) {
+    restart(base);
+    return revise(current(), { base, typed, sent: null, preview: null });
+  }
+
+  /** Returns false if the form stays open with what was typed during the write. */
+  function confirm(sent) {
+    const now = drafts.get().get(sent.key);
+    if (!now || same(now.typed, sent.typed)) {
+      remove(sent);
+      return true;
+    }
+    if (stays) revise(now, { typed: rest(now.typed, sent.typed), sent: null });
+    else {
+      const saved = { ...sent.base.values, ...sent.typed };
+      rebase({ ...sent.base, values: saved }, { ...now.base.values, ...now.typed });
+    }
+    return false;
+  }
+
+  async function send(fields, merged) {
+    const isRepeat = same(current().sent?.typed, current().typed);
+    // A message goes where the form says now, but its repeat where it went before.
+    const draft = stays && !isRepeat ? { ...current(), base: opened() } : current();
+    const values = { ...fields, ...draft.base.values, ...draft.typed };
+    const context = { ...draft.base, was: draft.base.values, preview: draft.preview };
+    if (preview && !draft.preview) {
+      const shown = await preview(values, context);
+      if (same(current().typed, draft.typed)) keep({ ...draft, preview: shown });
+      return { note: merged && "Others have made changes meanwhile, which are kept." };
+    }
+    const op = isRepeat ? draft.sent.op : newOpId();
+    keep({ ...draft, sent: { op, typed: draft.typed } });
+    const result = await run(values, { ...context, ...writerOf(op) }).catch((error) => {
+      if (!isUnsettled(error)) revise(current(), { sent: null, preview: null });
+      throw error;
+    });
+    if (confirm(draft) || stays) onDone?.(result, merged);
+    else return { note: "Saved, but not what you have typed since." };
+    return {};
+  }
+
+  async function attempt(fields, merged = false, left = MERGES) {
+    try {
+      return await send(fields, merged);
+    } catch (error) {
+      if (!reread || !isOutdated(error) || !left) throw error;
+    }
+    const began = current();
+    const { by, warning, ...theirs } = await reread(began.base.values, began.typed);
+    const { typed, base } = current();
+    const { clashes, values } = merge(typed, base.values, theirs.values);
+    if (clashes.length) return { asks: { clashes, by, theirs } };
+    rebase(theirs, values({}));
+    if (warning) return { note: `Not saved yet. ${warning}` };
+    return attempt(fields, merged || !same(theirs.values, base.values), left - 1);
+  }
+
+  /** `fields` are the values of the form's inputs, with the choices between clashing changes. */
+  async function submit(fields) {
+    if (isRunning.current) return;
+    isRunning.current = true;
+    if (state.asks) {
+      const { typed, base } = current();
+      const { theirs } = state.asks;
+      rebase(theirs, merge(typed, base.values, theirs.values).values(fields));
+    }
+    setState({ busy: true });
+    setState(await attempt(fields).catch((error) => ({ error })));
+    isRunning.current = false;
+  }
+
+  const draft = current();
+  // What is typed while a new thing is made could neither join it nor make a second one.
+  const locked = Boolean(state.busy) && !reread && !stays;
+  function set(field, value) {
+    if (locked) return setState({ ...state });
+    const now = current();
+    revise(now, { typed: { ...now.typed, [field]: value }, preview: null });
+    return undefined;
+  }
+  function back() {
+    revise(current(), { preview: null });
+    setState({});
+  }
+  const values = { ...draft.base.values, ...draft.typed };
+  const reset = () => setState({});
+  const fail = (error) => setState({ error });
+  return { ...state, draft, restored, values, locked, set, submit, back, reset, fail };
+}
