@@ -110,8 +110,11 @@ class Shell:
         from crewlet.agents.gateway.closed_doors import explained  # it imports httpx
 
         output = (ended.stdout + ended.tail).decode("utf-8", "replace")
-        lines = (ended.stderr, explained(self._job, output, hidden))
-        return structs.replace(ended, stderr="\n".join(filter(None, lines)))
+        if not (lines := explained(self._job, output, hidden)):
+            return ended
+        # They come last, because a question to a person has only the end of an output.
+        gap = "\n" if output and not output.endswith("\n") else ""
+        return structs.replace(ended, tail=ended.tail + f"{gap}{lines}".encode())
 
     async def git(self, *args: str, timeout_s: float) -> Ended:
         """Unlike the node's git, this one may meet settings that a command has just written."""
