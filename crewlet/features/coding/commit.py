@@ -65,7 +65,7 @@ _TOOL_MISSING: Final = re.compile(
         | .*/crewlet-hooks/.*(not\ found|No\ such\ file.*)  # the same
         | \S*python[\d.]*:\ No\ module\ named\ .*
         | `pre-commit`\ not\ found.*
-    ) (\nhusky\ -\ .*)* \s*\Z"""
+    ) (\n(husky\ -|crewlet:)\ .*)* \s*\Z"""
 )
 """The end of the error output of a hook that could not start its tool, and so judged nothing."""
 
