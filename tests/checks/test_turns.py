@@ -16,7 +16,7 @@ CHECKED = {"check": "sh check.sh"}
 SCRIPT = "echo BUG > s.txt; git add .; git commit -qm s; git push -q; git push -q origin HEAD:other"
 SEATS = {
     "auto": {**CHECKED, "merge": "auto", "network": [], "read": ["."]},
-    "ask": {**CHECKED, "merge": "ask"},
+    "ask": {**CHECKED, "merge": "ask", "read": ["."]},  # its check looks for the file `hold`
     "red": {**CHECKED, "merge": "auto"},
     "checked": CHECKED,
     "thrifty": {**CHECKED, "role": {"handler": {"agent": {"models": ["m"], "max_cost_usd": 0.31}}}},

@@ -382,7 +382,8 @@ async def test_an_acp_agent_that_passes_no_gateway_is_charged_an_estimate(
     keys = {"pass_env": ["ANTHROPIC_BASE_URL"], "max_cost_usd": 2}
     program.handler = lambda url: {"program": {"acp": [str(tmp_path / "agent"), "--acp"]}} | keys
     model.steps = ["done"]
-    async with start(workspace={"repo": str(origin)}, budget={"day": "9 USD"}) as acme:
+    workspace = {"repo": str(origin), "sandbox": "off"}  # the stand-in uses no proxy
+    async with start(workspace=workspace, budget={"day": "9 USD"}) as acme:
         await acme.node.send("dev", "fix it")
         await acme.outcome("ack")
         spent = (await acme.ask("budget.ls"))[0]["spent"]

@@ -92,7 +92,8 @@ def test_a_command_works_on_a_disk_that_others_have_filled(tmp_path, disk):
 def answers_of(home, handlers, meanwhile):
     """Give each seat one task, on a broker that shares the disk."""
     roles = [{"name": name, "handler": handler} for name, handler in handlers.items()]
-    text = json.dumps({"name": "A", "roles": roles, "workspace": {"repo": "origin.git"}})
+    workspace = {"repo": "origin.git", "read": ["."]}  # the tests' signals are files there
+    text = json.dumps({"name": "A", "roles": roles, "workspace": workspace})
     answers = {}
 
     async def have_answered():
