@@ -36,7 +36,7 @@ async def preview_of(
     """Raises Refusal and GitFailed."""
     ended = await shell.run(f"{_SNAPSHOT}{staging(kept)}\ngit write-tree", timeout_s=COMMIT_S)
     if ended.code != 0 or not (
-        said := re.search(rb"([0-9a-f]{40,64})\n\Z", ended.stdout + ended.tail)
+        said := re.search(rb"([0-9a-f]{40,64})\n(crewlet: .*\n?)*\Z", ended.stdout + ended.tail)
     ):
         raise Refusal(f"Not pushed: git cannot list the changes. {output_of(ended)}")
     tree = said[1].decode()
