@@ -109,9 +109,16 @@ def check(
             withheld = environment_notes.notes(read.accepted(), Path(file).parent)
             split = _fleet_notes(read.accepted(), settings)
             of_tools = tool_notes.notes(read.accepted(), Path(file).parent)
-            for line in (*withheld, *of_tools, *split):
+            for line in (*withheld, *of_tools, *split, *_crowding(read.accepted(), settings)):
                 click.echo(f"note: {line}", err=True)
     return FAILED if errors else OK
+
+
+def _crowding(company: Company, settings: NodeSettings | None) -> list[str]:
+    from crewlet.company import NodeIdentity
+    from crewlet.turns.pace import crowding
+
+    return crowding(company, (settings.node if settings else NodeIdentity()).max_concurrent)
 
 
 def _fleet_notes(company: Company, settings: NodeSettings | None) -> list[str]:

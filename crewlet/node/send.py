@@ -43,6 +43,7 @@ def new_task(
     outsider: bool = False,
     delay_s: float = 0,
     expires_s: float | None = None,
+    for_chat: bool = False,
 ) -> Event:
     """Build a task's event. Raises NodeRefused for a wrong seat or argument.
 
@@ -83,6 +84,7 @@ def new_task(
             sender=sender,
             by_machine=by_machine or outsider or UNSET,
             outsider=outsider or UNSET,
+            for_chat=for_chat or UNSET,
         ),
     )
 

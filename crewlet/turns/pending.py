@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from actors.delivery import Defer, Outcome, PartialOutcome, Partition, ReceivedMessage
 from crewlet.company import Seat
+from crewlet.turns.admission import Admission
 from crewlet.turns.coalesce import Trigger
 from crewlet.turns.contract.handler import Handler
 from crewlet.turns.running import RunningTurn, TurnRegistry
@@ -59,7 +60,8 @@ class PendingTurn:
     `trigger` is set once the remaining messages have been merged. `adopted_turn` is the id of
     their earlier turn, if its program still has a run. Closing `slot` frees the turn's slot of the
     node. `running` is set once the turn has started, and `cancel` once its tasks are cancelled.
-    `resumed_ids` are the own ids of the tasks that it continues. `start` is None unless a task can
+    `resumed_ids` are the own ids of the tasks that it continues. `admission` is set if its seat
+    is paced. `start` is None unless a task can
     expire.
     """
 
@@ -73,6 +75,7 @@ class PendingTurn:
         self.trigger: Trigger | None = None
         self.adopted_turn = ""
         self.slot = AsyncExitStack()
+        self.admission: Admission | None = partition.admission
         self.running: RunningTurn | None = None
         self.cancel: StopRequest | None = None
         self.resumed_ids: tuple[str, ...] = ()

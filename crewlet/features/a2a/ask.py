@@ -13,7 +13,7 @@ import structlog
 from actors.failpoints import reached
 from actors.ports import NoMailbox
 from crewlet import topics
-from crewlet.broker.queue.decode import CHATS
+from crewlet.broker.queue.decode import CHATS, VENDORS_CHATS
 from crewlet.company import Company, Seat
 from crewlet.errors import AskRefused
 from crewlet.events import Event
@@ -50,6 +50,13 @@ def _shared(one: tuple[str, ...], other: tuple[str, ...]) -> int:
     """The length of the common prefix of two unit paths."""
     pairs = zip(one, other, strict=False)
     return sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
+
+
+def _is_for_chat(company: Company, asker: AskOrigin) -> bool:
+    """A background seat's task takes no place that is kept for chat, also at a colleague."""
+    seat = company.seat(asker.handle)
+    chats = VENDORS_CHATS if seat is not None and seat.background else CHATS
+    return asker.for_chat or asker.conversation.startswith(chats)
 
 
 class AskService:
@@ -89,7 +96,7 @@ class AskService:
             work_key=asker.work_key,
             asked_in=asker.conversation,
             work_item=asker.work_item,
-            for_chat=asker.for_chat or asker.conversation.startswith(CHATS),
+            for_chat=_is_for_chat(self._company(), asker),
             outsider=asker.outsider,
         )
         channel, is_new = await self._channels.open(wanted)

@@ -65,11 +65,12 @@ async def waiting(node: NodeParts, args: OfSeat, caller: Caller) -> Rows:
     running = partitions(one for one in messages if one.id in taken)
     left = [one for one in messages if one.id not in taken]
     queue = in_order(partitions(left), await _head_starts(inbox, left))
+    paced_by = node.seat_factory.pace.waits(seat.handle)
     for place, partition in enumerate(queue):
         rivals = queue[:place]
         if seat.max_concurrent > 1 and partition.letters[0].is_chat:
             rivals = [one for one in rivals if one.letters[0].is_chat]
-        cause = _cause(seat, partition, running, holds, is_node_full=node.turns.full)
+        cause = _cause(seat, partition, running, holds, paced_by, is_node_full=node.turns.full)
         for message in partition.letters:
             content = whatever_of(event_of(message))
             yield WaitingRow(
@@ -89,11 +90,15 @@ def _cause(
     partition: Partition,
     running: Sequence[Partition],
     holds: Sequence[str],
+    paced_by: Mapping[str, str],
     *,
     is_node_full: bool,
 ) -> str:
     if holds:
         return f"{seat.name} takes no messages ({', '.join(holds)})"
+    for code, what in paced_by.items():
+        if code == "rate" or not partition.letters[0].is_chat:
+            return f"{seat.name} waits for {what}"
     if not may_start(partition, running, seat.max_concurrent):
         names = (_name_of(one.letters[0], partition.letters[0]) for one in running)
         return f"{seat.name} is working on {', '.join(dict.fromkeys(names))}"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from msgspec import Struct
@@ -57,7 +57,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     does not answer or has no such mailbox. `oldest_in_hand`: the oldest message is in flight on
     this node. `asked`: its open questions, with their age in seconds. `waker`: the agent that woke
     it most often recently. `dead`: its dead letters, newest first. `dead_shared`: the number of
-    dead letters of shared mailboxes."""
+    dead letters of shared mailboxes. `paced_by` is the result of `Pace.waits`."""
 
     handle: str
     node: str
@@ -75,6 +75,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     failure: str = ""
     running: int = 0
     full: bool = False
+    paced_by: Mapping[str, str] = {}
     pause: Pause | None = None
     outage: Outage | None = None
     runs: tuple[Run, ...] = ()
@@ -258,8 +259,13 @@ def _running(facts: Facts) -> str:
     return f"run {first.run_id} holds it since {since}, {what}: {hint}{more}"
 
 
+def _pace(facts: Facts) -> Iterator[Reason]:
+    for code, what in facts.paced_by.items():
+        yield Reason(code, f"it waits for {what}; waiting uses no attempt")
+
+
 def _slot(facts: Facts) -> Iterator[Reason]:
-    if facts.box is None or not facts.box.running or facts.turn is not None:
+    if facts.box is None or not facts.box.running or facts.turn is not None or facts.paced_by:
         return
     if facts.full:
         why = f"it waits for a slot: {facts.node} runs {counted(facts.running, 'turn')}"
@@ -408,6 +414,7 @@ RULES: Final[tuple[Rule, ...]] = (
     _attachment,
     _turn,
     _holds,
+    _pace,
     _slot,
     _working,
     _people,

@@ -1,0 +1,37 @@
+"""Decides when a seat with a `rate` may start its next turn. Times are monotonic seconds."""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+
+from crewlet.company.sections.pace import Rate
+
+
+class RateWindow:
+    """The recent starts of one seat on this node, which has had the seat since `owned_at`."""
+
+    def __init__(self, owned_at: float) -> None:
+        self.owned_at = owned_at
+        self._starts: deque[float] = deque()
+
+    def started(self, rate: Rate, now: float) -> None:
+        self._starts.append(now)
+        while len(self._starts) > rate.turns:
+            self._starts.popleft()
+
+    def wait_s(self, rate: Rate, now: float, admitted: int) -> float:
+        """How long the next turn must wait, if `admitted` turns are about to start.
+
+        It is infinite if that depends on when those start."""
+        room = rate.turns - admitted
+        if room <= 0:
+            return math.inf
+        at = self._starts[-room] + rate.per_s if len(self._starts) >= room else now
+        # The last owner's starts are unknown, so the first window has no burst.
+        known_at = self.owned_at + rate.per_s
+        if admitted and now < known_at:
+            return math.inf
+        if self._starts:
+            at = max(at, min(known_at, self._starts[-1] + rate.per_s / rate.turns))
+        return max(0.0, at - now)
