@@ -65,6 +65,13 @@ def test_what_the_runs_of_a_workflow_come_to(runs, troubles):
     [
         ("Git author Dev must have access to the project on Vercel", "cancelled"),
         ("Deployment was blocked", "cancelled"),
+        ("Has been cancelled", "cancelled"),
+        ("Canceled after 1m4s", "cancelled"),
+        ("Cancelled after 12s", "cancelled"),
+        ("Pipeline was canceled", "cancelled"),
+        ("Build #12 canceled by Ada", "cancelled"),
+        ("Failing after 1m4s", "red"),
+        ("2 jobs cancelled, 1 failed", "red"),
         ("Deployment has failed", "red"),
         ("test_order: expected 'Has been cancelled'", "red"),
     ],

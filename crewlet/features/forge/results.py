@@ -32,10 +32,12 @@ _CONCLUSIONS: Final[Mapping[str, JobState]] = {
 }
 
 _NOT_RUN: Final = re.compile(
-    r"(?i)has been cancelled|(build|deployment) (was |has been )?(blocked|cancell?ed|rate limited)"
+    r"(?i)(?!.*\b(fail|error))([\w#]+ ){0,6}cancell?ed\b"
+    r"|(build|deployment) (was |has been )?(blocked|cancell?ed|rate limited)"
     r"|authorization required to|git author .* must have access|no github account was found"
 )
-"""A status has no state for this, so Gitea and Vercel say it in the description of a failure."""
+"""A status has no state for this, so the description of a failure says it. Its wording changes
+with the CI and its version, so each short sentence that says "cancelled" and no failure counts."""
 
 _SERVICES: Final = ("dynamic/pages/", "dynamic/dependabot/", "dynamic/copilot", "dynamic/agents/")
 """Paths of runs. Code scanning is `dynamic` too, but it tests the commit."""
@@ -59,7 +61,7 @@ def of_status(status: Payload) -> Job:
 def is_skipped(result: Payload) -> bool:
     """An older Gitea reports a skipped job as a success."""
     states = (result.get("conclusion"), result.get("status"))
-    return "skipped" in states or result.get("description") == "Has been skipped"
+    return "skipped" in states or result.get("description") in ("Has been skipped", "Skipped")
 
 
 def newest_first(results: Iterable[Payload]) -> list[Payload]:
