@@ -10,7 +10,7 @@ from tests.workspaces.conftest import person, sh
 from tests.workspaces.test_checkouts import Machine
 from tests.workspaces.test_own_changes import PUBLISH
 
-pytestmark = [pytest.mark.real, pytest.mark.certifies(2610)]
+pytestmark = [pytest.mark.real, pytest.mark.certifies(2608)]
 
 CRLF = r"one\r\ntwo\r\n"
 needs_lfs = pytest.mark.skipif(not shutil.which("git-lfs"), reason="needs git-lfs")

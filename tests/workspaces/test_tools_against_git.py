@@ -104,7 +104,7 @@ def test_a_checkout_keeps_what_git_has_found_out_about_its_disk(tmp_path, origin
     assert push.startswith("Nothing to push") and kept == "true\n[exit code 1]"
 
 
-@pytest.mark.certifies(2611)
+@pytest.mark.certifies(2609)
 def test_a_warning_of_the_shell_is_no_result(tmp_path, origin, monkeypatch):
     monkeypatch.setenv("LC_ALL", "xx_XX.UTF-8")
     calls = search("hello"), search("absent"), run("echo last; exit 1")
