@@ -60,15 +60,20 @@ def user(login):
 
 
 class Call:
-    def __init__(self, request, by):
+    def __init__(self, request, by, largest=100):
         self.by = by
         self.query = request.url.params
         self.body = json.loads(request.content or "{}")
+        self.next = None
+        self._url = request.url
+        self._largest = largest
 
     def page(self, entries):
-        size = min(100, int(self.query.get("per_page", 30)))
-        start = (int(self.query.get("page", 1)) - 1) * size
-        return list(entries)[start : start + size]
+        size = min(self._largest, int(self.query.get("per_page", 30)))
+        page, entries = int(self.query.get("page", 1)), list(entries)
+        if len(entries) > page * size:
+            self.next = self._url.copy_set_param("page", page + 1)
+        return entries[(page - 1) * size : page * size]
 
     def changed(self, entries):
         """GitHub lists no issue since the epoch (chaoss/grimoirelab-perceval#865).
@@ -98,6 +103,7 @@ class GitHub:
         self.method, self.queue_failure, self.open_threads = "squash", "", set()
         self.drafting_s = self.line_delay_s = 0
         self.dates_review_edits = False
+        self.largest_page = 100
 
     def answer(self, request):
         self.actions.finish_due()
@@ -126,12 +132,14 @@ class GitHub:
             if permission in self.lacks:
                 raise Refusal(403, "Resource not accessible by personal access token")
             names = [int(one) if one.isdigit() and len(one) < 40 else one for one in found.groups()]
-            response = handler(self, Call(request, by), *names)
+            response = handler(self, call := Call(request, by, self.largest_page), *names)
             if not isinstance(response, httpx.Response):
                 response = httpx.Response(201 if method == "POST" else 200, json=response)
             etag = response.headers["etag"] = f'W/"{hashlib.sha256(response.content).hexdigest()}"'
             if method == "GET" and request.headers.get("if-none-match") == etag:
                 return httpx.Response(304)
+            if call.next:
+                response.headers["link"] = f'<{call.next}>; rel="next"'
             self.exchanges.append((described, request, response))
             return response
         raise Refusal(404, "Not Found")

@@ -30,6 +30,9 @@ HURRIED = os.pathsep.join(map(str, (Path(__file__).parent / "hurried", Path(__fi
 GIT = {"PATH": os.environ["PATH"], "GIT_CONFIG_NOSYSTEM": "1"}
 GIT |= {f"GIT_{who}_NAME": "Ada" for who in ("AUTHOR", "COMMITTER")}
 GIT |= {f"GIT_{who}_EMAIL": "ada@example.org" for who in ("AUTHOR", "COMMITTER")}
+SMALL_PAGE = 5
+"""Each story then has threads of several pages."""
+
 OF_ONE_HOP = ("content-length", "transfer-encoding", "connection", "host", "accept-encoding")
 PROTECTED = """#!/bin/sh
 [ "$1" != refs/heads/main ] || { echo "GH006: Protected branch update failed for $1."; exit 1; }
@@ -83,7 +86,9 @@ def serving(answer):
 
 
 class Rig:
-    """`fault(request, send)` answers the node's requests. `writes` and `reads` note them."""
+    """`fault(request, send)` answers the node's requests. `writes` and `reads` note them.
+
+    `reads` counts only the first two pages of a list."""
 
     def __init__(self, folder):
         self.fault = None
@@ -105,7 +110,8 @@ class Rig:
     def _pass_on(self, request):
         path = request.url.path.partition(f"/repos/{REPO}/")[2]
         if request.method == "GET":
-            self.reads[path] += 1
+            is_counted = request.url.params.get("page", "1") in ("1", "2")
+            self.reads[path] += is_counted
         elif path:
             self.writes.append(f"{request.method} {path}")
         return self.send(request)
@@ -192,13 +198,25 @@ class Rig:
 class GiteaRig(Rig):
     vendor, prefix, approval, line = "gitea", "/api/v1", "APPROVED", "new_position"
 
-    def __init__(self, folder, gitea, http):
+    def __init__(self, folder, gitea, http, page):
         super().__init__(folder)
+        self.page = page
         self.tokens, self.server, self._http = gitea.tokens, gitea, http
         gitea.api("ada", "PUT", "collaborators/triage", {"permission": "read"})
         gitea.api("ada", "PATCH", "", {"has_pull_requests": True, "default_merge_style": "squash"})
         self.origin = gitea.clone_url.replace("://", f"://ada:{self.tokens['ada']}@")
         sh(self.checkout, f"git remote add origin {self.origin}")
+
+    def _pass_on(self, request):
+        """After 1.25, a read without `page` gets the first one, and Forgejo does the same.
+
+        `page` stands for the setting MAX_RESPONSE_ITEMS. A list without pages ignores both."""
+        if self.page and request.method == "GET" and request.url.path.startswith(self.prefix):
+            asked = request.url.params
+            limit = min(int(asked.get("limit", 30)), self.page)
+            paging = {"page": asked.get("page", 1), "limit": limit}
+            request.url = request.url.copy_merge_params(paging)
+        return super()._pass_on(request)
 
     def send(self, request):
         request.url = request.url.copy_with(port=httpx.URL(self.server.url).port)
@@ -347,7 +365,8 @@ def on_github(folder):
 
 
 @contextlib.contextmanager
-def on_gitea(folder, gitea):
+def on_gitea(folder, gitea, page=0):
+    """With `page`, the relay gives each list in pages of that size, as later versions do."""
     http = httpx.Client(trust_env=False, timeout=60)
-    with http, GiteaRig(folder, gitea, http).relayed() as rig:
+    with http, GiteaRig(folder, gitea, http, page).relayed() as rig:
         yield rig

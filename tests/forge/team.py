@@ -22,6 +22,8 @@ class Team(Shop):
         forge.add_label("crewlet")
         workspace = {"repo": forge.clone_url, "token": "${TOKEN}", "forge": forge.vendor}
         workspace |= {"check": "sh check.sh", "merge": "auto", **keys}
+        if workspace.get("sandbox") != "off":
+            workspace.setdefault("read", ["."])  # the check looks for the file `hold`
         ada = {"name": "Ada", "kind": "human", "contact": {f"{forge.vendor}_login": "ada"}}
         dev = {"name": "Dev", "memory": False, "workspace": workspace}
         roles = [ada, dev, *colleagues]
@@ -79,6 +81,11 @@ class Team(Shop):
         path = f"pulls/{number}/reviews"
         end = self.forge.reads[path] + count * 2  # a list of Gitea takes two requests
         self.wait(lambda: self.forge.reads[path] >= end)
+
+    def after_polls(self):
+        """Wait until a poll has begun and ended."""
+        end = self.forge.reads["issues"] + 4
+        self.wait(lambda: self.forge.reads["issues"] >= end)
 
     def merge_other(self, script):
         """A person's own pull request moves the base."""

@@ -1,7 +1,7 @@
 """Replies and edits on Gitea. The entries have the form that Gitea 1.25.5 gives after its pages'
 forms; tests/real/test_objections.py uses those pages."""
 
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -10,10 +10,10 @@ import pytest
 from actors.system import run_virtual
 from crewlet.features.checks.machine.pull import Pull
 from crewlet.features.forge.client import Forge
-from crewlet.features.forge.edits import take_edits
+from crewlet.features.forge.posts import unread
 from crewlet.features.forge.reading import _past_approvals
 from crewlet.features.polling.deliveries import of_gitea
-from crewlet.features.polling.poller import RepositoryPoller
+from crewlet.features.polling.history import Histories
 
 pytestmark = [pytest.mark.quick, pytest.mark.certifies(1534)]
 
@@ -29,48 +29,33 @@ def post(id, by, body, seconds, **more):
     return {"id": id, "user": {"login": by}, "body": body, **times, **more}
 
 
-class Store(dict):
-    async def get(self, bucket, key):
-        return super().get(key)
-
-    async def put(self, bucket, key, value):
-        self[key] = SimpleNamespace(value=value)
-
-
 class Gitea:
     """One pull request, which ada has approved with a comment on a line."""
 
-    url, skew = "https://git.invalid/api/v1", timedelta(0)
+    vendor = "gitea"
 
     def __init__(self):
         self.lines = [post(4, "ada", "Fine", 100, pull_request_review_id=2)]
         self.timeline = [post(5, "ada", "LGTM", 200, type="review", review_id=2)]
-        self.store = Store()
+        self.known = {}
 
     async def get(self, path, **query):
         reviews = [{"id": 2, "state": "APPROVED", "comments_count": len(self.lines)}]
-        lists = {"timeline": self.timeline, "reviews": reviews, "comments": self.lines}
-        return lists.get(path.rpartition("/")[2], {"number": 1})
+        lists = {"timeline": self.timeline, "reviews": reviews, "2/comments": self.lines}
+        lists["1/comments"] = []
+        return next((one for end, one in lists.items() if path.endswith(end)), {"number": 1})
 
     def news(self):
-        """Return what the read before a merge finds, with a cursor at 300 s."""
-        found = {}
-
-        async def take(one):
-            comment = one.payload["comment"]
-            assert not any(map(comment.get, ("state", "review_id", "pull_request_review_id")))
-            found[one.id] = (one.payload["sender"]["login"], comment["body"], one.at)
-
-        async def on_thread(history):
-            await take_edits(self.store, "1", history[1:], take, since=0, now=NOW)
-
-        async def main():
-            poller = RepositoryPoller(self, "acme/app", self.store, None, take, on_thread=on_thread)
-            await poller.begin(datetime.fromtimestamp(300, UTC))
-            await poller.peek({"number": 1, "pull_request": {"merged": False}})
-
-        run_virtual(main)
-        return list(found.values())
+        """Return what the next read finds beside the approval."""
+        histories = Histories(self, "acme/app", all_words=True)
+        issue = {"number": 1, "pull_request": {"merged": False}}
+        found = []
+        for one in unread(run_virtual(lambda: histories.of(issue))[1:], self.known, NOW):
+            self.known |= one.wordings
+            if comment := one.post.payload.get("comment"):
+                assert not any(map(comment.get, ("state", "review_id", "pull_request_review_id")))
+                found.append((one.post.payload["sender"]["login"], comment["body"], one.post.at))
+        return found
 
 
 @pytest.fixture(params=["read before", "first read"])

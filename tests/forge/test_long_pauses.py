@@ -1,4 +1,4 @@
-"""What people do on the forge while no node reads it for longer than `polls` keeps a cursor."""
+"""What people do on the forge while no node reads it for weeks."""
 
 from asyncio import gather, sleep
 from unittest.mock import AsyncMock
@@ -12,7 +12,7 @@ from crewlet.features.forge.board import Board
 from crewlet.features.forge.forges import Forges
 from crewlet.features.forge.intake import Intake
 from crewlet.features.forge.links import LINKS
-from crewlet.features.polling.poller import POLLS
+from crewlet.features.polling.failures import ThreadFailures
 from tests.forge.scene import COMPANY, TOKENS, played
 from tests.forge.test_following import submit
 from tests.wakes.scene import ADA
@@ -21,13 +21,13 @@ DAY = 86_400
 STOP = "Do not merge this. It breaks billing."
 
 
-async def copies(scene):
+async def cursors(scene):
     return await scene.host.store.list(LINKS, "cursor.")
 
 
-async def stop(scene, *, keep_copy=True):
-    """Without the copy, the store is as 0.9.0 leaves it."""
-    for one in () if keep_copy else await copies(scene):
+async def stop(scene, *, keep_cursor=True):
+    """Without the cursor, the store is as 0.9.0 leaves it after a month."""
+    for one in () if keep_cursor else await cursors(scene):
         await scene.host.store.delete(LINKS, one.key)
     await scene.stack.aclose()
     scene.nodes.clear()
@@ -49,15 +49,15 @@ async def catch_up(scene, number):
         await Intake(forges, forge).catch_up([number])
 
 
-@pytest.mark.parametrize("keep_copy", [True, False], ids=["cursor", "no cursor"])
-@pytest.mark.certifies(2402)
-def test_words_and_a_closing_arrive_once_after_100_days(keep_copy):
+@pytest.mark.parametrize("keep_cursor", [True, False], ids=["cursor", "no cursor"])
+@pytest.mark.certifies(2402, 2607)
+def test_words_and_a_closing_arrive_once_after_100_days(keep_cursor):
     async def story(scene, forge):
         first, second = await scene.labelled(), await scene.labelled()
         forge.comment("ada", first, "Wait")
         await scene.polled()
         await sleep(400)
-        await stop(scene, keep_copy=keep_copy)
+        await stop(scene, keep_cursor=keep_cursor)
         await sleep(2 * DAY)
         forge.comment("ada", first, "Wait")
         forge.comment("ada", first, STOP)
@@ -67,22 +67,22 @@ def test_words_and_a_closing_arrive_once_after_100_days(keep_copy):
             await start(scene, after_days=98)
         assert await said(scene) == ["Wait", "Wait", STOP]
         assert (await scene.item("ENG-2")).state == "dropped"
-        assert len(await scene.items()) == (3 if keep_copy else 2)
-        missing = [one["item"] for one in logs if one["event"] == "forge_cursor_missing"]
-        assert missing == ([] if keep_copy else ["ENG-1", "ENG-2"])
+        assert len(await scene.items()) == 3
+        missing = [one["repo"] for one in logs if one["event"] == "forge_cursor_missing"]
+        assert missing == ([] if keep_cursor else ["acme/app"])
 
     played(story)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("keep_copy", [True, False], ids=["cursor", "no cursor"])
+@pytest.mark.parametrize("keep_cursor", [True, False], ids=["cursor", "no cursor"])
 @pytest.mark.certifies(2402)
-def test_the_read_before_a_merge_needs_no_poll_and_a_restart_loses_nothing(keep_copy):
+def test_the_read_before_a_merge_needs_no_poll_and_a_restart_loses_nothing(keep_cursor):
     """The node can read the first issue, and stops before it has read the second."""
 
     async def story(scene, forge):
         first, second = await scene.labelled(), await scene.labelled()
-        await stop(scene, keep_copy=keep_copy)
+        await stop(scene, keep_cursor=keep_cursor)
         forge.comment("ada", first, STOP)
         forge.comment("ada", second, STOP)
         forge.fault = failing(f"/issues/{second}", "/issues", f"/issues/{first}")
@@ -109,9 +109,9 @@ def failing(*paths):
 @pytest.mark.slow
 @pytest.mark.parametrize("days", [0, 35])
 @pytest.mark.certifies(2402)
-def test_a_copy_that_an_earlier_release_has_left_behind_repeats_nothing(days):
+def test_an_outdated_cursor_repeats_nothing(days):
     async def story(scene, forge):
-        [stale] = await copies(scene)
+        [stale] = await cursors(scene)
         issue = forge.open_issue("ada", "Add it")
         forge.comment("ada", issue, "In the description")
         await sleep(5)
@@ -136,14 +136,10 @@ def test_a_copy_that_an_earlier_release_has_left_behind_repeats_nothing(days):
 
 @pytest.mark.slow
 @pytest.mark.certifies(2402)
-def test_an_earlier_release_finds_the_cursor_and_a_first_start_logs_nothing():
+def test_a_first_start_does_not_miss_a_cursor():
     async def story(scene, forge):
         await scene.labelled()
-        [cursor] = await scene.host.store.list(POLLS)
-        assert [one.value for one in await copies(scene)] == [cursor.value]
-        await stop(scene, keep_copy=False)
-        await start(scene, after_days=2)
-        assert await copies(scene)
+        assert await cursors(scene)
 
     with capture_logs() as logs:
         played(story)
@@ -162,10 +158,10 @@ def test_a_long_thread_gains_only_the_unread_comment(count):
             await sleep(1)
         await scene.polled()
         for n in range(50):
-            await Board(scene.host).comment(await scene.item("ENG-1"), f"Answer {n}", ADA, "")
+            await Board(scene.host).comment(await scene.item("ENG-1"), f"Answer {n}", ADA, "", ())
         await sleep(400)
         before = (await scene.item("ENG-1")).comment_count
-        await stop(scene, keep_copy=False)
+        await stop(scene, keep_cursor=False)
         forge.comment("ada", issue, "Point 0")
         await start(scene, after_days=35)
         assert (await scene.item("ENG-1")).comment_count == before + 1
@@ -181,7 +177,7 @@ def test_a_writer_who_has_got_a_role_is_not_copied_again():
         forge.comment("reviewer", await scene.labelled(), "Use tabs")
         await scene.polled()
         await sleep(400)
-        await stop(scene, keep_copy=False)
+        await stop(scene, keep_cursor=False)
         role = "  - {name: Rita, kind: human, contact: {github_login: reviewer}}\n"
         scene.company = parse_company(COMPANY + role, env={"T": TOKENS["fixer"]})
         await start(scene, after_days=35)
@@ -201,9 +197,9 @@ def test_an_old_label_does_not_undo_a_recent_reassignment():
         forge.label("ada", forge.open_issue("ada", "Add it"), "crewlet")
         forges = Forges(scene.host)
         async with forges.of("dev") as client:
-            await Intake(forges, client).poll()
+            await Intake(forges, client).poll(ThreadFailures(client.api, "acme/app"))
         await sleep(500)
-        await stop(scene, keep_copy=False)
+        await stop(scene, keep_cursor=False)
         forge.fault = expired
         await start(scene, after_days=20)
         await scene.set("ENG-1", by=ADA, assignee="ada")
@@ -234,9 +230,7 @@ def test_posts_from_before_a_reopening_arrive_once_and_are_no_yes(days, monkeypa
         await sleep(60)
         await scene.set("ENG-1", by=ADA, state="dropped")
         await scene.set("ENG-1", by=ADA, state="todo")
-        for one in await scene.host.store.list(POLLS):
-            await scene.host.store.delete(POLLS, one.key)
-        await stop(scene, keep_copy=False)
+        await stop(scene, keep_cursor=False)
         forge.fault = None
         await start(scene, after_days=days)
         assert await said(scene) == ["ada wrote:\nQuoted", STOP, "crewlet approve"]
@@ -313,10 +307,10 @@ def test_repeated_words_outlast_a_month_of_cut_reads(monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.certifies(2402)
-def test_a_copy_that_an_earlier_release_has_left_behind_repeats_no_quoted_words():
+def test_an_outdated_cursor_repeats_no_quoted_words():
     async def story(scene, forge):
         issue = await dropped(scene, forge)
-        [stale] = await copies(scene)
+        [stale] = await cursors(scene)
         forge.comment("ada", issue, STOP)
         await sleep(3600)
         forge.edit_issue("ada", issue, state="open")
@@ -403,7 +397,7 @@ def test_an_old_label_does_not_undo_a_reassignment_during_its_read():
             await sleep(2)
             await scene.set("ENG-1", by=ADA, assignee="ada")
             forge.fault = None
-            await intake.poll()
+            await intake.poll(ThreadFailures(client.api, "acme/app"))
         assert (await scene.item("ENG-1")).assignee == "ada"
 
     played(story)
@@ -462,18 +456,15 @@ def test_an_old_label_on_an_open_item_needs_no_read_of_its_pull_request():
 
 @pytest.mark.slow
 @pytest.mark.certifies(2402)
-def test_a_thread_that_cannot_be_read_holds_up_new_issues_until_its_item_is_dropped():
+def test_a_thread_that_cannot_be_read_holds_up_no_new_issue_without_a_cursor():
     async def story(scene, forge):
         issue = await scene.labelled()
         await scene.set("ENG-1", by=ADA, assignee="ada")
         await sleep(400)
-        await stop(scene, keep_copy=False)
+        await stop(scene, keep_cursor=False)
         forge.fault = failing(f"/issues/{issue}/timeline")
         await start(scene, after_days=35)
         await scene.labelled()
-        assert len(await scene.items()) == 1
-        await scene.set("ENG-1", by=ADA, state="dropped")
-        await sleep(1800)
         assert len(await scene.items()) == 2
 
     played(story)
@@ -495,7 +486,7 @@ def test_a_review_from_before_a_reopening_gives_its_words_and_no_approval():
         await sleep(60)
         await scene.set("ENG-1", by=ADA, state="dropped")
         await scene.set("ENG-1", by=ADA, state="todo")
-        await stop(scene, keep_copy=False)
+        await stop(scene, keep_cursor=False)
         forge.fault = None
         await start(scene, after_days=35)
         assert await said(scene) == [f"Approved, with these words:\n\n{STOP}"]

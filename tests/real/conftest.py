@@ -4,11 +4,19 @@ import socket
 
 import pytest
 
+from tests.forge.rig import SMALL_PAGE
+
 collect_ignore_glob = ["test_*.py"]
 
 
 def pytest_itemcollected(item):
     item.add_marker(pytest.mark.real)
+
+
+@pytest.fixture(params=[0, SMALL_PAGE], ids=["whole", "paged"])
+def page(request):
+    """For `on_gitea`: the lists as Gitea 1.25 gives them, and as later versions do."""
+    return request.param
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -14,8 +14,8 @@ from tests.stories.test_comments import (
 
 
 @pytest.fixture
-def forge(tmp_path, gitea):
-    with on_gitea(tmp_path, gitea) as rig:
+def forge(tmp_path, gitea, page):
+    with on_gitea(tmp_path, gitea, page) as rig:
         yield rig
 
 

@@ -20,7 +20,7 @@ STOP = "Do not merge this. It breaks billing."
 
 @pytest.mark.parametrize("merge", ["ask", "auto"])
 @pytest.mark.parametrize("has_cursor", [True, False], ids=["cursor", "no cursor"])
-@pytest.mark.certifies(2402)
+@pytest.mark.certifies(2402, 2607)
 def test_nothing_merges_against_what_people_did_meanwhile(
     forge, tmp_path_factory, merge, has_cursor
 ):
@@ -53,7 +53,7 @@ def test_nothing_merges_against_what_people_did_meanwhile(
         team.until_state(wanted[0], "done")
         assert STOP in team.requests[objected[0]][-1]
         assert (said(team, objected[0], STOP), said(team, wanted[0], "Thanks!")) == (1, 1)
-        assert len(team.filed()) == (4 if has_cursor else 3)
+        assert len(team.filed()) == 4
         assert ("forge_cursor_missing" in team.log.read_text()) != has_cursor
         forge.comment("ada", objected[2], "crewlet approve")
         team.until_state(objected[0], "done")

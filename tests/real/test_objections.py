@@ -44,8 +44,8 @@ def browser():
 
 
 @pytest.fixture
-def forge(gitea, tmp_path):
-    with on_gitea(tmp_path, gitea) as rig:
+def forge(gitea, tmp_path, page):
+    with on_gitea(tmp_path, gitea, page) as rig:
         yield rig
 
 

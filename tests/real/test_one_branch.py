@@ -58,9 +58,9 @@ def test_claude_code_keeps_its_branch_and_its_help_is_offered(relay, monkeypatch
 
 
 @pytest.mark.parametrize("merge", ["auto", "ask"])
-def test_a_task_gets_one_pull_request_and_help_needs_a_yes(relay, tmp_path, gitea, merge):
+def test_a_task_gets_one_pull_request_and_help_needs_a_yes(relay, tmp_path, gitea, page, merge):
     with (
-        on_gitea(tmp_path, gitea) as forge,
+        on_gitea(tmp_path, gitea, page) as forge,
         working(forge, merge=merge, colleagues=COLLEAGUES) as team,
     ):
 

@@ -9,8 +9,8 @@ import msgspec
 import pytest
 
 from crewlet.features.checks.machine import stored
-from crewlet.features.forge.edits import Wording
 from crewlet.features.forge.links import Link
+from crewlet.features.forge.posts import Wording
 from tests.checks.shop import running, work
 from tests.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.end_to_end.harness import until

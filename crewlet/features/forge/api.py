@@ -6,7 +6,7 @@ import asyncio
 import re
 from collections import OrderedDict
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from weakref import WeakValueDictionary
 
 import httpx
@@ -43,6 +43,12 @@ _RIGHTS: Final = (
 """For a path: the permission of GitHub, and the scope of Gitea. The first match counts."""
 
 
+class Read(NamedTuple):
+    etag: str = ""
+    body: bytes = b""
+    link: str = ""
+
+
 class Memory:
     """What outlasts one connection of a token. Losing it costs only requests."""
 
@@ -50,25 +56,24 @@ class Memory:
         self.login: str | None = None
         self.limited_until: datetime | None = None
         self.denied_until: dict[str, datetime] = {}
-        self._reads: OrderedDict[str, tuple[str, bytes]] = OrderedDict()
+        self._reads: OrderedDict[str, Read] = OrderedDict()
         self._bytes = 0
         self.reading = WeakValueDictionary[str, asyncio.Lock]()
 
-    def recall(self, url: str) -> tuple[str, bytes]:
-        """Return the ETag and the body of the last read, or empty ones."""
-        return self._reads.get(url, ("", b""))
+    def recall(self, url: str) -> Read:
+        """Return the last read, or an empty one."""
+        return self._reads.get(url, Read())
 
-    def keep(self, url: str, etag: str, body: bytes) -> None:
+    def keep(self, url: str, read: Read) -> None:
         if url in self._reads:
             self._forget(url)
-        self._reads[url] = (etag, body)
-        self._bytes += len(url) + len(body)
+        self._reads[url] = read
+        self._bytes += len(url) + len(read.body)
         while self._bytes > CACHE_BYTES:
             self._forget(next(iter(self._reads)))
 
     def _forget(self, url: str) -> None:
-        _, body = self._reads.pop(url)
-        self._bytes -= len(url) + len(body)
+        self._bytes -= len(url) + len(self._reads.pop(url).body)
 
 
 class ForgeApi(VendorApi):
@@ -128,18 +133,22 @@ class ForgeApi(VendorApi):
         if (until := self.memory.limited_until) and self.now() < until:
             raise self._limited(until)
         url = str(request.url)
-        etag, known = ("", b"") if writes else self.memory.recall(url)
-        if etag:
-            request.headers["If-None-Match"] = etag
+        # A page of a timeline can be short, and gain a next one without a change of its ETag.
+        is_cached = not writes and not request.url.path.endswith("/timeline")
+        known = self.memory.recall(url) if is_cached else Read()
+        if known.etag:
+            request.headers["If-None-Match"] = known.etag
         if self.vendor == "github":
             request.headers["Accept"] = "application/vnd.github+json"
             request.headers["X-GitHub-Api-Version"] = GITHUB_VERSION
         response, data = await super()._exchange(request, writes)
-        if etag and response.status_code == httpx.codes.NOT_MODIFIED:
-            self.memory.keep(url, etag, known)
-            return httpx.Response(200, request=request), known
-        if response.is_success and not writes and "etag" in response.headers:
-            self.memory.keep(url, response.headers["etag"], data)
+        link = response.headers.get("link", "")
+        if known.etag and response.status_code == httpx.codes.NOT_MODIFIED:
+            self.memory.keep(url, known)
+            headers = {"link": link or known.link}
+            return httpx.Response(200, headers=headers, request=request), known.body
+        if response.is_success and is_cached and "etag" in response.headers:
+            self.memory.keep(url, Read(response.headers["etag"], data, link))
         return response, data or (b"{}" if writes else b"")  # Gitea answers a merge without a body
 
     def _limit_s(self, request: httpx.Request) -> float:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Awaitable, Sequence
+from collections.abc import Awaitable, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final, TypeVar
 from urllib.parse import quote, urlsplit
@@ -14,18 +14,15 @@ from crewlet.features.checks.machine.pull import Job, MergeResult, PullRequest, 
 from crewlet.features.forge import results
 from crewlet.features.forge.api import ForgeApi
 from crewlet.features.forge.facts import Protection, Repository
+from crewlet.features.outbound import lists
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.thread import marked, marker_in
 from crewlet.features.polling.deliveries import seconds
+from crewlet.features.polling.history import read_issue
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
 T = TypeVar("T")
-
-MAX_ENTRIES: Final = 10_000
-"""A longer list is an error, because its unread end may have a red job or a veto."""
-
-PAGE: Final = 100
 
 _VERDICTS: Final = ("APPROVED", "CHANGES_REQUESTED", "REQUEST_CHANGES", "DISMISSED")
 _RENAMINGS: Final = ("renamed", "change_title")
@@ -119,12 +116,7 @@ class Forge(ABC):
 
     async def issue(self, number: int) -> Payload:
         """It is empty if the issue was deleted or moved."""
-        try:
-            return fields.obj(await self._get(f"/issues/{number}"))
-        except PostFailed as failure:
-            if failure.kind != "permanent":
-                raise
-            return {}
+        return await read_issue(self.api, self._path, number)
 
     async def may_be_edited(self, issue: Payload, since: float) -> bool:
         """Whether the issue's text may have changed since that time of the forge.
@@ -132,17 +124,17 @@ class Forge(ABC):
         An edit has no event, and a later comment hides its time, so each change counts."""
         return not 0 < seconds(issue, "updated_at") <= since
 
-    async def renamers(self, number: int, since: float) -> list[str]:
+    async def renamers(self, issue: Payload, since: float) -> list[str]:
         """Return who has changed the issue's title in or after that second."""
         return [
             fields.name(one, "actor", "login") or fields.name(one, "user", "login")
-            for one in await self._timeline(number)
+            for one in await self._timeline(issue)
             if (one.get("event") or one.get("type")) in _RENAMINGS
             and seconds(one, "created_at") >= since
         ]
 
-    async def _timeline(self, number: int) -> Sequence[Payload]:
-        return await self._all(f"/issues/{number}/timeline")
+    async def _timeline(self, issue: Payload) -> Sequence[Payload]:
+        return await self._all(f"/issues/{fields.number(issue, 'number')}/timeline")
 
     async def is_own(self, post: Payload) -> bool:
         """Whether the node wrote it. A person may share the account, or copy a marker."""
@@ -165,7 +157,7 @@ class Forge(ABC):
             await self._write("PATCH", f"/issues/comments/{fields.number(old, 'id')}", new)
 
     async def _own_comment(self, number: int, marker: str) -> Payload:
-        for one in await self._comments(number):
+        for one in await self._all(f"/issues/{number}/comments"):
             if marker_in(fields.text(one, "body")) == marker and await self.is_own(one):
                 return one
         return {}
@@ -173,9 +165,6 @@ class Forge(ABC):
     async def comments_in(self, number: int, review: Payload) -> Sequence[Payload]:
         """Return those comments on lines of a review that have no event of their own."""
         return ()
-
-    @abstractmethod
-    async def _comments(self, number: int) -> Sequence[Payload]: ...
 
     # -- pull requests ------------------------------------------------------------------
 
@@ -195,7 +184,17 @@ class Forge(ABC):
         await self._write("PATCH", f"/pulls/{number}", changes)
 
     async def all_reviews(self, number: int) -> list[Payload]:
-        return await self._all(f"/pulls/{number}/reviews")
+        return await lists.reviews(self.api, f"{self._path}/pulls/{number}")
+
+    async def objections_on(self, numbers: Sequence[int]) -> list[Payload]:
+        """Return the requests for changes that stand on these pull requests, oldest first."""
+        listed = [one for number in numbers for one in await self._reviews_if_any(number)]
+        standing = {one.id for one in self.verdicts_in(listed) if not one.approves}
+        return [one for one in listed if one.get("id") in standing]
+
+    async def _reviews_if_any(self, number: int) -> list[Payload]:
+        """An admin of Gitea can delete a pull request."""
+        return await self.all_reviews(number) if await self.issue(number) else []
 
     async def lines_of(self, number: int, review: int) -> Sequence[Payload]:
         """Return the comments on lines of one review. GitHub's list by review has no `line`."""
@@ -304,26 +303,7 @@ class Forge(ABC):
         return await self.api.write(method, self._path + path, body)
 
     async def _all(self, path: str, key: str = "", **query: str) -> list[Payload]:
-        return [one async for one in self._each(path, key, **query)]
-
-    async def _each(self, path: str, key: str = "", **query: str) -> AsyncIterator[Payload]:
-        """`key` names the list in an answer that is an object."""
-        is_gitea = self.address.vendor == "gitea"
-        size = {"limit" if is_gitea else "per_page": PAGE}
-        page = count = 0
-        while count <= MAX_ENTRIES:
-            page += 1
-            answer = await self._get(path, **query, **size, page=page)
-            entries = (fields.at(answer, key) or []) if key else answer
-            if not isinstance(entries, list):
-                raise self.api.wrong_url("did not answer with a list")
-            for entry in entries:
-                yield fields.obj(entry)
-            count += len(entries)
-            # A Gitea sets the size of its pages itself, so only an empty one is surely the last.
-            if len(entries) < (1 if is_gitea else PAGE):
-                return
-        raise PostFailed("refused", f"{self._path}{path} has over {MAX_ENTRIES:,} entries")
+        return await lists.whole(self.api, self._path + path, key, **query)
 
 
 async def if_allowed(read: Awaitable[T]) -> T | None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+import structlog
+
 from actors.admin import Refused
 from actors.consumer.leased_mailbox import is_leased
 from actors.delivery import Defer, FreeDefer
@@ -30,6 +32,8 @@ from crewlet.turns.pending import PendingTurn
 
 GUESTS_TOOLS: Final = ("workspace_", "work_")
 """The `insiders` tools for an item that has the words of a person without a role."""
+
+log = structlog.get_logger(__name__)
 
 
 async def setup(host: Host) -> Parts:
@@ -59,6 +63,8 @@ async def _follow(forges: Forges, handle: str, lease: SeatLease) -> None:
 
 
 async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
+    clock = forges.host.clock
+    sweep_at = clock.monotonic() + times.FIRST_SWEEP_S
     try:
         while True:
             news = forges.news
@@ -67,6 +73,9 @@ async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
                 alarm.failed(reasons[0])
             else:
                 alarm.ended()
+            if clock.monotonic() >= sweep_at:
+                await _sweep(forges)
+                sweep_at = clock.monotonic() + times.SWEEP_S
             await forges.pause(news)
     finally:
         alarm.ended()
@@ -78,17 +87,28 @@ async def _poll(forges: Forges, seat: str, lease: SeatLease) -> str:
     from crewlet.features.forge.intake import Intake
     from crewlet.features.forge.replies import post_replies
     from crewlet.features.forge.status import Statuses
+    from crewlet.features.polling.failures import ThreadFailures
 
     try:
         async with forges.of(seat) as forge:
-            await Intake(forges, forge).poll()
+            failures = ThreadFailures(forge.api, forge.address.name)
+            await Intake(forges, forge).poll(failures)
             if lease.may_start(forges.host.clock.monotonic()):
-                await Statuses(forges, forge).update()
-                await post_replies(forges, forge)
-                await Hints(forges, forge).post()
+                await Statuses(forges, forge, failures).update()
+                await post_replies(forges, forge, failures)
+                await Hints(forges, forge).post(failures)
     except (PostFailed, CrewletError, BrokerError, Refused, TimeoutError) as error:
         return reason_of(error)
-    return ""
+    return failures.summary()
+
+
+async def _sweep(forges: Forges) -> None:
+    from crewlet.features.forge.sweep import sweep
+
+    try:
+        await sweep(forges)
+    except (CrewletError, BrokerError, Refused, TimeoutError) as error:
+        log.warning("forge_links_not_swept", error=str(error))
 
 
 def _hear(forges: Forges, topic: str, event: Event) -> None:

@@ -156,7 +156,8 @@ class Following:
         subjects = await visit.subjects()
         issues = [one.link.issue for one in subjects if one.link.issue]
         messages = await presenting.commit_messages(visit)
-        await Intake(visit.forges, self._forge).catch_up([*issues, visit.pull.number])
+        threads = [*issues, *visit.pull.replaced, visit.pull.number]
+        await Intake(visit.forges, self._forge).catch_up(threads)
         found = await self._forge.pull(visit.pull.number)
         if found.state != "open":
             return

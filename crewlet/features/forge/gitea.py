@@ -12,9 +12,11 @@ from crewlet.features.forge import results
 from crewlet.features.forge.api import CONFLICT
 from crewlet.features.forge.client import Forge, if_allowed
 from crewlet.features.forge.facts import Protection
+from crewlet.features.outbound import lists
 from crewlet.features.outbound.connection import MAX_SKEW
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.polling.deliveries import seconds
+from crewlet.features.polling.gitea_timeline import read_timeline
 from crewlet.features.polling.other_posts import is_reply
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
@@ -37,21 +39,34 @@ class Gitea(Forge):
         return None if login.casefold() in map(str.casefold, members) else False
 
     async def possible_writers(self) -> list[str] | None:
-        members = await if_allowed(self._get("/assignees"))
+        members = await if_allowed(self._all("/assignees"))
         return None if members is None else [fields.name(one, "login") for one in members]
 
     async def may_be_edited(self, issue: Payload, since: float) -> bool:
         """Versions after 1.25 count the edits of the text."""
         return issue.get("content_version") != 0 and await super().may_be_edited(issue, since)
 
-    async def _timeline(self, number: int) -> Sequence[Payload]:
-        """Gitea filters a page after it has cut it, so the list is read without pages."""
-        return list(await self._get(f"/issues/{number}/timeline"))
+    async def _timeline(self, issue: Payload) -> Sequence[Payload]:
+        return await read_timeline(self.api, self._path, issue)
+
+    async def pull(self, number: int) -> PullRequest:
+        """The head is the tip of the branch. The page shows a ref that only a push to an open
+        pull request moves."""
+        found = await super().pull(number)
+        if found.state == "merged":
+            return found
+        name = f"refs/pull/{number}/head"
+        answer = await self._get(f"/git/{name}")
+        for ref in answer if isinstance(answer, list) else [answer]:
+            if fields.text(ref, "ref") == name and (shown := fields.name(ref, "object", "sha")):
+                return replace(found, shown=shown)
+        raise PostFailed("refused", f"gitea does not say which commit #{number} shows")
 
     async def pulls_of(self, branch: str, since: datetime) -> list[PullRequest]:
         """The list has no filter by branch. Only `label` keeps the name of a deleted one."""
         found = await self._all("/pulls", state="open", sort="oldest")
-        async for one in self._each("/pulls", state="closed", sort="recentupdate"):
+        closed = lists.each(self.api, f"{self._path}/pulls", state="closed", sort="recentupdate")
+        async for one in closed:
             if seconds(one, "updated_at") < (since + self.api.skew - MAX_SKEW).timestamp():
                 break
             found.append(one)
@@ -115,8 +130,4 @@ class Gitea(Forge):
         return [one for one in await self.lines_of(number, id) if not is_reply(one, review)]
 
     async def lines_of(self, number: int, review: int) -> Sequence[Payload]:
-        """This list has no pages."""
-        return await if_allowed(self._get(f"/pulls/{number}/reviews/{review}/comments")) or ()
-
-    async def _comments(self, number: int) -> Sequence[Payload]:
-        return list(await self._get(f"/issues/{number}/comments"))  # this list has no pages
+        return await if_allowed(self._all(f"/pulls/{number}/reviews/{review}/comments")) or ()

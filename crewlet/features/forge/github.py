@@ -13,9 +13,10 @@ import structlog
 
 from crewlet.features.checks.machine.pull import Job, MergeResult, PullRequest
 from crewlet.features.forge import results
-from crewlet.features.forge.client import PAGE, Forge, if_allowed
+from crewlet.features.forge.client import Forge, if_allowed
 from crewlet.features.forge.facts import Protection
 from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.outbound.lists import PAGE
 from crewlet.features.polling.deliveries import seconds
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
@@ -183,7 +184,7 @@ class GitHub(Forge):
         result = await self._result_of(number, request)
         if fields.text(result, "status") == "failed":
             return f"the merge queue has refused it: {fields.short(result, 'details', 'message')}"
-        timeline = await self._timeline(number)
+        timeline = await self._all(f"/issues/{number}/timeline")
         last = next((one for one in timeline[::-1] if one.get("event") in _QUEUE_EVENTS), None)
         if last is None or last["event"] != "removed_from_merge_queue":
             return ""
@@ -214,9 +215,6 @@ class GitHub(Forge):
             if allowed := fields.items(rule, "parameters", "allowed_merge_methods"):
                 methods = [name for name in methods if name in allowed]
         return next(iter(methods), "squash")
-
-    async def _comments(self, number: int) -> Sequence[Payload]:
-        return await self._all(f"/issues/{number}/comments")
 
     async def _rules(self, branch: str) -> list[Payload]:
         return await self._optional("rules", partial(self._all, f"/rules/branches/{quote(branch)}"))

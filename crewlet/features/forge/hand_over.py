@@ -23,7 +23,7 @@ async def is_unchanged(forge: Forge, people: People, issue: Payload, since: floa
     """`issue` was read after the hand-over at `since`, by the forge's clock. Raises PostFailed."""
     if await forge.may_be_edited(issue, since):
         return False
-    logins = await forge.renamers(fields.number(issue, "number") or 0, since)
+    logins = await forge.renamers(issue, since)
     return all([login and await people.standing(login) == "writer" for login in logins])
 
 

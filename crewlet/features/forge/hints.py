@@ -20,6 +20,7 @@ from crewlet.features.forge.client import Forge, unless_refused
 from crewlet.features.forge.forges import Forges
 from crewlet.features.forge.links import place_of
 from crewlet.features.forge.people import logins_of
+from crewlet.features.polling.failures import NO_POSTS, ThreadFailures
 from crewlet.features.tracker.queries import start_of
 from crewlet.storage.statelog.domain import Rejected
 
@@ -34,14 +35,14 @@ class Hints:
         self._links = forges.links
         self._forge = forge
 
-    async def post(self) -> None:
+    async def post(self, failures: ThreadFailures) -> None:
         """Post those that no reply of the agent has carried."""
         for row in await LandingStore(self._host.store).open():
             for item in row.items if is_waiting(row) else ():
                 with suppress(Rejected):  # the item was purged
-                    await self._post_for(row, item)
+                    await self._post_for(row, item, failures)
 
-    async def _post_for(self, row: Landing, item: Item) -> None:
+    async def _post_for(self, row: Landing, item: Item, failures: ThreadFailures) -> None:
         link = await self._links.of_item(item.id)
         has_readers = link.copies or link.uncopied or pull_of(row).objections.by
         if link.place != place_of(self._forge.address) or not has_readers:
@@ -52,7 +53,9 @@ class Hints:
             if not number or (marker := _marker(hint, number)) in link.told:
                 continue
             posted = start_of(await self._links.posted(self._forge.address))
-            if not await awaits_reply(self._host, row, hint, record, posted):
+            if await awaits_reply(self._host, row, hint, record, posted):
+                continue
+            async with failures.apart(number, NO_POSTS):
                 await unless_refused(self._forge.comment_once(number, hint.text, marker))
                 await self.note(item.id, hint, number)
 

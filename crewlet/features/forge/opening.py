@@ -44,7 +44,8 @@ async def open_once(visit: Visit) -> None:
         await _link(visit, found)
         await _describe_adopted(visit, found)
         if found.state == "open" and found.number != visit.pull.number:
-            await Intake(visit.forges, visit.forge).take_earlier_posts(found.number)
+            await Intake(visit.forges, visit.forge).catch_up([found.number])
+            await _point_to_successor(visit, found)
         await visit.apply(pull_inputs.Opened(found))
     elif visit.row.state in ENDED:
         await visit.apply(pull_inputs.Left())
@@ -70,16 +71,20 @@ async def _search(visit: Visit) -> PullRequest | None:
     found = [
         one
         for one in await _of_branch(visit)
-        if one.state == "open" or (visit.pull.tries and marker in one.body)
+        if one.state == "open"
+        or (visit.pull.tries and marker in one.body and one.number not in visit.pull.replaced)
     ]
     return min(found, key=lambda one: (one.state == "closed", one.number), default=None)
 
 
 async def _reopen(visit: Visit) -> PullRequest | None:
-    """A forge refuses this after the branch was deleted or rewritten."""
+    """A forge refuses this after the branch was deleted or rewritten. Gitea would not show the
+    commits that were pushed while it was closed."""
     if not (number := visit.pull.number):
         return None
     try:
+        if not (await visit.forge.pull(number)).shows(visit.row.head):
+            return None
         await visit.forge.edit_pull(number, state="open")
     except PostFailed as failure:
         if not failure.status:
@@ -98,6 +103,12 @@ async def _open(visit: Visit) -> PullRequest:
     return await visit.forge.open_pull(
         row.branch, row.base, title, description.body_of(row, subjects)
     )
+
+
+async def _point_to_successor(visit: Visit, found: PullRequest) -> None:
+    text = f"The work goes on in #{found.number}, because this pull request cannot show it."
+    for number in visit.pull.replaced[-1:]:
+        await unless_refused(visit.forge.comment_once(number, text, f"successor-{found.number}"))
 
 
 async def _describe_adopted(visit: Visit, found: PullRequest) -> None:

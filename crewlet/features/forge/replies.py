@@ -19,6 +19,7 @@ from crewlet.features.forge.inert import as_markdown
 from crewlet.features.forge.links import Link, place_of
 from crewlet.features.forge.markup import within
 from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.polling.failures import NO_POSTS, ThreadFailures
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.queries import Changes, Show
 from crewlet.features.tracker.questions import CHANGES, SHOW
@@ -31,43 +32,59 @@ POST_BYTES: Final = 30_000
 _ANSWERS_START: Final = 100
 _LOOK_BACK: Final = 10
 
+MAX_UNPOSTED: Final = 1000
+"""Comments that wait for threads that fail. With more, the later ones of all items wait."""
+
 log = structlog.get_logger(__name__)
 
 
-async def post_replies(forges: Forges, forge: Forge) -> None:
+async def post_replies(forges: Forges, forge: Forge, failures: ThreadFailures) -> None:
     """The node's own comments are not posted, because they may quote a log."""
     logs = forges.host.state_logs
-    since = await forges.links.posted(forge.address)
+    links = forges.links
+    since = await links.posted(forge.address)
+    stored = waiting = await links.unposted(forge.address)
+    failed: list[Entry] = []
     while True:
         known = Freshness(level="stale")
         page = await logs.read(CHANGES, Changes(since=since), surface="rest", freshness=known)
+        known = Freshness(level="stale", min_position=page.position)
+        seats = forges.host.company().workspaces
+        new = (one for one in page.value.changes if one.field == "comment" and one.turn)
+        for one in dict.fromkeys([*waiting, *(one for one in new if one.by in seats)]):
+            is_next = all(other.key != one.key for other in failed)  # an item's stay in order
+            if not (is_next and await _post(forges, forge, one, known, failures)):
+                failed.append(one)
+        waiting = []
+        if len(failed) > MAX_UNPOSTED:
+            raise PostFailed("refused", failures.summary())
+        if failed != stored:
+            await links.set_unposted(forge.address, stored := list(failed))
         if not page.value.changes:
             return
-        for one in page.value.changes:
-            if one.field == "comment" and one.turn and one.by in forges.host.company().workspaces:
-                await _post(
-                    forges, forge, one, Freshness(level="stale", min_position=page.position)
-                )
         since = page.value.changes[-1].position
-        await forges.links.set_posted(forge.address, since)
+        await links.set_posted(forge.address, since)
 
 
-async def _post(forges: Forges, forge: Forge, change: Entry, known: Freshness) -> None:
+async def _post(
+    forges: Forges, forge: Forge, change: Entry, known: Freshness, failures: ThreadFailures
+) -> bool:
+    """Return False if its thread has failed, so that it must be tried again."""
     wanted = Show(key=change.key, comments=_LOOK_BACK, comments_before=int(change.new or 0) + 1)
     try:
         shown = await forges.host.state_logs.read(SHOW, wanted, surface="rest", freshness=known)
     except Rejected:  # purged
-        return
+        return True
     item = shown.value
     link = await forges.links.of_item(item.id)
     if link.place != place_of(forge.address) or change.by != item.assignee:
-        return
+        return True
     comment = replace(item.comments[-1], text=without_hint(item.comments[-1].text))
     rows = await LandingStore(forges.host.store).of_item(item.id)
     verdict, words = _verdict_and_words(comment, rows)
     is_private = not (link.replies_to or verdict)  # the item's talk has been only in the tracker
     if is_private or any(_is_description(comment, row) for row in rows):
-        return
+        return True
     is_reached = comment.ask and comment.ask not in forges.host.disabled.known
     asked = forges.host.company().seat(comment.ask) if is_reached else None
     login = asked.account(f"{forge.address.vendor}_login") if asked and not asked.is_agent else ""
@@ -76,15 +93,19 @@ async def _post(forges: Forges, forge: Forge, change: Entry, known: Freshness) -
     hint = None if comment.ask else await hints.for_reply(item.key, rows)
     if hint is not None:
         text += f"\n\n---\n\n{hint.text}"
-    try:
-        number = _thread_for(change, item, link, rows)
-        await forge.comment_once(number, text, f"{item.id}-{comment.number}")
-        if hint is not None:
-            await hints.note(item.id, hint, number)
-    except PostFailed as failure:
-        if failure.kind != "permanent" and failure.status != 422:
-            raise
-        log.warning("reply_not_posted", item=item.key, reason=str(failure))
+    number = _thread_for(change, item, link, rows)
+    is_done = False
+    async with failures.apart(number, NO_POSTS):
+        try:
+            await forge.comment_once(number, text, f"{item.id}-{comment.number}")
+            if hint is not None:
+                await hints.note(item.id, hint, number)
+        except PostFailed as failure:
+            if failure.kind != "permanent" and failure.status != 422:
+                raise
+            log.warning("reply_not_posted", item=item.key, reason=str(failure))
+        is_done = True
+    return is_done  # noqa: RET504 - `apart` can end the block early
 
 
 def _thread_for(change: Entry, item: Detail, link: Link, rows: Sequence[Landing]) -> int:

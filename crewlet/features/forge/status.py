@@ -13,6 +13,7 @@ from crewlet.features.forge.client import Forge, unless_refused
 from crewlet.features.forge.forges import Forges, seats_by_place
 from crewlet.features.forge.links import Shown, place_of
 from crewlet.features.forge.people import logins_of
+from crewlet.features.polling.failures import NO_POSTS, ThreadFailures
 from crewlet.features.stalls import rules, survey
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.progress import OpenItem
@@ -21,10 +22,11 @@ from crewlet.features.tracker.progress import OpenItem
 class Statuses:
     """For one read of one repository. Methods raise PostFailed, and as those of `survey`."""
 
-    def __init__(self, forges: Forges, forge: Forge) -> None:
+    def __init__(self, forges: Forges, forge: Forge, failures: ThreadFailures) -> None:
         self._host = forges.host
         self._links = forges.links
         self._forge = forge
+        self._failures = failures
         self._place = place_of(forge.address)
         self._shown: dict[str, Shown] = {}
 
@@ -67,8 +69,8 @@ class Statuses:
         state = item.state if item else "dropped"
         if state in OPEN_STATES:
             return
-        await self._show(id, key, status_text.of_closed(state, row), row)
-        if row is None or not row.has_pull:  # else the row may still learn of a merge
+        is_shown = await self._show(id, key, status_text.of_closed(state, row), row)
+        if is_shown and (row is None or not row.has_pull):  # else it may still learn of a merge
             del self._shown[id]
             await self._save()
 
@@ -76,19 +78,22 @@ class Statuses:
         rows = await LandingStore(self._host.store).of_item(id)
         return next((row for row in rows if not row.is_aside), None)
 
-    async def _show(self, id: str, key: str, state: str, row: Landing | None) -> None:
+    async def _show(self, id: str, key: str, state: str, row: Landing | None) -> bool:
+        """Return False if the thread has failed."""
         link = await self._links.of_item(id)
         if link.issue and row is not None and row.pull is not None and row.pull.number:
             state += f" Pull request: #{row.pull.number}"
         new = Shown(key, link.issue or link.pull, state)
         if link.place != self._place or self._shown.get(id) == new:
-            return
+            return True
         self._shown[id] = Shown(key)  # after a crash, the comment may have either text
         await self._save()
         text = status_text.comment_of(state, key, len(link.omitted))
-        await unless_refused(self._forge.keep_comment(new.number, text, f"{id}-status"))
-        self._shown[id] = new
-        await self._save()
+        async with self._failures.apart(new.number, NO_POSTS):
+            await unless_refused(self._forge.keep_comment(new.number, text, f"{id}-status"))
+            self._shown[id] = new
+            await self._save()
+        return self._shown[id] == new
 
     async def _save(self) -> None:
         await self._links.set_shown(self._forge.address, self._shown)

@@ -13,3 +13,7 @@ HASTENED_S: Final = 5.0
 
 SEARCH_AFTER_S: Final = 120.0
 """A request to open a pull request whose outcome is unknown may still arrive for this long."""
+
+FIRST_SWEEP_S: Final = 600.0
+SWEEP_S: Final = 86_400.0
+"""After a start, and then at this interval, the links of ended items are erased."""

@@ -8,10 +8,11 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from crewlet.features.outbound import lists
 from crewlet.features.outbound.api import VendorApi
 from crewlet.features.outbound.github import GitHubThread, comment_of
 from crewlet.features.outbound.place import Place
-from crewlet.features.outbound.thread import MAX_PAGES, Comment, moment
+from crewlet.features.outbound.thread import Comment, moment
 from crewlet.sources import fields
 
 _STATES: Final = {
@@ -19,7 +20,6 @@ _STATES: Final = {
     "changes_requested": "REQUEST_CHANGES",
     "commented": "COMMENT",
 }
-_PAGE: Final = 50
 _NEVER: Final = datetime.min.replace(tzinfo=UTC)
 
 
@@ -40,8 +40,7 @@ class GiteaThread(GitHubThread):
         self._is_pull = place.kind == "pull"
 
     async def comments(self, since: datetime) -> Sequence[Comment]:
-        # This list has no pages.
-        items = await self._api.get(self._comments, since=f"{since:%Y-%m-%dT%H:%M:%SZ}")
+        items = await lists.whole(self._api, self._comments, since=f"{since:%Y-%m-%dT%H:%M:%SZ}")
         reviews = await self._reviews() if self._is_pull else []
         return [comment_of(item) for item in (*items, *reviews) if fields.text(item, "body")]
 
@@ -63,17 +62,12 @@ class GiteaThread(GitHubThread):
         found: list[LineComment] = []
         for number, distance in distances.items():
             if distance == min(distances.values()):
-                items = await self._api.get(f"{self._pull}/reviews/{number}/comments")
+                items = await lists.whole(self._api, f"{self._pull}/reviews/{number}/comments")
                 found += map(_line_comment, items)
         return sorted(found, key=lambda one: (one.path, one.line, one.id))
 
     async def _reviews(self) -> list[Any]:
-        """A server chooses its largest page, so only an empty one is surely the last."""
-        found: list[Any] = []
-        for page in range(1, MAX_PAGES + 1):
-            if not (items := await self._api.get(f"{self._pull}/reviews", limit=_PAGE, page=page)):
-                break
-            found += items
+        found = await lists.reviews(self._api, self._pull)
         return [review for review in found if fields.text(review, "state") != "PENDING"]
 
 

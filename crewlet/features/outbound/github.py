@@ -7,18 +7,11 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Final
 
+from crewlet.features.outbound import lists
 from crewlet.features.outbound.api import VendorApi
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.place import Place
-from crewlet.features.outbound.thread import (
-    MAX_PAGES,
-    PAGE,
-    Comment,
-    marked,
-    marker_in,
-    moment,
-    parsed,
-)
+from crewlet.features.outbound.thread import Comment, marked, marker_in, moment, parsed
 from crewlet.sources import fields
 
 ITEM: Final = re.compile(r"([\w.-]+/[\w.-]+)(?:#([0-9]+)|@([0-9a-fA-F]+))", re.ASCII)
@@ -43,13 +36,9 @@ class GitHubThread:
     async def comments(self, since: datetime) -> Sequence[Comment]:
         found: list[Comment] = []
         for path in self._lists:
-            for page in range(1, MAX_PAGES + 1):
-                query = {"since": f"{since:%Y-%m-%dT%H:%M:%SZ}", "per_page": str(PAGE)}
-                items = await self._api.get(path, **query, page=page)
-                # A reply in a review thread is listed again, as a review without a text.
-                found += (comment_of(item) for item in items if fields.text(item, "body"))
-                if len(items) < PAGE:
-                    break
+            items = await lists.whole(self._api, path, since=f"{since:%Y-%m-%dT%H:%M:%SZ}")
+            # A reply in a review thread is listed again, as a review without a text.
+            found += (comment_of(item) for item in items if fields.text(item, "body"))
         return found
 
     async def post(self, text: str, marker: str) -> Comment:

@@ -27,6 +27,7 @@ from crewlet.sources.skip_reasons import SOURCE_DISCONNECTED
 if TYPE_CHECKING:
     from crewlet.features.outbound.api import VendorApi
     from crewlet.features.polling.deliveries import Delivery
+    from crewlet.features.polling.poller import Thread
     from crewlet.features.polling.received import Received
 
 GAP_S: Final = 5.0
@@ -80,7 +81,7 @@ class VendorPoller:
     async def _poll(self, settings: PolledIntegration) -> float:
         """Return the seconds for which the vendor asks to be left alone."""
         from crewlet.features.outbound.api import VendorApi, open_client
-        from crewlet.features.polling.poller import POLLS, RepositoryPoller
+        from crewlet.features.polling.poller import POLLS
         from crewlet.features.polling.received import Received
 
         host = self._host
@@ -96,12 +97,7 @@ class VendorPoller:
             try:
                 async with open_client(url) as http:
                     api = VendorApi(self.vendor, url, login, http, host.clock)
-                    publish = partial(self._publish_missed, received, api)
-                    poller = RepositoryPoller(api, repo, host.store, host.clock, publish)
-                    if received is None or has_gap:
-                        await poller.poll(start)
-                    else:
-                        await poller.skip()
+                    failed = await self._read(api, repo, start, received, has_gap=has_gap)
             except PostFailed as failure:
                 fix = f"; check `integrations.{self.vendor}`" if failure.kind != "outage" else ""
                 self._report(repo, f"{failure}{fix}")
@@ -110,15 +106,43 @@ class VendorPoller:
             except (CrewletError, BrokerError) as error:
                 log.warning("poll_not_stored", repo=repo, error=str(error))
             else:
-                self._faults.pop(repo, None)
                 self._caught_up[repo] = began
+                if failed:
+                    self._report(repo, failed)
+                else:
+                    self._faults.pop(repo, None)
         return 0.0
 
+    async def _read(
+        self,
+        api: VendorApi,
+        repo: str,
+        start: datetime,
+        received: Received | None,
+        *,
+        has_gap: bool,
+    ) -> str:
+        """Return which threads cannot be read, or ''. A repository's past wakes no seat."""
+        from crewlet.features.polling.failures import ThreadFailures
+        from crewlet.features.polling.poller import RepositoryPoller
+
+        poller = RepositoryPoller(api, repo, self._host.store, self._host.clock)
+        failures = ThreadFailures(api, repo)
+        if (cursor := await poller.cursor()) is None:
+            await poller.begin(start)
+        elif received is None or has_gap or cursor.behind:
+            await poller.poll(cursor, partial(self._publish_missed, received, api), failures)
+        else:
+            await poller.skip(cursor)
+        return failures.summary()
+
     async def _publish_missed(
-        self, received: Received | None, api: VendorApi, one: Delivery
+        self, received: Received | None, api: VendorApi, thread: Thread
     ) -> None:
-        if received is None or not await received.has(one, api.skew.total_seconds()):
-            await self._publish(one)
+        for one in filter(thread.is_news, thread.history):
+            if received is None or not await received.has(one, api.skew.total_seconds()):
+                await self._publish(one)
+            thread.mark_done(one)
 
     async def _publish(self, one: Delivery) -> None:
         vendor = self.vendor

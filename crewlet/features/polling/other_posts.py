@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from crewlet.features.outbound.lists import objects_in
 from crewlet.features.polling.deliveries import Delivery, seconds
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
@@ -12,9 +13,6 @@ from crewlet.sources.fields import Payload
 REPLY: Final = "reply"
 ON_COMMIT: Final = "commit"
 DISMISSAL: Final = "dismissal"
-
-OTHER_POSTS: Final = (REPLY, ON_COMMIT, DISMISSAL)
-"""A forge need not list the pull request as changed after these, and 0.5.0 has read none."""
 
 _BY_PROTECTION: Final = "New commits pushed, approval review dismissed automatically"
 """Gitea writes this in the name of the person who has pushed. No field marks it."""
@@ -26,7 +24,8 @@ def of_github(pull: Payload, timeline: Sequence[Payload]) -> Iterator[Delivery]:
     """Yield the comments on its commits, and the reason for each dismissal of an approval."""
     for entry in timeline:
         if entry.get("event") == "commit-commented":
-            yield from (_post(ON_COMMIT, one, pull) for one in fields.items(entry, "comments"))
+            comments = objects_in(entry.get("comments") or [])
+            yield from (_post(ON_COMMIT, one, pull) for one in comments)
         dismissed = fields.obj(entry, "dismissed_review")
         if dismissed.get("state") == "approved" and not dismissed.get("dismissal_commit_id"):
             yield from _dismissal(entry, fields.text(dismissed, "dismissal_message"), pull)
@@ -38,7 +37,7 @@ def of_gitea(
     """Yield the replies that `with_lines` has found, and the reason for each such dismissal."""
     approvals = {one.get("id") for one in reviews if one.get("state") == "APPROVED"}
     for entry in timeline:
-        yield from (_post(REPLY, one, pull) for one in fields.items(entry, "replies"))
+        yield from (_post(REPLY, one, pull) for one in entry.get("replies", ()))
         reason = fields.text(entry, "body")
         is_dismissal = entry.get("type") == "dismiss_review" and entry.get("review_id") in approvals
         if is_dismissal and not reason.startswith(_BY_PROTECTION):

@@ -1,4 +1,4 @@
-"""Polls one repository, and publishes what is new as its webhook would.
+"""Polls one repository, and gives each changed issue or pull request to a reader.
 
 The cursor is written after the deliveries, whose ids follow from the vendor's. So a crash loses
 none, and a repeated one is dropped like a webhook's redelivery.
@@ -7,32 +7,27 @@ none, and a repeated one is dropped like a webhook's redelivery.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 import structlog
 from msgspec import Struct
 
 from actors.ports import Clock
-from crewlet.broker.coordination.store import Bucket, Store
-from crewlet.company.sections.answers import GITEA_API
+from crewlet.broker.coordination.store import Bucket, Conflict, Store
+from crewlet.features.outbound import lists
 from crewlet.features.outbound.api import VendorApi
-from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.polling import other_posts
-from crewlet.features.polling.deliveries import (
-    Delivery,
-    as_last_written,
-    deliveries,
-    of_gitea,
-    seconds,
-)
+from crewlet.features.polling.deliveries import Delivery, seconds
+from crewlet.features.polling.failures import ThreadFailures
+from crewlet.features.polling.history import Histories, read_issue
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
 POLLS: Final = Bucket("polls", age_s=30 * 24 * 3600.0)
-"""A reader without `backup` that has not polled for this long starts as at its first poll."""
+"""A poll for webhooks that has not run for this long starts as at its first time."""
 
 OVERLAP_S: Final = 300.0
 """Each poll looks back this far, because the vendor may list a change late."""
@@ -40,36 +35,49 @@ OVERLAP_S: Final = 300.0
 SETTLED_S: Final = 30.0
 """An item that is read this long after its last change is not read again until the next."""
 
-PAGE: Final = 50
-"""The most that Gitea gives by default."""
-
-MOST: Final = 2000
-"""Entries of one list that are read."""
+ENTRIES_PER_SAVE: Final = 100
+"""A cursor of n entries is written after each n/100 threads, so that the bytes grow with n."""
 
 log = structlog.get_logger(__name__)
 
 
-class Cursor(Struct):
-    """All before `since` is done, and so is what `done` names. Times are the vendor's."""
+class Cursor(Struct, omit_defaults=True):
+    """All before `since` is done, and so is what `done` names. Times are the vendor's.
+
+    A thread that is `behind` has a cursor of its own, and is read at each poll."""
 
     since: float
     done: dict[str, float] = {}
+    behind: dict[int, Cursor] = {}
 
-    def lacks(self, one: Delivery) -> bool:
-        return one.at >= self.since and one.id not in self.done
+
+class Thread(Struct, frozen=True):
+    """An issue or a pull request with its whole history, oldest first."""
+
+    number: int
+    issue: Payload
+    history: list[Delivery]
+    cursor: Cursor
+
+    def is_news(self, one: Delivery) -> bool:
+        return one.at >= self.cursor.since and _own_id(one) not in self.cursor.done
+
+    def mark_done(self, one: Delivery) -> None:
+        if one.at >= self.cursor.since:
+            self.cursor.done[_own_id(one)] = one.at
+
+
+class NotYet(Exception):
+    """A reader raises it to get the thread again at the next poll."""
+
+
+Reader = Callable[[Thread], Awaitable[None]]
 
 
 class RepositoryPoller:
-    """Each `reader` has its own cursor. Methods raise PostFailed, StoreUnavailable, BrokerError.
+    """Methods raise PostFailed, StoreUnavailable, and what the reader raises.
 
-    A reader with `on_change` follows edits. That of a comment is published anew. That of an issue
-    has no delivery, so `on_change` gets each changed issue after its deliveries.
-
-    A reader with `on_thread` must miss no words, so it also gets those of other_posts.py. After the
-    new deliveries of an issue, `on_thread` gets all that it has ever had.
-
-    `backup` keeps a copy of the cursor for longer. Releases up to 0.9.0 read and advance only the
-    row in POLLS, so that row counts while it lasts."""
+    The cursor is in `bucket`. Each `name` has its own."""
 
     def __init__(
         self,
@@ -77,174 +85,166 @@ class RepositoryPoller:
         repo: str,
         store: Store,
         clock: Clock,
-        publish: Callable[[Delivery], Awaitable[None]],
-        reader: str = "",
-        on_change: Callable[[Payload], Awaitable[None]] | None = None,
-        on_thread: Callable[[Sequence[Delivery]], Awaitable[None]] | None = None,
-        backup: Bucket | None = None,
+        *,
+        name: str = "",
+        bucket: Bucket | None = None,
+        all_words: bool = False,
     ) -> None:
         self._api = api
         self._path = f"/repos/{repo}"
         self._store = store
         self._clock = clock
-        self._publish = publish
-        self._on_change = on_change
-        self._on_thread = on_thread
-        name = f"{api.url} {repo.casefold()} {reader}".rstrip()
-        self._key = hashlib.sha256(name.encode()).hexdigest()[:24]
-        self._rows = [(POLLS, self._key), *([(backup, f"cursor.{self._key}")] if backup else ())]
-        self._is_gitea = api.url.endswith(GITEA_API)
+        self._histories = Histories(api, repo, all_words=all_words)
+        whole_name = f"{api.url} {repo.casefold()} {name}".rstrip()
+        self._key = hashlib.sha256(whole_name.encode()).hexdigest()[:24]
+        self._row = (bucket, f"cursor.{self._key}") if bucket else (POLLS, self._key)
+        self._repository: Payload = {}
 
-    async def poll(self, start: datetime) -> None:
-        """The first poll only notes `start`: a repository's past wakes no seat."""
-        repository = await self._api.get(self._path)
+    async def cursor(self) -> Cursor | None:
+        entry = await self._store.get(*self._row)
+        return None if entry is None else msgspec.json.decode(entry.value, type=Cursor)
+
+    async def begin(self, start: datetime, behind: Mapping[int, float] | None = None) -> None:
+        """Note from when changes count, unless the repository has a cursor."""
+        await self._read_repository()  # which tells the vendor's time
+        cursor = Cursor(int((start + self._api.skew).timestamp()) - 1)
+        cursor.behind = {number: Cursor(since) for number, since in (behind or {}).items()}
+        with suppress(Conflict):
+            await self._store.create(*self._row, msgspec.json.encode(cursor))
+
+    async def poll(
+        self,
+        cursor: Cursor,
+        reader: Reader,
+        failures: ThreadFailures,
+        followed: Callable[[], Awaitable[Iterable[int]]] | None = None,
+    ) -> None:
+        """If too many issues have changed to list them all, the `followed` ones are still read."""
+        await self._read_repository()
         began = (self._clock.now() + self._api.skew).timestamp()
-        if (cursor := await self._cursor()) is None:
-            await self.begin(start)
-            return
-        changed = await self._all("/issues", state="all", since=_iso(cursor.since))
-        for issue in sorted(changed, key=lambda one: seconds(one, "updated_at")):
-            changed_at = seconds(issue, "updated_at")
-            version = f"{fields.number(issue, 'number')}@{changed_at:.0f}"
-            if version in cursor.done:
-                continue
-            found = await self._history(issue, None if self._on_thread else cursor.since)
-            for one in filter(cursor.lacks, found):
-                await self._publish(self._completed(one, repository))
-                cursor.done[one.id] = one.at
-                await self._save(cursor)
-            await self._show_thread(found)
-            if self._on_change is not None:
-                await self._on_change(issue)
-            if changed_at < began - SETTLED_S:
-                cursor.done[version] = changed_at
+        changed, is_cut = await self._changed(cursor.since)
+        if is_cut and followed:
+            for number in set(await followed()) - changed.keys():
+                cursor.behind.setdefault(number, _own_cursor(cursor, None))
+        unlisted: dict[int, Payload] = {one: {} for one in cursor.behind if one not in changed}
+        unsaved = 0
+        try:
+            for number, issue in (unlisted | changed).items():
+                if number in cursor.behind or _version(issue) not in cursor.done:
+                    unsaved += await self._read(number, issue, cursor, reader, failures, began)
+                if unsaved and unsaved * ENTRIES_PER_SAVE >= len(cursor.done):
+                    await self._save(cursor)
+                    unsaved = 0
+        except Exception:
+            await self._save(cursor)
+            raise
         await self._advance(cursor, began)
 
-    async def begin(self, start: datetime) -> None:
-        """Note from when changes count, unless the repository was polled before."""
-        if await self._cursor() is None:
-            await self._save(Cursor(int((start + self._api.skew).timestamp()) - 1))
+    async def _changed(self, since: float) -> tuple[dict[int, Payload], bool]:
+        """Return the issues in the order of their last change, and whether some are left out."""
+        found: list[Payload] = []
+        is_cut = False
+        path = f"{self._path}/issues"
+        try:
+            async for issue in lists.each(self._api, path, state="all", since=_iso(since)):
+                found.append(issue)
+        except lists.TooLong:
+            log.error("poll_list_cut", path=path, read=len(found))
+            is_cut = True
+        found.sort(key=lambda one: seconds(one, "updated_at"))
+        return {number: one for one in found if (number := fields.number(one, "number"))}, is_cut
 
-    async def read_until(self) -> float | None:
-        """Return the vendor's time before which all is done, or None if there is no cursor."""
-        cursor = await self._cursor()
-        return None if cursor is None else cursor.since
+    async def _read(
+        self,
+        number: int,
+        issue: Payload,
+        cursor: Cursor,
+        reader: Reader,
+        failures: ThreadFailures,
+        began: float,
+    ) -> bool:
+        """Return whether the thread had news."""
+        own = cursor.behind.get(number, cursor)
+        known = len(own.done)
+        thread = None
+        is_read = False
+        async with failures.apart(number):
+            with suppress(NotYet):
+                issue = issue or await read_issue(self._api, self._path, number)
+                thread = Thread(number, issue, await self.history(issue) if issue else [], own)
+                await reader(thread)
+                is_read = True
+        has_news = len(own.done) > known
+        if thread is not None and is_read:
+            _finish(thread, cursor, began)
+        elif own is cursor:
+            cursor.behind[number] = _own_cursor(cursor, thread)
+        return has_news
 
-    async def has_row(self) -> bool:
-        """Whether the cursor is in POLLS. Its copy may lag behind a read of an earlier release,
-        and so may the row that a cut read has made from that copy."""
-        return await self._store.get(POLLS, self._key) is not None
-
-    async def peek(self, issue: Payload, since: float | None = None) -> None:
-        """Publish the news of one issue ahead of the next poll, which publishes them again.
-
-        With `since`, all from that time on counts as news."""
-        cursor = await self._cursor() if since is None else Cursor(since)
-        if cursor is not None:
-            found = await self._history(issue)
-            for one in filter(cursor.lacks, found):
-                await self._publish(self._completed(one, await self._api.get(self._path)))
-            await self._show_thread(found)
-
-    async def _show_thread(self, found: Sequence[Delivery]) -> None:
-        if self._on_thread is not None and found:
-            await self._on_thread([self._completed(one, {}) for one in found])
+    async def peek(self, issue: Payload, cursor: Cursor) -> Thread:
+        """Read one thread ahead of the next poll, for which its news are news again."""
+        number = fields.number(issue, "number") or 0
+        own = cursor.behind.get(number, cursor)
+        return Thread(number, issue, await self.history(issue), Cursor(own.since, dict(own.done)))
 
     async def history(self, issue: Payload) -> list[Delivery]:
         """Return all changes of an issue, with the ids under which they are published."""
-        return [self._completed(one, {}) for one in await self._history(issue)]
+        if not self._repository:
+            await self._read_repository()
+        about = {"repository": self._repository}
+        return [
+            Delivery(f"{self._key}-{one.id}", one.at, one.event, one.payload | about)
+            for one in await self._histories.of(issue)
+        ]
 
-    def _completed(self, one: Delivery, repository: Payload) -> Delivery:
-        about = {key: fields.at(repository, key) for key in ("full_name", "html_url", "private")}
-        payload = {**one.payload, "repository": about}
-        return Delivery(f"{self._key}-{one.id}", one.at, one.event, payload)
+    async def _read_repository(self) -> None:
+        found = await self._api.get(self._path)
+        keys = ("full_name", "html_url", "private")
+        self._repository = {key: fields.at(found, key) for key in keys}
 
-    async def _cursor(self) -> Cursor | None:
-        for bucket, key in self._rows:
-            if entry := await self._store.get(bucket, key):
-                return msgspec.json.decode(entry.value, type=Cursor)
-        return None
+    async def skip(self, cursor: Cursor) -> None:
+        """Move the cursor without a request, over a time in which webhooks could arrive."""
+        await self._advance(cursor, self._clock.now().timestamp())
 
     async def _advance(self, cursor: Cursor, now: float) -> None:
         since = max(cursor.since, now - OVERLAP_S)
-        await self._save(Cursor(since, {id: at for id, at in cursor.done.items() if at >= since}))
-
-    async def skip(self) -> None:
-        """Move the cursor without a request, over a time in which webhooks could arrive."""
-        if (cursor := await self._cursor()) is not None:
-            await self._advance(cursor, self._clock.now().timestamp())
-
-    async def _history(self, issue: Payload, since: float | None = None) -> list[Delivery]:
-        # The epoch cannot stand for "all": GitHub has answered it with an empty list.
-        found = await self._deliveries(issue, {} if since is None else {"since": _iso(since)})
-        if self._on_change is None:
-            return found
-        return sorted(map(as_last_written, found), key=lambda one: one.at)
-
-    async def _deliveries(self, issue: Payload, query: dict[str, str]) -> list[Delivery]:
-        number = fields.number(issue, "number")
-        read = self._of_gitea if self._is_gitea else self._of_github
-        try:
-            is_pull = bool(issue.get("pull_request"))
-            pull = await self._api.get(f"{self._path}/pulls/{number}") if is_pull else {}
-            return await read(issue, pull, query)
-        except PostFailed as failure:
-            if failure.kind != "permanent":
-                raise
-            return []  # deleted or moved since it was listed
-
-    async def _of_github(
-        self, issue: Payload, pull: Payload, query: dict[str, str]
-    ) -> list[Delivery]:
-        number = fields.number(issue, "number")
-        lines = await self._all(f"/pulls/{number}/comments", **query) if pull else []
-        timeline = await self._all(f"/issues/{number}/timeline")
-        others = other_posts.of_github(pull, timeline) if pull and self._on_thread else ()
-        return [*deliveries(issue, pull, timeline, lines), *others]
-
-    async def _of_gitea(
-        self, issue: Payload, pull: Payload, query: dict[str, str]
-    ) -> list[Delivery]:
-        number = fields.number(issue, "number")
-        # Gitea filters a page after it has cut it, so a short page would not be the last.
-        entries = await self._api.get(f"{self._path}/issues/{number}/timeline", **query)
-        reviews = await self._all(f"/pulls/{number}/reviews") if pull else []
-        timeline = [of_gitea(one, reviews) for one in entries]
-        if self._on_thread is None:
-            return deliveries(issue, pull, timeline, [])
-        with_lines = {one.get("id") for one in reviews if one.get("comments_count")}
-        for index, one in enumerate(timeline):
-            if one["event"] == "reviewed" and one.get("review_id") in with_lines:
-                lines = await self._lines(f"/pulls/{number}/reviews/{one['review_id']}")
-                timeline[index] = other_posts.with_lines(one, lines, entries)
-        others = other_posts.of_gitea(pull, timeline, reviews)
-        return [*deliveries(issue, pull, timeline, []), *others]
-
-    async def _lines(self, review: str) -> list[Payload]:
-        """Gitea's list has no pages. A review that was just deleted must not hide the thread."""
-        try:
-            return list(await self._api.get(f"{self._path}{review}/comments"))
-        except PostFailed as failure:
-            if failure.kind != "permanent":
-                raise
-            return []
-
-    async def _all(self, path: str, **query: str) -> list[Payload]:
-        found: list[Any] = []
-        for page in range(1, MOST // PAGE + 1):
-            size = {"limit" if self._is_gitea else "per_page": PAGE}
-            listed = await self._api.get(self._path + path, page=page, **size, **query)
-            if not isinstance(listed, list):
-                raise self._api.wrong_url("did not answer with a list")
-            found += (one for one in listed if isinstance(one, dict))
-            if len(listed) < PAGE:
-                return found
-        log.error("poll_list_cut", path=self._path + path, read=MOST)
-        return found
+        done = {id: at for id, at in cursor.done.items() if at >= since}
+        await self._save(Cursor(since, done, cursor.behind))
 
     async def _save(self, cursor: Cursor) -> None:
-        for bucket, key in reversed(self._rows):  # the copy must not lag behind
-            await self._store.put(bucket, key, msgspec.json.encode(cursor))
+        await self._store.put(*self._row, msgspec.json.encode(cursor))
+
+
+def _finish(thread: Thread, cursor: Cursor, began: float) -> None:
+    """The version of a settled thread stands for its old deliveries, so the cursor stays small."""
+    cursor.behind.pop(thread.number, None)
+    changed_at = seconds(thread.issue, "updated_at")
+    is_settled = changed_at < began - SETTLED_S
+    for one in thread.history:
+        if is_settled and one.at < began - OVERLAP_S:
+            cursor.done.pop(_own_id(one), None)
+        elif one.at >= cursor.since:
+            cursor.done[_own_id(one)] = one.at
+    if is_settled:
+        cursor.done[_version(thread.issue)] = changed_at
+
+
+def _own_cursor(cursor: Cursor, thread: Thread | None) -> Cursor:
+    """Without the thread's history, any delivery of the last poll may be one of its own."""
+    if thread is None:
+        done = {id: at for id, at in cursor.done.items() if at <= cursor.since + 2 * OVERLAP_S}
+    else:
+        done = {_own_id(one): one.at for one in thread.history if _own_id(one) in cursor.done}
+    return Cursor(cursor.since, done)
+
+
+def _version(issue: Payload) -> str:
+    return f"{fields.number(issue, 'number')}@{seconds(issue, 'updated_at'):.0f}"
+
+
+def _own_id(one: Delivery) -> str:
+    """Return the id without the poller's key."""
+    return one.id.partition("-")[2]
 
 
 def _iso(at: float) -> str:

@@ -2,10 +2,11 @@
 
 import os
 import sys
+from contextlib import suppress
 from datetime import timedelta
 
 if "up" in sys.orig_argv:
-    from crewlet.features.checks.machine import snapshot
+    from crewlet.features.checks.machine import pull_rules, snapshot
     from crewlet.features.forge import times
     from crewlet.features.polling import poller
 
@@ -15,11 +16,13 @@ if "up" in sys.orig_argv:
     times.SEARCH_AFTER_S = 4
     snapshot.GREEN_FOR = timedelta(seconds=1)
     snapshot.SILENT_AFTER = timedelta(seconds=float(os.environ.get("FORGE_SILENT_S", "900")))
+    pull_rules.SHOWN_WITHIN = timedelta(seconds=float(os.environ.get("FORGE_SHOWN_S", "300")))
 
     if month_s := float(os.environ.get("FORGE_MONTH_S", "0")):
         poller.POLLS = poller.Bucket(poller.POLLS.name, age_s=month_s)
         poller.OVERLAP_S = month_s / 10
-        from crewlet.features.forge import board, intake
+        with suppress(ImportError):  # the node is of an earlier release
+            from crewlet.features.forge import ages
 
-        board.OLDEST_ID = timedelta(seconds=month_s * 28 / 30)
-        intake.FIRST_LOOK_BACK = timedelta(seconds=month_s / 30)
+            ages.MONTH = timedelta(seconds=month_s * 28 / 30)
+            ages.DAY = timedelta(seconds=month_s / 30)

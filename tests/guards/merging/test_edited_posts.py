@@ -1,77 +1,69 @@
-"""An edit on a forge is a new comment, which no crash loses and no poll invents."""
+"""A post or an edit on a forge is a new comment, which no crash loses and no poll invents."""
 
 import pytest
 
-from crewlet.errors import StoreUnavailable
-from crewlet.features.forge import edits
+from crewlet.broker.memory import MemoryBroker
+from crewlet.company.sections.forge import address_of
+from crewlet.features.forge import links, posts
+from crewlet.features.forge.posts import Wording, unread
 from crewlet.features.polling.deliveries import Delivery
-from crewlet.features.polling.other_posts import REPLY
-from tests.forge.test_edits import Store, at
+from tests.forge.test_edits import at
 from tests.guards.virtual import virtual
 
 
-def post(body, changed=100, *, id="c", event="comment", kind="comment", action="created", **more):
+def post(body, changed=100, *, id="c", kind="comment", action="created", **more):
     text = {"body": body, "updated_at": at(changed), **more}
-    return Delivery(id, 100, event, {"action": action, kind: text})
+    return Delivery(id, 100, "comment", {"action": action, kind: text})
 
 
-async def news(store, *posts, since=0):
-    found = []
-
-    async def take(one):
-        found.append((one.id, one.payload["comment"]["body"]))
-
-    await edits.take_edits(store, "1", posts, take, since=since, now=900)
-    return found
+def news(known, *thread):
+    found = unread(thread, known, 900)
+    for one in found:
+        known |= one.wordings
+    return [one.post.id for one in found]
 
 
-@virtual
-async def test_an_edit_before_the_first_read_is_found_by_its_time():
-    assert await news(Store(), post("Stop", 103), since=103) == [("c@103", "Stop")]
-    assert await news(Store(), post("Stop", action="edited")) == [("c@100", "Stop")]
-    assert await news(Store(), post("Stop", event=REPLY)) == [("c", "Stop")]
-    assert await news(Store(), post("Stop", 103), since=104) == []
+def test_an_edit_before_the_first_read_is_found_by_its_time():
+    assert news({}, post("Stop", 103)) == ["c", "c@103"]
+    assert news({}, post("Stop", id="c@100", action="edited")) == ["c@100"]
     for same in (
         post("A", 102),
         post("A", 200, is_outdated=True),
         post("A", 200, state="dismissed"),
     ):
-        assert await news(Store(), same) == []
+        assert news({}, same) == ["c"]
 
 
 @pytest.mark.parametrize("kind", ["comment", "review"])
-@virtual
-async def test_new_words_are_an_edit_even_without_a_new_time(kind):
-    store = Store()
+def test_new_words_are_an_edit_even_without_a_new_time(kind):
+    known = {}
     for body, changed, found in [
-        ("Fine", 100, []),
-        ("Stop", 100, [("c@900", "Stop")]),
+        ("Fine", 100, ["c@100"]),
+        ("Stop", 100, ["c@900"]),
         ("Stop", 200, []),
-        ("Wait", 300, [("c@300", "Wait")]),
+        ("Wait", 300, ["c@300"]),
         ("Stop", 200, []),
     ]:
-        assert await news(store, post(body, changed, kind=kind, id=f"c@{changed}")) == found
+        assert news(known, post(body, changed, kind=kind, id=f"c@{changed}")) == found
+
+
+def test_an_edit_is_found_again_if_only_its_post_was_delivered():
+    edited = post("Stop", 103)
+    first, _ = unread([edited], {}, 900)
+    assert news(dict(first.wordings), edited) == ["c@103"]
 
 
 @virtual
-async def test_an_edit_that_could_not_be_delivered_is_found_again():
-    async def down(_):
-        raise StoreUnavailable("down")
-
-    store = Store()
-    await news(store, post("Fine"))
-    with pytest.raises(StoreUnavailable):
-        await edits.take_edits(store, "1", [post("Stop")], down, since=0, now=900)
-    assert await news(store, post("Stop")) == [("c@900", "Stop")]
-
-
-@virtual
-async def test_polls_keep_the_latest_wordings_and_write_only_news(monkeypatch):
-    monkeypatch.setattr(edits, "MAX_POSTS", 1)
-    store = Store()
-    await news(store, post("Fine", id="old"), post("Fine"))
-    (written,) = store.values()
-    await news(store, post("Fine"))
-    await news(store)
-    assert store["wordings.1"] is written
-    assert await news(store, post("Stop", id="old"), post("Stop")) == [("c@900", "Stop")]
+async def test_the_store_keeps_the_later_wording_and_the_newest_posts(monkeypatch):
+    monkeypatch.setattr(posts, "MAX_POSTS", 1)
+    client = MemoryBroker().client("n1")
+    await client.start()
+    stored = links.Links(client.store)
+    thread = address_of("github", "https://github.com/acme/app"), 1
+    assert await stored.wordings(*thread) is None
+    await stored.add_wordings(*thread, {})
+    assert await stored.wordings(*thread) == {}
+    for id, digest, changed in [("a", "", 1), ("b", "x", 2), ("b", "y", 2), ("b", "z", 1)]:
+        await stored.add_wordings(*thread, {id: Wording(digest, changed)})
+    await stored.add_wordings(*thread, {"c": Wording("", 0)})
+    assert await stored.wordings(*thread) == {"b": Wording("y", 2), "c": Wording("", 0)}

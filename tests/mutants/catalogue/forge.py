@@ -13,14 +13,16 @@ from crewlet.features.forge import (
     client,
     copying,
     feature,
+    filing,
     inert,
     intake,
     opening,
     people,
+    posts,
     status,
     threads,
 )
-from crewlet.features.polling import poller
+from crewlet.features.polling import history
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("forge")
@@ -61,7 +63,7 @@ def a_writer_gets_all_tools(patch: Patches) -> None:
 )
 def a_closed_issue_is_worked_on(patch: Patches) -> None:
     """Closing an issue leaves its item open."""
-    patch.set(intake.Intake, "_end", lambda self, one, item: ready(None))
+    patch.set(filing.Filing, "_end", lambda self, one, item: ready(None))
 
 
 @TIER.fault(f"{ISSUES}one_account_is_enough_and_a_lost_response_doubles_no_answer", lines=(1043,))
@@ -151,7 +153,7 @@ def no_review_is_requested(patch: Patches) -> None:
 @TIER.fault(f"{SEEN}only_the_edit_of_a_writers_issue_is_passed_on[reviewer-1-body]", lines=(1375,))
 def an_edited_issue_is_not_read(patch: Patches) -> None:
     """The agent works on what the issue said at first."""
-    patch.set(intake.Intake, "_take_edit", lambda self, issue: ready(None))
+    patch.set(intake.Intake, "_take_edit", lambda self, thread: ready(None))
 
 
 @TIER.fault(f"{WORD}a_yes_that_is_read_late_answers_no_later_request", lines=(1313,))
@@ -172,8 +174,8 @@ def a_commit_erases_a_wait(patch: Patches) -> None:
 @TIER.fault(f"{WORD}an_edit_of_a_comment_is_a_later_word[True]", lines=(1314,))
 def an_edited_comment_is_not_read(patch: Patches) -> None:
     """A comment that was edited to "Do not merge" stops nothing."""
-    patch.set(poller, "as_last_written", lambda one: one)
-    patch.set(intake.Intake, "_take_edited_posts", lambda self, thread: ready(None))
+    patch.set(history, "as_last_written", lambda one: one)
+    patch.set(posts, "_edited_at", lambda wording, last, now: None)
 
 
 @TIER.fault(f"{WORD}the_drop_of_its_goal_ends_an_earlier_yes[review]", lines=(1341,))

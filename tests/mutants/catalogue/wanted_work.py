@@ -10,7 +10,7 @@ from crewlet.features.checks.git import own_work
 from crewlet.features.checks.judging import undoing
 from crewlet.features.checks.machine import pull_rules, sentences, stops
 from crewlet.features.checks.turn import claims
-from crewlet.features.forge import edits
+from crewlet.features.forge import posts
 from crewlet.features.polling import other_posts
 from crewlet.features.tracker import lineage, standing
 from tests.mutants.mutant import Patches, Tier
@@ -136,7 +136,7 @@ def a_review_of_unclaimed_work_does_nothing(patch: Patches) -> None:
 )
 def an_edited_line_goes_unread(patch: Patches) -> None:
     """A reviewer changes a comment on a line to "do not merge", and the work is merged."""
-    patch.set(edits, "_news", lambda text, last, now: None)
+    patch.set(posts, "_edited_at", lambda wording, last, now: None)
 
 
 @TIER.fault("tests/forge/test_edits.py::test_a_reply_on_gitea_is_its_authors_word", lines=(1534,))

@@ -18,7 +18,8 @@ Due: TypeAlias = Literal["", "fetch", "check", "merge", "update"]
 class PullRequest(Struct, frozen=True, kw_only=True):
     """`head` is a commit and `base` a branch. `merge` is the commit that the merge has made.
 
-    `mergeability` is GitHub's `mergeable_state`."""
+    `mergeability` is GitHub's `mergeable_state`. `shown` is the commit whose files its page has,
+    on a forge where that can be another than `head`."""
 
     number: int
     url: str = ""
@@ -32,6 +33,10 @@ class PullRequest(Struct, frozen=True, kw_only=True):
     merge: str = ""
     merged_by: str = ""
     mergeability: str = ""
+    shown: str = ""
+
+    def shows(self, commit: str) -> bool:
+        return self.shown in ("", commit)
 
 
 class Job(Struct, frozen=True, kw_only=True):
@@ -201,6 +206,8 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The commit that was claimed as done when a person closed it."""
     was_closed: bool = False
     """It goes on with a closed one, whose holds still count."""
+    replaced: tuple[int, ...] = ()
+    """The closed ones that could not be reopened. Their requests for changes still stand."""
 
     tries: int = 0
     """The requests to open it. Each is stored before it is sent."""

@@ -6,7 +6,7 @@ Such a row is `submitted` where another would be `approved`, so the lander never
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -59,6 +59,9 @@ JUDGED: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed"
 
 MAX_EARLIER: Final = 100
 
+SHOWN_WITHIN: Final = timedelta(minutes=5)
+"""A forge takes a moment to show a push on its pull request."""
+
 FOREIGN: Final = sentences.FOREIGN
 
 
@@ -104,6 +107,7 @@ def _wanting_pull(row: Landing) -> Landing:
         used_reviews=pull.used_reviews,
         heard=pull.heard,
         was_closed=True,
+        replaced=pull.replaced,
     )
     return replace(row, pull=reopened if pull.state == "closed" else Pull())
 
@@ -148,12 +152,21 @@ def _opening(row: Landing, given: pull_inputs.Opening) -> Landing:
     _expect(row, "submitted")
     pull = pull_of(row)
     first = pull.first_try or given.at
-    row = with_pull(row, title=given.title)
+    row = with_pull(_replacing(row), title=given.title)
     return with_pull(row, number=0, tries=pull.tries + 1, first_try=first, last_try=given.at)
 
 
 def _opened(row: Landing, given: pull_inputs.Opened) -> Landing:
+    if given.found.number != pull_of(row).number:
+        row = _replacing(row)
     return with_pull(row, state="open", number=given.found.number, url=given.found.url)
+
+
+def _replacing(row: Landing) -> Landing:
+    pull = pull_of(row)
+    if not pull.number:
+        return row
+    return with_pull(row, replaced=(*pull.replaced, pull.number)[-MAX_EARLIER:])
 
 
 def _reopened(row: Landing, given: pull_inputs.Reopened) -> Landing:
@@ -185,7 +198,9 @@ def _left(row: Landing, given: pull_inputs.Left) -> Landing:
 
 
 def _unreachable(row: Landing, given: pull_inputs.Unreachable) -> Landing:
-    if pull_of(row).due in ("check", "update"):  # it may fail each time, for this branch alone
+    due = pull_of(row).due
+    # It may fail each time, for this branch alone.
+    if due in ("check", "update") or (due == "merge" and given.is_lasting):
         row = with_head(row, place=None)
     wait = for_person if given.is_lasting else for_forge
     return with_pull(wait(row, f"the forge: {given.reason}"), due="")
@@ -201,10 +216,22 @@ def is_read(row: Landing) -> bool:
 
 def _seen(row: Landing, given: pull_inputs.Seen) -> Landing:
     _expect_read(row)
+    if given.found.head == row.head and not given.found.shows(row.head):
+        return _not_shown(row, given)
     # Only a claimed item has holds, so a yes to unclaimed work needs a further read.
     if row.state not in JUDGED or (row.state == "declined" and not row.is_offered):
         return _only_reviews(row, given)
     return queue.after_reading(row, given)
+
+
+def _not_shown(row: Landing, seen: pull_inputs.Seen) -> Landing:
+    """Gitea keeps showing the old commit of a pull request that its API has reopened."""
+    since = head_of(row).since or seen.at
+    row = with_pull(with_head(row, since=since), due="")
+    what = f"the pull request to show {seen.found.head[:7]}"
+    if seen.at - since < SHOWN_WITHIN:
+        return for_forge(row, what)
+    return for_person(with_head(row, place=None), f"{what}: close and reopen it on its page")
 
 
 def _only_reviews(row: Landing, seen: pull_inputs.Seen) -> Landing:

@@ -1,0 +1,119 @@
+"""Reads a list of GitHub or Gitea to its end, whatever the server's version or page size.
+
+| Server | The last page |
+|---|---|
+| GitHub | is not full, and its `Link` header names no next one |
+| Gitea | is empty, or repeats the one before, as in a list without pages |
+
+A Gitea sets the size of its pages itself, and its headers do not count each list.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from itertools import count
+from typing import Any, Final
+
+from crewlet.company.sections.answers import GITEA_API
+from crewlet.features.outbound.api import VendorApi
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+PAGE: Final = 100
+
+MAX_ENTRIES: Final = 10_000
+"""A longer list is an error, because its unread end may have a red job or an objection."""
+
+EMPTY_PAGES: Final = 3
+"""Gitea removes the hidden rows of a timeline or of reviews from a page after it has cut it.
+Such a list ends after this many empty pages in a row."""
+
+
+class TooLong(PostFailed):
+    def __init__(self, path: str) -> None:
+        super().__init__("refused", f"{path} has over {MAX_ENTRIES:,} entries")
+
+
+def is_gitea(api: VendorApi) -> bool:
+    """`integrations.github` can name a Gitea too."""
+    return api.vendor == "gitea" or api.url.endswith(GITEA_API)
+
+
+async def whole(api: VendorApi, path: str, key: str = "", **query: str) -> list[Payload]:
+    return [one async for one in each(api, path, key, **query)]
+
+
+async def each(api: VendorApi, path: str, key: str = "", **query: str) -> AsyncIterator[Payload]:
+    """`key` names the list in an answer that is an object. Raises PostFailed."""
+    async for page in pages(api, path, key, query):
+        if page is None:
+            return
+        for entry in page:
+            yield entry
+
+
+async def reviews(api: VendorApi, pull: str) -> list[Payload]:
+    """`pull` is the path of a pull request. Gitea hides other people's drafts."""
+    found: list[Payload] = []
+    empty = 0
+    async for page in pages(api, f"{pull}/reviews"):
+        found += page or ()
+        empty = empty + 1 if page is None else 0
+        if empty == EMPTY_PAGES:
+            break
+    return found
+
+
+def pages(
+    api: VendorApi, path: str, key: str = "", query: dict[str, str] | None = None
+) -> AsyncIterator[list[Payload] | None]:
+    """Yield the objects of each page. None is an empty page of Gitea, which may not be the last."""
+    return (_of_gitea if is_gitea(api) else _of_github)(api, path, key, query or {})
+
+
+async def _of_github(
+    api: VendorApi, path: str, key: str, query: dict[str, str]
+) -> AsyncIterator[list[Payload]]:
+    """A full page counts too, because a cached one keeps its old header when the list grows."""
+    for page in range(1, MAX_ENTRIES // PAGE + 2):
+        answer, has_next = await api.get_page(path, **query, per_page=PAGE, page=page)
+        rows = rows_of(api, answer, key)
+        yield objects_in(rows)
+        if len(rows) < PAGE and not has_next:
+            return
+    raise TooLong(path)
+
+
+async def _of_gitea(
+    api: VendorApi, path: str, key: str, query: dict[str, str]
+) -> AsyncIterator[list[Payload] | None]:
+    seen: set[str] = set()
+    read = 0
+    for page in count(1):
+        rows = rows_of(api, await api.get(path, **query, limit=PAGE, page=page), key)
+        objects = objects_in(rows)
+        new = [one for one in objects if _identity(one) not in seen]
+        if objects and not new:
+            return
+        seen.update(map(_identity, new))
+        yield new if rows else None
+        read += len(rows) or 1
+        if read > MAX_ENTRIES + EMPTY_PAGES:
+            raise TooLong(path)
+
+
+def rows_of(api: VendorApi, answer: Any, key: str = "") -> list[Any]:
+    rows = (fields.at(answer, key) or []) if key else answer
+    if not isinstance(rows, list):
+        raise api.wrong_url("did not answer with a list")
+    return rows
+
+
+def objects_in(rows: list[Any]) -> list[Payload]:
+    """Gitea has `null` in place of an entry that it cannot load, such as a deleted reference."""
+    return [one for one in rows if isinstance(one, dict)]
+
+
+def _identity(entry: Payload) -> str:
+    return str(entry.get("id") or entry.get("sha") or entry)

@@ -1,0 +1,62 @@
+"""Reads the whole timeline of an issue or a pull request on Gitea.
+
+Gitea 1.25 gives all of it to a request without `page`. Later versions and Forgejo give only pages.
+They cut a page first, and then remove comments on lines and private references from it, so neither
+an empty page nor a header shows the end. Other lists say which entries must still come.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from crewlet.features.outbound import lists
+from crewlet.features.outbound.api import VendorApi
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+MAX_EMPTY_PAGES: Final = 100
+"""In a row, while an entry is missing."""
+
+
+async def read_timeline(
+    api: VendorApi, repo: str, issue: Payload, reviews: Sequence[Payload] = ()
+) -> list[Payload]:
+    """`repo` is the repository's path. Raises PostFailed, also if a listed post is missing."""
+    thread = f"{repo}/issues/{fields.number(issue, 'number')}"
+    path = f"{thread}/timeline"
+    missing = _names(await lists.whole(api, f"{thread}/comments"))
+    # Only a review that has an entry has an address.
+    missing |= {f"review {one.get('id')}" for one in reviews if one.get("html_url")}
+    rows = lists.rows_of(api, await api.get(path, limit=1))
+    entries = lists.objects_in(rows)
+    is_unpaged = len(rows) > 1
+    if is_unpaged and missing <= _names(entries):
+        return entries
+    if changed_at := fields.moment(issue, "updated_at"):  # a closing or a label is in no list
+        missing |= _names(await _read(api, path, set(), since=changed_at))
+    return await _read(api, path, missing)
+
+
+async def _read(api: VendorApi, path: str, missing: set[str], **query: str) -> list[Payload]:
+    found: list[Payload] = []
+    empty = 0
+    async for page in lists.pages(api, path, query=query):
+        found += page or ()
+        missing = missing - _names(page or ())
+        empty = empty + 1 if page is None else 0
+        if empty >= (MAX_EMPTY_PAGES if missing else lists.EMPTY_PAGES):
+            break
+    if missing:
+        raise PostFailed("refused", f"gitea's timeline lacks {min(missing)}")
+    return found
+
+
+def _names(entries: Iterable[Payload]) -> set[str]:
+    return {
+        f"review {one.get('review_id')}"
+        if one.get("type") == "review"
+        else f"entry {one.get('id')}"
+        for one in entries
+    }

@@ -1,0 +1,36 @@
+"""The links, the wordings and the cursor of an open pull request, and of a dropped item."""
+
+import shutil
+
+from tests.forge.rig import on_github
+from tests.forge.team import working
+from tests.released.checkout import LAST_RELEASE, checkout
+from tests.stories.test_latest_word import opened
+from tests.upgrade.test_latest_formats import hurried
+
+
+def prepare(team):
+    """Return the open work, and the key and the issue of the dropped item."""
+    forge = team.forge
+    key, issue, pull, head = opened(team)
+    forge.comment("ada", pull, "Thanks!")
+    team.wait(lambda: "Thanks!" in team.comments(key))
+
+    other = forge.open_issue("ada", "Other")
+    forge.comment("ada", other, "In the description")
+    team.plans["ENG-2"] = ["Later."]
+    forge.label("ada", other, "crewlet")
+    team.wait(lambda: "ENG-2" in team.filed())
+    forge.edit_issue("ada", other, state="closed")
+    team.until_state("ENG-2", "dropped")
+    forge.comment("ada", other, "While it was closed")
+    team.after_polls()
+    return (key, issue, pull, head), ("ENG-2", other)
+
+
+def write(folder, cleanup):
+    code = checkout(folder / "code", LAST_RELEASE)
+    with on_github(folder) as forge, working(forge, env=hurried(code)) as team:
+        prepare(team)
+        team.stop()
+        return shutil.copytree(team.data, folder / "data", symlinks=True)
