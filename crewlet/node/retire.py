@@ -104,7 +104,7 @@ class Retirement:
                 with suppress(Conflict):
                     await self._retire(handle, known, own_lease, is_ordered=True)
             known = await self._roster.of(handle)
-            return known and known.record
+            return None if known is None else known.record
 
     async def sweep(self, own_lease: SeatLease) -> None:
         """Check once every seat that is in the roster, has a mailbox or is in the company."""
