@@ -11,6 +11,7 @@ import httpx
 
 from crewlet import network
 from crewlet.agents.gateway.exchange import Exchange, Refusal
+from crewlet.agents.waking_pool import WakingPool
 
 CONNECT_S: Final = 20.0
 
@@ -32,7 +33,7 @@ class Upstream:
     """The connections of one route. The turn's time limit bounds each request."""
 
     def __init__(self) -> None:
-        self._pools: dict[str | None, httpx.AsyncHTTPTransport] = {}
+        self._pools: dict[str | None, WakingPool] = {}
 
     async def aclose(self) -> None:
         while self._pools:
@@ -63,10 +64,10 @@ class Upstream:
         except (httpx.HTTPError, httpx.InvalidURL) as error:
             raise Refusal(502, f"connection error: {str(error) or type(error).__name__}") from None
 
-    async def _pool(self, url: str) -> httpx.AsyncHTTPTransport:
+    async def _pool(self, url: str) -> WakingPool:
         route = await asyncio.to_thread(network.route, url)
         if route.proxy not in self._pools:
-            self._pools[route.proxy] = route.transport(httpx)
+            self._pools[route.proxy] = WakingPool(route.transport(httpx))
         return self._pools[route.proxy]
 
 

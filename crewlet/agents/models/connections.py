@@ -10,6 +10,7 @@ import httpx
 
 from crewlet import network
 from crewlet.agents.models.reply import Failed, ModelError
+from crewlet.agents.waking_pool import WakingPool
 
 CONNECT_S: Final = 20.0
 """A host that drops packets is found after this time, however long a model may think."""
@@ -85,4 +86,4 @@ def _new_pool(url: str) -> httpx.AsyncBaseTransport:
         pool: httpx.AsyncBaseTransport = network.route(url).transport(httpx, limits=limits)
     except network.NetworkSetupError as wrong:
         raise Failed(ModelError("setup", str(wrong), wrong.fix)) from None
-    return pool
+    return WakingPool(pool)
