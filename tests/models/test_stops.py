@@ -11,6 +11,7 @@ from crewlet.agents.models.connections import Connections
 from crewlet.agents.models.scripted import ScriptedModel, Step
 from crewlet.company import NodeIdentity, NodeSettings
 from crewlet.features.budgets import Budgets
+from crewlet.features.budgets.store import BUDGETS
 from crewlet.node import Node
 from tests.board import team as board
 from tests.learning import school
@@ -321,3 +322,36 @@ def test_a_cancel_of_a_task_that_shares_its_turn_lets_the_request_end():
         assert (minute.begun, minute.cut) == (1, 0)
 
     school.attend(test, school.COMPANY, minute.install)
+
+
+@pytest.mark.certifies(2420)
+def test_a_reservation_whose_write_is_overtaken_by_the_stop_is_not_left():
+    async def test(scene):
+        store = scene.node.broker.store
+        late = []
+
+        def delay(verb):
+            write = getattr(store, verb)
+
+            async def on_its_way(*arguments):
+                await asyncio.sleep(0.5)
+                await write(*arguments)
+
+            async def delayed(bucket, *arguments):
+                if bucket != BUDGETS or late:
+                    return await write(bucket, *arguments)
+                late.append(asyncio.create_task(on_its_way(bucket, *arguments)))
+                scene.node.parts.turns.stop_seat("dev", "ada")
+                return await asyncio.Future()
+
+            setattr(store, verb, delayed)
+
+        delay("create")
+        delay("update")
+        await scene.node.send("dev", "Hello", id="a")
+        await asyncio.sleep(2)
+        await asyncio.gather(*late, return_exceptions=True)
+        assert late and (await scene.node.status("dev", "a")).outcome == "stopped"
+        assert await tokens(scene) == (0, 0)
+
+    school.attend(test, school.COMPANY + BUDGET)
