@@ -15,12 +15,13 @@ class Stalling(Vendor):
     """Holds back each answer for which `stalls(asked)` is true, until `go` or for a minute.
 
     Of a stream it first sends `events` events. `stalled` counts these requests, and `closed_at`
-    has the time at which a client closed the connection of one."""
+    has the time at which a client closed the connection of one. `padding` follows each body."""
 
-    def __init__(self, *script, stalls, events=0, **options):
+    def __init__(self, *script, stalls, events=0, padding=b"", **options):
         super().__init__(*script, **options)
         self.stalls = stalls
         self.events = events
+        self.padding = padding
         self.stalled = 0
         self.closed_at = []
         self.go = asyncio.Event()
@@ -54,17 +55,18 @@ class Stalling(Vendor):
         kind = response.headers["content-type"]
         head = (
             f"HTTP/1.1 {response.status_code} OK\r\ncontent-type: {kind}\r\n"
-            f"content-length: {len(body)}\r\nconnection: close\r\n\r\n"
+            f"content-length: {len(body + self.padding)}\r\nconnection: close\r\n\r\n"
         ).encode()
         early = b""
         if len(self.seen) > before and self.stalls(self.seen[-1]):
             if "stream" in kind:
-                early = head + b"".join(one + b"\n\n" for one in body.split(b"\n\n")[: self.events])
+                events = body.removesuffix(b"\n\n").split(b"\n\n")
+                early = head + b"".join(one + b"\n\n" for one in events[: self.events])
             writer.write(early)
             await writer.drain()
             if await self._is_closed_meanwhile(reader):
                 return
-        writer.write((head + body)[len(early) :])
+        writer.write((head + body + self.padding)[len(early) :])
         await writer.drain()
 
     async def _is_closed_meanwhile(self, reader):

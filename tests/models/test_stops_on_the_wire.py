@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from crewlet.agents.models.ending import Arrival
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.company.model_names import CURRENT
@@ -78,3 +79,24 @@ def test_a_cancel_closes_the_connection_and_the_next_task_is_answered(api, strea
 
     asyncio.run(main())
     assert (len(vendor.seen), vendor.refused) == (4, [])
+
+
+@pytest.mark.parametrize("api", [api for api in APIS if api != "the handler openai"])
+@pytest.mark.certifies(2421)
+def test_an_answer_stands_if_only_the_end_of_its_body_is_missing(api, monkeypatch):
+    # All events are sent, and the body lacks its last bytes.
+    vendor = Stalling("The end.", stalls=lambda asked: True, events=1000, padding=b"\n\n\n\n")
+    arrived = []
+    add = Arrival.add
+    monkeypatch.setattr(Arrival, "add", lambda *args: (arrived.append(1), add(*args)))
+
+    async def main():
+        async with vendor.listening():
+            company = company_at(vendor.url, api, True)
+            async with node_of(company, None, MemoryBroker().client("n1"), None, Parts()) as node:
+                asking = asyncio.ensure_future(node.request("dev", "Write a story", id="a"))
+                await until(lambda: vendor.stalled and arrived)
+                node.parts.turns.stop_seat("dev", "ada")
+                assert await asyncio.wait_for(asking, 20) == "The end."
+
+    asyncio.run(main())

@@ -158,7 +158,7 @@ class BaseClient(ABC):
                 found = await self._exchange(endpoint, messages, tools, final, arrival, audience)
                 if not isinstance(found, ModelError):
                     self._endpoint = structs.replace(self._endpoint, stream=False)
-        names = [tool["function"]["name"] for tool in tools]
+        names = _names_of(tools)
         if isinstance(found, ModelError):
             step = {FIX_KEY: "check `key`", FIX_WORKSPACE: FIX_WORKSPACE}.get(found.fix)
             if step and endpoint.key is not None and endpoint.key.variable:
@@ -218,6 +218,12 @@ class BaseClient(ABC):
             if found is not None or assembly.is_complete or not events:
                 return self._read(assembly.whole() if found is None else found, settings)
             error = ModelError("outage", "the endpoint's stream ended before the answer")
+        except asyncio.CancelledError:
+            if arrival is not None and assembly.is_complete:
+                whole = self._read(assembly.whole(), settings)
+                if not isinstance(whole, ModelError):
+                    arrival.reply = normalised(whole, _names_of(tools), len(messages))
+            raise
         except TimeoutError:
             error = timed_out(within_s)
             if events:
@@ -237,7 +243,7 @@ class BaseClient(ABC):
     def _listener(self, audience: Audience | None, tools: Sequence[Json]) -> Listener:
         if audience is None:
             return Listener()
-        names = [tool["function"]["name"] for tool in tools]
+        names = _names_of(tools)
         model = self._endpoint.model
         return Words(audience, model, self._untagged, has_tools=bool(tools), names=names)
 
@@ -249,6 +255,10 @@ class BaseClient(ABC):
             return self._wire.read_completion(found, settings)
         except (AttributeError, LookupError, TypeError, RecursionError) as error:
             return ModelError("rejected", f"the endpoint's answer is malformed: {error!r:.200}")
+
+
+def _names_of(tools: Sequence[Json]) -> list[str]:
+    return [tool["function"]["name"] for tool in tools]
 
 
 def _refuses_streams(found: Completion | ModelError) -> bool:
