@@ -121,8 +121,13 @@ def redacted_for_storage(text: str) -> str:
     """
     if len(text) < MIN_LENGTH:
         return text
-    known = known_secrets()
-    return redacted(text, (one for one in known if one in _registered or not _WORD.fullmatch(one)))
+    return redacted(text, filter(_is_certain, known_secrets()))
+
+
+def _is_certain(secret: str) -> bool:
+    if secret in _registered or not _WORD.fullmatch(secret):
+        return True
+    return any(os.environ.get(name) == secret for name in filter(is_secret_name, _used_names))
 
 
 def redacted_data(data: Any, verbatim: Collection[str] = ()) -> Any:

@@ -16,6 +16,7 @@ from crewlet.company import Company
 from crewlet.errors import CorruptEvent
 from crewlet.events import decode
 from crewlet.features.people import includes, is_local
+from crewlet.redaction import redacted_for_storage
 from crewlet.turns.runs.repeats import is_repeat
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.runs.state_machine import Run, RunState
@@ -117,6 +118,6 @@ def request_row(run: Run) -> Todo:
         text="" if question is None else question.text,
         turn_id=run.origin.turn_id,
         tool="" if request is None else request.tool,
-        arguments="" if request is None else request.arguments,
+        arguments="" if request is None else redacted_for_storage(request.arguments),
         people=run.of,
     )

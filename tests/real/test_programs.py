@@ -14,6 +14,7 @@ import pytest
 from crewlet.agents.models.prices import priced
 from crewlet.events.phases import Round
 from tests.doubles import Failure
+from tests.node.operated import Operated
 from tests.programs.company import COMMENT, ENV, Company, running, until
 from tests.real.vendor_server import (
     INPUT_TOKENS,
@@ -213,6 +214,33 @@ async def test_a_program_without_a_workspace_works_in_the_sandbox(
         await acme.comment(7, "again")
         await until(lambda: says(acme, "write `sandbox: off` in `workspace`"), WITHIN_S)
     assert acme.board == ["Fixed in 1.2"] and len(model.requests) == 2
+
+
+@pytest.mark.certifies(2654, 2655)
+@in_loop
+async def test_a_programs_texts_lose_a_secret_and_keep_a_setting(start, model, monkeypatch):
+    monkeypatch.setenv("SORT_KEY", "created_at")
+    said = f"{ENV['BOARD_TOKEN']} sorts by created_at"
+    model.script = [
+        call("work_create", title=said, body=said),
+        call("remember", key="k", text=said),
+        call("board__comment", text=said),
+        said,
+    ]
+    keys = {"board": {"approve": ["comment"]}, "top": {"project": "ENG"}, "workspace": {}}
+    async with start(**keys) as acme:
+        await acme.node.send("dev", "go")
+        assert await answer(acme, 1) == "suspend"
+        (run,) = await acme.questions()
+        shown = [run, await acme.ask("todo"), await acme.ask("lesson.ls")]
+        shown += await Operated(acme.node).ask(
+            "state.read", verb="work.show", args={"key": "ENG-1"}
+        )
+        model.script = [said]
+        await acme.ask("run.answer", handle="dev", run_id=run["run_id"], text="no")
+        shown += [await answer(acme, 2), await acme.ask("events", last=500)]
+    for text in map(json.dumps, shown):
+        assert "*** sorts by created_at" in text and ENV["BOARD_TOKEN"] not in text
 
 
 @in_loop

@@ -121,14 +121,15 @@ def test_an_answer_keeps_the_values_of_settings(play, place, tmp_path, monkeypat
 
 @pytest.mark.certifies(2655)
 @pytest.mark.parametrize("place", ["environment", ".env"])
-def test_a_weak_key_that_the_company_names_is_masked(play, place, tmp_path, monkeypatch):
+@pytest.mark.parametrize("value", ["open-sesame", "swordfish"])
+def test_a_weak_key_that_the_company_names_is_masked(play, place, value, tmp_path, monkeypatch):
     if place == ".env":
-        env_file.write(tmp_path, "SHOP_KEY", "open-sesame")
+        env_file.write(tmp_path, "SHOP_KEY", value)
     else:
-        monkeypatch.setenv("SHOP_KEY", "open-sesame")
+        monkeypatch.setenv("SHOP_KEY", value)
 
     async def dev(turn):
-        return "it is open-sesame"
+        return f"it is {value}"
 
     async def story(co):
         assert await co.request("dev", "go") == "it is ***"
