@@ -175,6 +175,27 @@ def test_join_covers_exactly_one_domain_and_takes_no_other_persons_place(monkeyp
     on_nodes(test, company=COMPANY)
 
 
+@pytest.mark.certifies(2656)
+def test_removing_a_disabled_person_does_not_let_them_join_again(monkeypatch, configure):
+    provider = Provider(monkeypatch)
+    kim = {**ADA, "sub": "7", "email": "kim@example.com"}
+
+    async def test(node):
+        configure(node, keys=f"{OIDC}, {JOIN}")
+        assert await provider.sign_in(node, kim) == "kim"
+        await iam(node, "set", login="kim", disabled=True)
+        await iam(node, "rm", login="kim")
+        for other in ({}, {"sub": "8"}, {"email": "kim.lee@example.com"}):
+            assert await provider.sign_in(node, kim | other) == "unknown_person"
+
+        await iam(node, "add", login="kim", role="viewer", email=kim["email"])
+        assert await provider.sign_in(node, kim) == "kim"
+        await iam(node, "rm", login="kim")
+        assert await provider.sign_in(node, kim) == "kim", "an active person lost no right"
+
+    on_nodes(test, company=COMPANY)
+
+
 @pytest.mark.certifies(764)
 def test_a_proxy_is_believed_only_with_its_secret(monkeypatch, configure):
     ada, proof = ("x-forwarded-email", "ada@example.com"), ("x-crewlet-proxy-secret", SECRET)

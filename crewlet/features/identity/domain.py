@@ -50,7 +50,8 @@ def _command(kind: str) -> Command[Any]:
     args_type, rule = _KINDS[kind]
 
     def decide(tables: Tables, args: Any, deciding: Deciding) -> Draft | Unchanged:
-        if rule(tables, args, deciding.op_id) or _ends_adoption(tables, args):
+        effects = [] if _is_barred(tables, args) else rule(tables, args, deciding.op_id)
+        if effects or _ends_adoption(tables, args):
             return Draft(kind=kind, id=getattr(args, "login", "") or "all", scope=SCOPE, body=args)
         return Unchanged(_result(tables, args))
 
@@ -72,6 +73,15 @@ def apply(tables: Tables, stored: Stored) -> Applied:
     if _ends_adoption(tables, args):
         tables.execute("INSERT INTO adopted VALUES (?)", (str(stored.position),))
     return Applied(_result(tables, args))
+
+
+def _is_barred(tables: Tables, args: object) -> bool:
+    """Removing a disabled person must not let them join again.
+
+    Only the writer checks that, because a stored record must keep its effect."""
+    if not isinstance(args, arguments.SignIn) or rows.find(tables, "email", args.email):
+        return False
+    return rows.left_disabled(tables, args.email, args.subject)
 
 
 def _ends_adoption(tables: Tables, args: object) -> bool:

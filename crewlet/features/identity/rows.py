@@ -98,6 +98,26 @@ def held_seats(tables: Tables, args: Nothing) -> HeldSeats:
     return HeldSeats(*([seat for (seat,) in found if seat] for found in (ever, active)))
 
 
+def left_disabled(tables: Tables, email: str, subject: str) -> bool:
+    """Whether a person with this address or account was disabled, and then removed."""
+    of_logins = (
+        "SELECT login, act, changes FROM trail WHERE login IN (SELECT login FROM trail WHERE"
+        " json_extract(changes, '$.email') = ? OR json_extract(changes, '$.subject') = ?)"
+        " ORDER BY number"
+    )
+    people: dict[str, dict[str, str]] = {}
+    barred: dict[tuple[str, str], bool] = {}
+    for login, act, changes in tables.all(of_logins, (email or None, subject or None)):
+        person = people.setdefault(login, {})
+        person.update(msgspec.json.decode(changes))
+        if act == "remove":
+            del people[login]
+            for name in ("email", "subject"):
+                barred[name, person.get(name, "")] = person.get("state") == "disabled"
+    asked = (("email", email), ("subject", subject))
+    return any(barred.get(one) for one in asked if one[1])
+
+
 def trim_trail(tables: Tables, number: int) -> None:
     """Delete this entry, unless it is the first that gives a person its seat."""
     found = tables.one(f"SELECT {_SEAT} FROM trail WHERE number = ?", (number,))  # noqa: S608
