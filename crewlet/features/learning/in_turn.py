@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from actors.admin import Refused
 from crewlet.agents.exposure import words_of_verdict
 from crewlet.agents.memory.handover import PROGRAM_SESSION
+from crewlet.company import Company
 from crewlet.features.feature import Host
 from crewlet.features.learning.lesson import (
     MAX_KEY,
@@ -215,8 +216,7 @@ class TurnLessons:
         company = self._host.company()
         handle = turn.seat.handle
         session = await agent_session(turn)
-        workspace = company.workspaces.get(handle)
-        is_exposed = session.exposed or bool(workspace and workspace.repo)
+        is_exposed = session.exposed or _reads_unseen(company, handle)
         # An insider's turn reads the earlier messages of its conversation too.
         is_inside = session.insiders and not session.log.note(OUTSIDER)
         waits = is_exposed and (company.reviews_lessons(handle) or not is_inside)
@@ -234,6 +234,17 @@ class TurnLessons:
             conversation=turn.conversation.conversation_identity,
             quote=one_line(turn.events[-1].body[:4000])[:MAX_QUOTE] if turn.events else "",
         )
+
+
+def _reads_unseen(company: Company, handle: str) -> bool:
+    """The node does not see all that is read from a checkout, or by a program's own tools."""
+    workspace = company.workspaces.get(handle)
+    seat = company.seat(handle)
+    handler = None if seat is None else company.handler_of(seat)
+    program = None if handler is None else handler.program
+    # Without a repository, only Claude Code has no tools of its own, unless `args` add some.
+    has_tools = program is not None and (program.name != "claude" or bool(program.args))
+    return has_tools or bool(workspace and workspace.repo)
 
 
 def _cached_since(turn: Turn) -> datetime | None:
