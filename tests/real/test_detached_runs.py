@@ -8,18 +8,24 @@ import pytest
 
 from crewlet.company import parse_company
 from tests.doubles import Answer
+from tests.end_to_end import harness
 from tests.programs.company import ENV, Company, until
 from tests.programs.detached import (
+    COMMENTS,
     FAULTS,
+    WAIT,
     Program,
+    go_on,
     in_loop,
     model,
+    process_company,
     start,
     survives,
     test_a_run_finds_no_secret_no_other_files_and_no_other_listener,
     test_a_run_on_a_node_that_is_cut_off_does_nothing_and_the_new_owner_finishes,
     test_a_run_shows_its_steps_while_it_works_and_reads_a_note,
     test_a_run_that_breaks_fails_once_and_leaves_nothing,
+    waiting,
     workspace,
 )
 from tests.programs.several_runs import test_two_runs_survive_a_kill_on_a_node_with_one_slot
@@ -50,6 +56,29 @@ CASES = [
 @pytest.mark.parametrize(("program", "fault", "moment"), CASES, indirect=["program"])
 def test_a_run_survives_its_node(program, model, workspace, origin, tmp_path, fault, moment):
     survives(program, model, workspace, origin, tmp_path, fault, moment)
+
+
+@pytest.mark.certifies(2660)
+def test_a_run_that_gave_up_on_its_tools_starts_again(model, origin, tmp_path):
+    """The first start waits until the node is dead, and then only 1 s for the tools."""
+    handler = handler_for("claude", model.url)
+    first = f"mkdir {tmp_path}/once 2>&- && {{ ({WAIT}) >/dev/null; export MCP_TIMEOUT=1000; }}"
+    (late := tmp_path / "late").write_text(f'#!/bin/sh\n{first}\nexec {handler["executable"]} "$@"')
+    late.chmod(0o700)
+    model.steps = [COMMENTS, "done"]
+    workspace = {"repo": str(origin), "sandbox": "off"}
+    with process_company(tmp_path, handler | {"executable": str(late)}, workspace, 0) as company:
+        company.nodes[0].send("dev", "fix it")
+        harness.until(lambda: waiting(company.data), 100)
+        company.nodes[0].process.kill()
+        company.nodes[0].process.wait()
+        go_on(company.data)
+        (stdout,) = company.data.glob("runs/**/stdout")
+        harness.until(lambda: '"init"' in stdout.read_text(), 100)
+        company.nodes.append(company.start())
+        harness.until(lambda: len(model.requests) == 2, 100)
+    assert all("mcp__crewlet__board__comment" in one for one in model.requests)
+    assert (tmp_path / "board").read_text() == "Fixed in 1.2\n"
 
 
 @in_loop

@@ -101,6 +101,13 @@ def _blocks(content: object) -> list[Json]:
     return [one for one in content if isinstance(one, dict)] if isinstance(content, list) else []
 
 
+def _lacks_tools(stdout: str) -> bool:
+    """Claude Code waits 30 s for an MCP server, and cannot be told to require one."""
+    init = next((line for line in json_lines(stdout) if line.get("subtype") == "init"), {})
+    servers = _blocks(init.get("mcp_servers"))
+    return any(one.get("name") == "crewlet" and one.get("status") != "connected" for one in servers)
+
+
 def _report(stdout: str, stderr: str) -> Report | None:
     result = next((line for line in json_lines(stdout) if line.get("type") == "result"), None)
     if result is None:
@@ -145,6 +152,7 @@ CLAUDE: Final = Preset(
     takes_system=_takes_system,
     hook_event=_HOOK,
     transcript=lambda session_id: f".claude/projects/*/*{session_id}.jsonl",
+    lacks_tools=_lacks_tools,
     instruction_files=("CLAUDE.md", ".claude/CLAUDE.md", "AGENTS.md"),
     session_usage=True,
     keeps_failed_run=lambda report: True,

@@ -162,6 +162,10 @@ class Follower:
         await log.flush()
 
 
+def start_of_stdout(folder: Path) -> str:
+    return _Growing(folder / runner.STDOUT).read().decode("utf-8", "replace")
+
+
 class _Growing:
     """A file that the runner appends to. It is read as empty if it is missing."""
 

@@ -95,6 +95,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     - `transcript` returns the glob pattern of a session's file below the home folder; for an empty
       id, that of all sessions. It is None if only the program knows.
     - `started_session` finds the id in the stdout of an unfinished run, if the program chooses it.
+    - `lacks_tools`: whether the start of stdout says that it has begun without the seat's tools.
     - `instruction_files`: the repository's files that are quoted to the program. It reads
       `own_instructions` by itself, and is told the names of all others.
     - `session_usage`: tokens are reported for the whole session. Cost always is.
@@ -117,6 +118,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     client: Callable[[Job, Sequence[str], str], tuple[list[str], str]] | None = None
     transcript: Callable[[str], str] | None
     started_session: Callable[[str], str] | None = None
+    lacks_tools: Callable[[str], bool] = lambda stdout: False
     instruction_files: Sequence[str] = ()
     own_instructions: Sequence[str] = ()
     session_usage: bool = False
