@@ -30,7 +30,7 @@ def warnings(acme):
     return [row for row in rows if row["check"].startswith(("files of", "copies of"))]
 
 
-@pytest.mark.certifies(1800)
+@pytest.mark.certifies(2661)
 def test_a_command_without_a_repository_keeps_its_files(folder, vendor):
     acme = Edited(folder, vendor)
     (folder / "clerk.sh").write_text("echo order >> orders.log; cat orders.log")
