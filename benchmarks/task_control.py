@@ -1,4 +1,4 @@
-"""What the control of tasks costs: `request` against a release, `status`, and delayed tasks.
+"""What the control of tasks costs: `request` against a release, `status`, lists and delays.
 
 Each node has its embedded server, with synced writes. The last release comes from git. It and this
 code take turns, each round in a new process.
@@ -34,6 +34,7 @@ ROOT: Final = Path(__file__).parents[1]
 COMPANY: Final = "{name: Bench, roles: [{name: dev}]}"
 TODAY: Final = "this code"
 FEW: Final = 10
+SHORT: Final = 500
 
 REQUESTS: Final = """
 import asyncio, sys, tempfile, time
@@ -68,11 +69,12 @@ class Size:
     rounds: int
     requests: int
     tasks: int
+    listed: int
     idle_s: float
 
 
-FULL: Final = Size(rounds=5, requests=512, tasks=5000, idle_s=10.0)
-QUICK: Final = Size(rounds=1, requests=32, tasks=200, idle_s=1.0)
+FULL: Final = Size(rounds=5, requests=512, tasks=5000, listed=50_000, idle_s=10.0)
+QUICK: Final = Size(rounds=1, requests=32, tasks=200, listed=1000, idle_s=1.0)
 
 
 def run(*, quick: bool) -> Report:
@@ -80,6 +82,7 @@ def run(*, quick: bool) -> Report:
     size = QUICK if quick else FULL
     beside_release(report, size)
     asyncio.run(status_behind(report, size))
+    asyncio.run(pages_of_waiting(report, size))
     asyncio.run(with_delayed(report, size))
     return report
 
@@ -145,6 +148,24 @@ async def status_behind(report: Report, size: Size) -> None:
                 assert (await nodes[count].status("dev", str(count - 1))).state == "waiting"
             took_ms[f"behind {count:,}"].append(10 * (time.monotonic() - began))
     compare(report, took_ms, f"behind {FEW}", "status", "ms")
+
+
+async def pages_of_waiting(report: Report, size: Size) -> None:
+    """A page of 100 from the front of a paused seat's inbox, and one from near its end."""
+    async with AsyncExitStack() as stack:
+        nodes = {n: await stack.enter_async_context(_node()) for n in (SHORT, size.listed)}
+        for count, node in nodes.items():
+            await node.pauses.pause("dev", "bench")
+            await node.parts.holds.hold("dev", PAUSED)
+            await _send(node, count)
+        for page in ("first", "late"):
+            took_ms = defaultdict(list)
+            for count in in_turns(list(nodes), size.rounds):
+                after = "" if page == "first" else str(count - 250)
+                began = time.monotonic()
+                assert len(await nodes[count].tasks("dev", after=after)) == 100
+                took_ms[f"{count:,} waiting"].append(1000 * (time.monotonic() - began))
+            compare(report, took_ms, f"{SHORT} waiting", f"{page} page of tasks", "ms")
 
 
 async def with_delayed(report: Report, size: Size) -> None:

@@ -27,6 +27,9 @@ MAX_DELAYED_BYTES: Final = 64 * 1024
 """How many delayed tasks a company may have, and the size of each. The scheduler reads them all
 when it starts."""
 
+LISTED: Final = ("waiting", "running", "delayed", "failed")
+MAX_PAGE: Final = 1000
+
 
 def check_task(
     handle: object,
@@ -51,10 +54,24 @@ def check_task(
         check_id(id)
     if not isinstance(outsider, bool):
         raise NodeRefused(f"`outsider` is True or False, not {type(outsider).__name__}")
-    if not _is_wait(delay_s):
-        raise NodeRefused(f"delay_s={reprlib.repr(delay_s)} must be {_SECONDS}")
+    check_delay(delay_s)
     if expires_s is not None and not (_is_wait(expires_s) and expires_s):
         raise NodeRefused(f"expires_s={reprlib.repr(expires_s)} must be {_SECONDS}, and not 0")
+
+
+def check_delay(delay_s: object) -> None:
+    if not _is_wait(delay_s):
+        raise NodeRefused(f"delay_s={reprlib.repr(delay_s)} must be {_SECONDS}")
+
+
+def check_page(state: object, limit: object, after: object) -> None:
+    """Raise NodeRefused for a wrong argument of `tasks`."""
+    if state is not None and state not in LISTED:
+        raise NodeRefused(f"state={reprlib.repr(state)} must be one of {', '.join(LISTED)}")
+    if isinstance(limit, bool) or not isinstance(limit, int) or not 1 <= limit <= MAX_PAGE:
+        raise NodeRefused(f"limit={reprlib.repr(limit)} must be a number from 1 to {MAX_PAGE}")
+    if after != "":
+        check_id(after)
 
 
 def task_text(value: object) -> str:

@@ -1,4 +1,4 @@
-"""What `status`, `cancel`, `delayed` and `stream` return, on a node and in a client."""
+"""What the calls about tasks return, on a node and in a client."""
 
 from __future__ import annotations
 
@@ -20,12 +20,14 @@ class TaskStatus(Struct, frozen=True, kw_only=True):
     """What has become of the task `id` of the seat `handle`.
 
     - A `delayed` task has its `due_at`.
+    - In a list of `tasks`, a `waiting` one says what it `waits_for`, if anything.
     - A `running` task may wait for a person, a run or a colleague. `progress` says what it does.
     - A task that is `done` has its `answer`. With a workspace it also has the node's line about
       the `work`, and the `verdict` of the check.
     - A `failed` task has the `outcome` and `reason` of `TaskFailed`. The outcome of a cancelled or
       expired task is `stopped`. With `check_failed` it also has the `answer`.
-    - `cancel_requested`: a cancel is stored. `note` says why a call of `cancel` changed nothing.
+    - `cancel_requested`: a cancel is stored. `note` says why a call of `cancel`, `retry` or
+      `reschedule` changed nothing.
     """
 
     handle: str
@@ -40,6 +42,7 @@ class TaskStatus(Struct, frozen=True, kw_only=True):
     due_at: datetime | None = None
     cancel_requested: bool = False
     note: str = ""
+    waits_for: str = ""
 
     @property
     def has_ended(self) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import secrets
 import shlex
 import sys
@@ -11,15 +10,13 @@ from pathlib import Path
 
 import click
 
-from crewlet.cli.history import SECONDS
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output
-from crewlet.cli.task import checked_id
+from crewlet.cli.task import checked_id, seconds_option
 from crewlet.cli.task_wait import TIMEOUT_S, TaskWait
 from crewlet.cli.terminal import visible
 from crewlet.cli.terminal_chat import TerminalChat
-from crewlet.task_arguments import MAX_WAIT_S
 
 EPILOG = """\b
 Examples:
@@ -45,18 +42,6 @@ Exit codes: 0 answered, 1 the task or its check failed, or the node stopped, 3 r
 """
 
 
-def _seconds(context: click.Context, option: click.Parameter, text: str | None) -> float | None:
-    if text is None:
-        return None
-    span = re.fullmatch(r"([0-9]*\.?[0-9]+)([smhd]?)", text)
-    seconds = float(span[1]) * SECONDS[span[2] or "s"] if span else -1.0
-    if not 0 <= seconds <= MAX_WAIT_S:
-        raise click.BadParameter(f"{text[:64]!r}: write 90, 90s, 10m, 2h or 1d, and at most 30d")
-    if not seconds and option.name == "expires_s":
-        raise click.BadParameter(f"{text[:64]!r}: the task would never run; write more than 0")
-    return seconds
-
-
 @click.command(epilog=EPILOG)
 @click.argument("handle")
 @click.argument("text")
@@ -69,14 +54,14 @@ def _seconds(context: click.Context, option: click.Parameter, text: str | None) 
     "--delay",
     "delay_s",
     metavar="TIME",
-    callback=_seconds,
+    callback=seconds_option,
     help="The task is due after this time: 90s, 10m, 2h or 1d, at most 30d.",
 )
 @click.option(
     "--expires",
     "expires_s",
     metavar="TIME",
-    callback=_seconds,
+    callback=seconds_option,
     help="The task never runs if it has not begun this long after it was due.",
 )
 @click.option(

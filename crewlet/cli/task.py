@@ -1,9 +1,10 @@
-"""`crewlet task`: shows or cancels a task that has an id, and lists the delayed ones."""
+"""`crewlet task`: shows, lists, cancels, retries and reschedules tasks that have an id."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -13,12 +14,13 @@ import click
 from crewlet.cli.draft_printer import DraftPrinter
 from crewlet.cli.exits import REFUSED, Failed
 from crewlet.cli.groups import OrderedGroup
+from crewlet.cli.history import SECONDS
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.table import Column
 from crewlet.cli.terminal import visible
-from crewlet.task_arguments import MAX_WAIT_S
+from crewlet.task_arguments import LISTED, MAX_PAGE, MAX_WAIT_S
 from crewlet.wording import argument
 
 ENDED: Final = ("done", "failed")
@@ -31,6 +33,27 @@ DELAYED: Final = (
     Column("sender", spare=1, usual=("",)),
     Column("text", free=True),
 )
+
+TASKS: Final = (
+    Column("id"),
+    Column("state"),
+    Column("due_at", "due (utc)", spare=1, usual=("",)),
+    Column("detail", free=True),
+)
+
+
+def seconds_option(
+    context: click.Context, option: click.Parameter, text: str | None
+) -> float | None:
+    if text is None:
+        return None
+    span = re.fullmatch(r"([0-9]*\.?[0-9]+)([smhd]?)", text)
+    seconds = float(span[1]) * SECONDS[span[2] or "s"] if span else -1.0
+    if not 0 <= seconds <= MAX_WAIT_S:
+        raise click.BadParameter(f"{text[:64]!r}: write 90, 90s, 10m, 2h or 1d, and at most 30d")
+    if not seconds and option.name == "expires_s":
+        raise click.BadParameter(f"{text[:64]!r}: the task would never run; write more than 0")
+    return seconds
 
 
 def checked_id(id: str) -> str:
@@ -116,8 +139,53 @@ def cancel(handle: str, id: str, data: Path, out: Output) -> None:
         raise Failed(f"{visible(id)} is not cancelled: {status['note']}; {way}", REFUSED)
 
 
-def _print_status(verb: str, handle: str, id: str, data: Path, out: Output) -> dict[str, Any]:
-    (row,) = ask(data, verb, {"handle": handle, "id": checked_id(id)})
+@click.command(
+    epilog=examples(
+        "task retry dev refund-7",
+        notes="A repeat changes nothing. Exit code 3: the id is unknown, or the task has failed\n"
+        "without a dead letter.",
+    )
+)
+@click.argument("handle")
+@click.argument("id")
+@remote_options
+def retry(handle: str, id: str, data: Path, out: Output) -> None:
+    """Run a task's dead letter again, under the same id."""
+    status = _print_status("task.retry", handle, id, data, out)
+    if status["note"] and status["state"] == "failed":
+        raise Failed(f"{visible(id)} is not retried: {status['note']}", REFUSED)
+
+
+@click.command(
+    epilog=examples(
+        "task reschedule dev reminder-7 --delay 2h",
+        "task reschedule dev reminder-7 --delay 0",
+        notes="Its expiry moves with it. Exit code 3: the id is unknown, or the task is not\n"
+        "delayed any more.",
+    )
+)
+@click.argument("handle")
+@click.argument("id")
+@click.option(
+    "--delay",
+    "delay_s",
+    metavar="TIME",
+    required=True,
+    callback=seconds_option,
+    help="The task is due this long from now: 0, 90s, 10m, 2h or 1d, at most 30d.",
+)
+@remote_options
+def reschedule(handle: str, id: str, delay_s: float, data: Path, out: Output) -> None:
+    """Give a delayed task another time."""
+    status = _print_status("task.reschedule", handle, id, data, out, delay_s=delay_s)
+    if status["note"]:
+        raise Failed(f"{visible(id)} is not moved: {status['note']}", REFUSED)
+
+
+def _print_status(
+    verb: str, handle: str, id: str, data: Path, out: Output, **more: object
+) -> dict[str, Any]:
+    (row,) = ask(data, verb, {"handle": handle, "id": checked_id(id), **more})
     status: dict[str, Any] = json.loads(row)
     if out.format != "table":
         out.one(row)
@@ -142,18 +210,54 @@ def _readable(row: Mapping[str, Any]) -> dict[str, Any]:
     return {**row, **{name: f"{row[name][:19]}Z" for name in times}}
 
 
-@click.command(epilog=examples("task ls", "task ls dev -o json"))
+@click.command(
+    epilog=examples(
+        "task ls",
+        "task ls dev --state all",
+        "task ls dev --state failed -o jsonl | jq -r .id | xargs -n1 crewlet task retry dev",
+        notes="The failed tasks are the dead letters. They come first, then the running and\n"
+        "waiting ones in the order of the inbox, and then the delayed ones.",
+    )
+)
 @click.argument("handle", required=False, default="")
+@click.option(
+    "--state",
+    type=click.Choice([*LISTED, "all"]),
+    help="List a page of one seat's tasks in this state.",
+)
+@click.option(
+    "--limit", type=click.IntRange(1, MAX_PAGE), help="The most tasks of a page; by default 100."
+)
+@click.option("--after", metavar="ID", default="", help="The last id of the page before.")
 @remote_options
-def ls(handle: str, data: Path, out: Output) -> None:
-    """List the delayed tasks, the next one first.
+def ls(
+    handle: str, state: str | None, limit: int | None, after: str, data: Path, out: Output
+) -> None:
+    """List the delayed tasks, the next one first; or a seat's tasks by state."""
+    if state is None and (limit or after):
+        raise click.UsageError("--limit and --after need --state, such as `--state all`")
+    if state is None:
+        _print_rows(ask(data, "task.delayed", {"handle": handle}), DELAYED, out)
+        return
+    if not handle:
+        raise click.UsageError(f"--state needs a seat: `crewlet task ls HANDLE --state {state}`")
+    limit = limit or 100
+    page = {"handle": handle, "state": "" if state == "all" else state, "limit": limit}
+    rows = list(ask(data, "task.ls", page | {"after": after and checked_id(after)}))
+    _print_rows(rows, TASKS, out)
+    if out.format == "table" and len(rows) == limit:
+        last = argument(json.loads(rows[-1])["id"])
+        click.echo(f"There may be more: add --after {visible(last)}", err=True)
 
-    A task that is due is in its seat's inbox, which `crewlet inbox peek` shows.
-    """
-    rows = ask(data, "task.delayed", {"handle": handle})
+
+def _print_rows(rows: Iterable[bytes], columns: Sequence[Column], out: Output) -> None:
     if out.format == "table":
-        rows = (encode(_readable(json.loads(row))) for row in rows)
-    out.rows(rows, DELAYED)
+        rows = (encode(_with_detail(_readable(json.loads(row)))) for row in rows)
+    out.rows(rows, columns)
+
+
+def _with_detail(row: dict[str, Any]) -> dict[str, Any]:
+    return row | {"detail": row.get("waits_for") or row.get("progress") or row.get("reason", "")}
 
 
 @click.command(epilog=examples('task progress "3 of 8 pages"'))
@@ -203,4 +307,6 @@ def _tasks_named(id: str, data: Path) -> Iterator[tuple[str, str]]:
             yield seat["handle"], status["state"]
 
 
-task = OrderedGroup("task", help="Tasks that have an id.", commands=[show, cancel, ls, progress])
+task = OrderedGroup(
+    "task", help="Tasks that have an id.", commands=[show, ls, cancel, retry, reschedule, progress]
+)

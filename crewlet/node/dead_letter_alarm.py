@@ -129,7 +129,7 @@ class DeadLetterAlarm:
         continues: tuple[str, ...] = ()
         if dead is not None and row.handle and letter.mailbox == topics.inbox_of(row.handle):
             tasks = TaskRows(self._broker.store, self._clock)
-            await tasks.mark_dead(row.handle, dead, summary)
+            await tasks.mark_dead(row.handle, dead, summary, letter.id)
             waiting = await tasks.waiting_on(row.handle, dead)
             continues = tuple(one for one in waiting if one != dead.id)
             await self._reflect(row.handle, dead)

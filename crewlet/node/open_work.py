@@ -90,17 +90,21 @@ async def inbox_messages(broker: CompanyBroker) -> AsyncGenerator[tuple[str, Wai
 
 
 async def messages_in(
-    broker: CompanyBroker, mailbox: Mailbox, after: int = 0
+    broker: CompanyBroker, mailbox: Mailbox, after: int = 0, first_page: int = PAGE
 ) -> AsyncGenerator[tuple[Waiting, Event]]:
     """The oldest first. A broker without `peek_after` shows only what one `peek` has."""
-    while page := await _page(broker, mailbox, after):
+    most = first_page
+    while page := await _page(broker, mailbox, after, most):
         for message in page:
             with suppress(CorruptEvent):
                 yield message, decode(message.body)
         after = page[-1].position
+        most = PAGE
 
 
-async def _page(broker: CompanyBroker, mailbox: Mailbox, after: int) -> Sequence[Waiting]:
+async def _page(
+    broker: CompanyBroker, mailbox: Mailbox, after: int, most: int
+) -> Sequence[Waiting]:
     if isinstance(broker, PeeksFurther):
-        return await broker.peek_after(mailbox, after, PAGE)
+        return await broker.peek_after(mailbox, after, most)
     return [one for one in await broker.peek(mailbox, PAGE) if one.position > after]

@@ -29,7 +29,10 @@ class TaskRow(Struct, frozen=True, omit_defaults=True):
 
     `id` is the sender's own. `due_at` is set while the task is delayed. A task is never both
     `cancelled` and a dead letter. `at` is when it was sent, released or replayed, and `position`
-    its place in the inbox."""
+    its place in the inbox.
+
+    `letter` is the id of its latest dead letter, and `failed_at` the time of that letter's event.
+    That and `was_due_at` keep the task's place in a listing that it has left."""
 
     handle: str
     position: int = 0
@@ -39,6 +42,9 @@ class TaskRow(Struct, frozen=True, omit_defaults=True):
     due_at: datetime | None = None
     cancelled: bool = False
     at: datetime | None = None
+    letter: str = ""
+    failed_at: datetime | None = None
+    was_due_at: datetime | None = None
 
 
 class TaskRows:
@@ -63,23 +69,31 @@ class TaskRows:
         await self._update(
             handle,
             event_id,
-            lambda row: structs.replace(row, position=position, id=id, due_at=None, at=now),
+            lambda row: structs.replace(_not_delayed(row), position=position, id=id, at=now),
         )
+
+    async def mark_moved(self, handle: str, event_id: str, due_at: datetime) -> None:
+        def move(row: TaskRow) -> TaskRow | None:
+            return structs.replace(row, due_at=due_at) if row.due_at else None
+
+        await self._update(handle, event_id, move)
 
     async def mark_cancelled(self, handle: str, event_id: str) -> bool:
         """Return False for a dead letter, which stays as it is."""
 
         def cancel(row: TaskRow) -> TaskRow | None:
             is_settled = row.dead_letter or row.cancelled
-            return None if is_settled else structs.replace(row, cancelled=True, due_at=None)
+            return None if is_settled else structs.replace(_not_delayed(row), cancelled=True)
 
         return (await self._update(handle, event_id, cancel)).cancelled
 
-    async def mark_dead(self, handle: str, message: Event, summary: str) -> None:
-        await self._change(handle, message, dead_letter=summary, replayed=False)
+    async def mark_dead(self, handle: str, message: Event, summary: str, letter: str = "") -> None:
+        place = {"letter": letter, "failed_at": message.timestamp}
+        await self._change(handle, message, dead_letter=summary, replayed=False, **place)
 
     async def mark_replayed(self, handle: str, message: Event) -> None:
-        await self._change(handle, message, dead_letter="", replayed=True, at=self._clock.now())
+        times = {"at": self._clock.now(), "failed_at": message.timestamp}
+        await self._change(handle, message, dead_letter="", replayed=True, **times)
 
     async def mark_stored(self, handle: str, message: Event, position: int) -> None:
         """The copy of a replay is in the inbox."""
@@ -111,6 +125,10 @@ class TaskRows:
 
         what = f"the task {event_id}"
         return (await update_row(self._store, TASKS, event_id, apply, tries=TRIES, what=what)).value
+
+
+def _not_delayed(row: TaskRow) -> TaskRow:
+    return structs.replace(row, due_at=None, was_due_at=row.due_at or row.was_due_at)
 
 
 def decoded_row(entry: Entry | None) -> TaskRow | None:

@@ -115,8 +115,15 @@ def test_delayed_tasks_are_listed_cancelled_and_run(run, turns):
     header, line = run("task list dev", form="table").splitlines()
     assert header.startswith("DUE (UTC)") and late in line and line.endswith("Call Kim")
     assert run("task show ops pay")["state"] == "delayed"
+    assert run("task reschedule ops pay --delay 3d")["state"] == "delayed"
+    assert [row["id"] for row in run("task ls")] == [late, "pay"]
+    assert [row["id"] for row in run("task ls ops --state all")] == ["pay"]
+    assert "pay" in run("task ls ops --state delayed --limit 1", form="table")
+    assert "needs a seat" in run("task ls --state failed", 2)
     assert run("task cancel ops pay")["outcome"] == "stopped"
     assert [row["id"] for row in run("task ls")] == [late]
+    assert "not delayed" in run("task reschedule ops pay --delay 0", 3)
+    assert "new id" in run("task retry ops pay", 3)
     assert run("send dev Soon --delay .2 --wait")["answer"] == "done"
     assert "`crewlet task ls dev`" in run("send dev Later --delay 1h --timeout 0.1", 4)
     run("seat pause dev")

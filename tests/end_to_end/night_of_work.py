@@ -131,7 +131,7 @@ def _arguments_of_reads(shop, began, sent, dead):
         "report": {"since": night["since"]},
         "revision.try": {"text": (shop.folder / "company.yaml").read_text()},
         "run.show": dev | {"run_id": request["id"]},
-        "seat.episodes seat.log seat.prompt seat.show tools.ls": dev,
+        "seat.episodes seat.log seat.prompt seat.show task.ls tools.ls": dev,
         "skill.show": {"name": "review"},
         "stalls.seats": {"handles": list(SEATS)},
         "task.show": dev | {"id": "tomorrow"},

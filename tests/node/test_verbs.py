@@ -129,6 +129,9 @@ GOOD: dict[str, dict[str, object]] = {
     **{f"turn.{name}": {"handle": "dev", "turn_id": "t1"} for name in ("stop", "position")},
     "turn.transcript": {"id": "t1"},
     **{f"task.{name}": {"handle": "dev", "id": "a secret thing"} for name in ("show", "cancel")},
+    "task.retry": {"handle": "dev", "id": "a secret thing"},
+    "task.reschedule": {"handle": "dev", "id": "a secret thing", "delay_s": 5},
+    "task.ls": {"handle": "dev"},
     "task.delayed": {},
     "task.progress": {"turn_id": "t1", "text": "a secret thing"},
     "webhook.test": {"source": "dev", "text": "a secret thing"},
@@ -185,7 +188,14 @@ def test_an_action_is_recorded_once_without_its_arguments() -> None:
                 wanted = "" if verb == "state.write" else wanted
                 if verb.startswith(
                     ("seat.", "run.", "tools.", "trace.", "turn.", "webhook.", "lesson.", "skill.")
-                ) or verb in ("tell", "invite", "workspace.decide", "task.cancel"):
+                ) or verb in (
+                    "tell",
+                    "invite",
+                    "workspace.decide",
+                    "task.cancel",
+                    "task.retry",
+                    "task.reschedule",
+                ):
                     wanted = "dev"
                 assert event.value("target", str, "?") == (wanted if wanted is not None else "n1")
 

@@ -1,6 +1,7 @@
 """Tasks on a node's own process: both clients, HTTP's roles, a command, a backup."""
 
 import uuid
+from functools import partial
 
 import httpx
 import pytest
@@ -49,12 +50,20 @@ def test_a_client_reads_cancels_and_times_tasks(served, kind, way):
     client.send("dev", "later", id=id, delay_s=3600, expires_s=60, outsider=True)
     (row,) = client.delayed("dev")
     assert (row.id, row.text, row.due_at) == (id, "later", client.status("dev", id).due_at)
+    moved = client.reschedule("dev", id, delay_s=7200)
+    assert moved.due_at > row.due_at and client.tasks("dev", "delayed") == [moved]
+    assert client.tasks("dev", after=id) == [] and client.retry("dev", id).note
     status = client.cancel("dev", id)
     assert (status.state, status.outcome) == ("failed", "stopped")
     assert status.reason.startswith("cancelled by ") and client.delayed() == []
     assert client.request("dev", "soon", id=f"{id}!", delay_s=0.2) == "SOON"
     assert client.status("dev", f"{id}!").answer == "SOON"
-    for call in (client.status, client.cancel):
+    for call in (
+        client.status,
+        client.cancel,
+        client.retry,
+        lambda handle, _: client.tasks(handle),
+    ):
         for handle in ("nobody", "", "a/b", ".."):
             with pytest.raises(NodeRefused, match="seat"):
                 call(handle, id)
@@ -68,7 +77,10 @@ def test_a_viewer_reads_a_status_and_cannot_cancel(served):
     id = Client(served.socket).send("dev", "x", delay_s=3600).id
     with pytest.raises(NodeRefused, match="needs the role operator"):
         viewer.cancel("dev", id)
-    assert viewer.status("dev", id).state == "delayed"
+    for change in (viewer.retry, partial(viewer.reschedule, delay_s=0)):
+        with pytest.raises(NodeRefused, match="needs the role operator"):
+            change("dev", id)
+    assert viewer.tasks("dev", "delayed") == [viewer.status("dev", id)]
     assert httpx.get(f"{served.http}/tasks/dev", params={"id": id}).status_code == 401
     Client(served.socket).cancel("dev", id)
 

@@ -9,8 +9,6 @@ from crewlet.broker.coordination.archive import TRANSCRIPTS
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.batch_write import TTL
 from crewlet.broker.jetstream.rewind import STREAM
-from crewlet.events.ids import named_id
-from crewlet.node.dead_letters import replay
 from crewlet.node.tasks.sweep import sweep
 from tests.upgrade.open_work_program import Desk
 from tests.upgrade.samples import open_work
@@ -63,9 +61,12 @@ def test_each_open_task_turn_and_dead_letter_is_there_a_hundred_days_later(tmp_p
             assert await states(node) == STATES
             assert (await node.status("desk", "done")).state == "unknown"
             assert (await node.cancel("shelf", "lost waits")).reason == "cancelled"
+            (first,) = await node.tasks("desk", "failed", limit=1)
+            (second,) = await node.tasks("desk", "failed", after=first.id)
+            assert (first.id, second.id) == ("dead", "lost dead")
             await node.pauses.resume("shelf", "ada")
             for id in ("dead", "lost dead"):
-                await replay(node.broker, node.ledger, clock, named_id("desk", id), dry_run=False)
+                assert (await node.retry("desk", id)).note == ""
             for id in ("dead", "lost dead", "delayed", "lost delayed"):
                 assert (await desk.reaches("desk", id, "done")).answer == id.upper()
             for seat in ("early", "late"):

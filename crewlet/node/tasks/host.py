@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -18,8 +18,14 @@ from crewlet.turns.running import TurnRegistry
 from crewlet.turns.runs.runs import Runs
 
 
+async def _nothing_known(handle: str) -> Mapping[str, str]:
+    return {}
+
+
 class TaskHost(Struct, frozen=True, kw_only=True):
-    """`owner_of` returns the node of a seat, or None if it has none."""
+    """`owner_of` returns the node of a seat, or None if it has none.
+
+    `waits` says what the oldest messages of a seat on this node wait for, by their ids."""
 
     node_id: str
     company: Callable[[], Company]
@@ -32,4 +38,5 @@ class TaskHost(Struct, frozen=True, kw_only=True):
     ledger: Ledger
     runs: Runs
     turns: TurnRegistry
+    waits: Callable[[str], Awaitable[Mapping[str, str]]] = _nothing_known
     open_ids: Callable[[], Sequence[OpenIds]] = tuple

@@ -96,6 +96,12 @@ class TaskOwner:
             progress=_progress(turns, runs, inquiries),
         )
 
+    async def serving(self, handle: str) -> frozenset[str]:
+        """The tasks that have a turn."""
+        turns = [work for work in self._serving if work.seat.handle == handle]
+        messages = [message for work in turns for message in work.messages]
+        return frozenset().union(*[await self._tasks_of(handle, one) for one in messages])
+
     async def cancel(self, seat: SeatCancels, task: str, cancel: Cancel) -> bool:
         """Return False if a turn for this task and others has begun during the write."""
         await seat.remove_if_outdated(task, cancel.at)

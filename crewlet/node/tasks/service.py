@@ -1,10 +1,11 @@
-"""`Tasks` answers `status` and `cancel` on any node, with the help of the seat's owner."""
+"""`Tasks` reads, lists and changes tasks on any node, with the help of the seat's owner."""
 
 from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta
+from functools import partial
 from typing import Final, Literal
 
 import msgspec
@@ -25,12 +26,22 @@ from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.cancels import Cancel, SeatCancels
 from crewlet.node.tasks.ending import SEAT_REMOVED, TaskEnder
 from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.listing import SeatView, TaskList
 from crewlet.node.tasks.owner import OUTAGES, TaskOwner
-from crewlet.node.tasks.state import IS_SHARED, Activity, Facts, status_of, why_not_cancelled
+from crewlet.node.tasks.retry import retry
+from crewlet.node.tasks.state import (
+    IS_SHARED,
+    NO_SUCH_TASK,
+    NOT_DELAYED,
+    Activity,
+    Facts,
+    status_of,
+    why_not_cancelled,
+)
 from crewlet.node.tasks.sweep import erase_covered_values, run_sweeps
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, Timer, decoded, key_of
-from crewlet.task_arguments import check_handle, check_id
+from crewlet.task_arguments import check_delay, check_handle, check_id, check_page
 from crewlet.task_status import DelayedTask, TaskStatus
 from crewlet.turns.ledger import Result
 from crewlet.turns.runs.store import RunStore
@@ -38,12 +49,13 @@ from crewlet.turns.runs.store import RunStore
 LOOK_S: Final = 1.0
 """How long `status` waits for the owner. Without it, a running task reads `waiting`."""
 
+VIEW_S: Final = 3.0
 ASK_S: Final = 6.0
 AGAIN_S: Final = 0.25
 
 
 class NoOwner(NodeRefused):
-    """The seat's owner did not confirm a cancel in time. A repeat is safe."""
+    """The seat's owner did not confirm a cancel or a retry in time. A repeat is safe."""
 
     code = "no_owner"
 
@@ -51,7 +63,7 @@ class NoOwner(NodeRefused):
 class Question(Struct, frozen=True):
     """For the seat's owner. `by` is who cancels, and `at` when the task expires."""
 
-    verb: Literal["look", "cancel", "expire"]
+    verb: Literal["look", "view", "cancel", "retry", "expire"]
     handle: str
     id: str
     by: str = ""
@@ -60,11 +72,12 @@ class Question(Struct, frozen=True):
 
 class Answer(Struct, frozen=True):
     """Without `is_done`, ask again. `may_have_acted`: the owner failed part of the way, or was
-    silent. `note` is why a cancel changed nothing."""
+    silent. `note` is why a cancel or a retry changed nothing."""
 
     is_done: bool = False
     may_have_acted: bool = False
     activity: Activity = Activity()
+    view: SeatView | None = None
     note: str = ""
 
 
@@ -80,6 +93,7 @@ class Tasks:
         self._ids = TaskIds(host.broker)
         self._ender = TaskEnder(host)
         self.owner = TaskOwner(host)
+        self._retrying: set[str] = set()
         self._served: Subscription | None = None
 
     async def start(self) -> None:
@@ -136,25 +150,44 @@ class Tasks:
 
     async def cancel(self, handle: str, id: str, *, by: str = "", within_s: float) -> TaskStatus:
         """Raises as `status`, and NoOwner."""
-        now = self._host.clock.monotonic
-        deadline = now() + within_s
+        deadline = self._host.clock.monotonic() + within_s
         status = await self.status(handle, id)
         if status.has_ended:
             return structs.replace(status, note=why_not_cancelled(status, Activity()))
-        may_have_acted = False
-        while (left_s := deadline - now()) > 0:
-            answer = await self._ask(Question("cancel", handle, id, by), min(ASK_S, left_s))
-            if answer.is_done:
-                return structs.replace(await self.status(handle, id), note=answer.note)
-            may_have_acted |= answer.may_have_acted
-            await asyncio.sleep(AGAIN_S)
-        if may_have_acted:
-            what = f"the node of {handle} did not confirm the cancel of {id!r}"
-            raise NoOwner(f"{what} within {within_s:g} s; it may be stored, and a repeat is safe")
-        raise NoOwner(
-            f"no node has had {handle} for {within_s:g} s, so the task {id!r} is not cancelled; "
-            f"`crewlet why {handle}` says why"
-        )
+        return await self._have_done(Question("cancel", handle, id, by), deadline, within_s)
+
+    async def retry(self, handle: str, id: str, *, within_s: float) -> TaskStatus:
+        """Raises as `cancel`. The seat's owner does it, so that two calls never overlap."""
+        deadline = self._host.clock.monotonic() + within_s
+        await self._check(handle, id)
+        return await self._have_done(Question("retry", handle, id), deadline, within_s)
+
+    async def reschedule(self, handle: str, id: str, delay_s: float) -> TaskStatus:
+        """Raises as `status`. The timer's one write decides; the row only follows it."""
+        check_delay(delay_s)
+        await self._check(handle, id)
+        event_id = named_id(handle, id)
+        at = self._host.clock.now() + timedelta(seconds=delay_s)
+        status = status_of(handle, id, await self._facts(handle, id))
+        if status.state == "delayed" and await self._host.timers.move(handle, event_id, at):
+            await self._rows.mark_moved(handle, event_id, at)
+            return structs.replace(status, due_at=at)
+        status = await self.status(handle, id)
+        note = NO_SUCH_TASK if status.state == "unknown" else NOT_DELAYED
+        return structs.replace(status, note=note)
+
+    async def page(
+        self, handle: str, state: str | None, limit: int, after: str
+    ) -> list[TaskStatus]:
+        """Raises as `status`."""
+        await self._check_seat(handle)
+        check_page(state, limit, after)
+        view = SeatView()
+        if state not in ("failed", "delayed"):
+            silent = SeatView(waits={"": f"no node has answered for {handle}"})
+            view = (await self._ask(Question("view", handle, ""), VIEW_S)).view or silent
+        facts, status = partial(self._facts, handle), partial(self.status, handle)
+        return await TaskList(self._host, handle, facts, status, view).page(state, limit, after)
 
     async def delayed(self, handle: str = "") -> list[DelayedTask]:
         if handle != "":
@@ -187,9 +220,11 @@ class Tasks:
         row = await self._rows.get(event_id)
         if row is not None and await self._ids.is_forgotten(event_id, row, self._host.clock.now()):
             return Facts()
-        # The row is missing if the send was cut.
-        if row is None and (timer := await self._host.timers.get(key_of("due", handle, event_id))):
-            row = TaskRow(handle, due_at=timer.at)
+        # The row is missing if the send was cut, and has the old time if a move was.
+        may_have_timer = row is None or row.due_at is not None
+        key = key_of("due", handle, event_id)
+        if may_have_timer and (timer := await self._host.timers.get(key)):
+            row = structs.replace(row or TaskRow(handle), due_at=timer.at)
         return Facts(task=row, worked=await self._host.ledger.with_result(handle, event_id))
 
     async def _expire(self, timer: Timer) -> bool:
@@ -197,6 +232,25 @@ class Tasks:
         return (await self._ask(question, ASK_S)).is_done
 
     # -- between a node and the seat's owner --------------------------------------------
+
+    async def _have_done(self, question: Question, deadline: float, within_s: float) -> TaskStatus:
+        """Ask until the owner confirms a cancel or a retry. Raises NoOwner."""
+        verb, handle, id = question.verb, question.handle, question.id
+        may_have_acted = False
+        while (left_s := deadline - self._host.clock.monotonic()) > 0:
+            answer = await self._ask(question, min(ASK_S, left_s))
+            if answer.is_done:
+                return structs.replace(await self.status(handle, id), note=answer.note)
+            may_have_acted |= answer.may_have_acted
+            await asyncio.sleep(AGAIN_S)
+        if may_have_acted:
+            what = f"the node of {handle} did not confirm the {verb} of {id!r}"
+            raise NoOwner(f"{what} within {within_s:g} s; it may be stored, and a repeat is safe")
+        done = "cancelled" if verb == "cancel" else "retried"
+        raise NoOwner(
+            f"no node has had {handle} for {within_s:g} s, so the task {id!r} is not {done}; "
+            f"`crewlet why {handle}` says why"
+        )
 
     async def _ask(self, question: Question, within_s: float) -> Answer:
         host = self._host
@@ -236,10 +290,29 @@ class Tasks:
                 return Answer(is_done=True, activity=await self.owner.look(seat, event_id))
             if question.verb == "cancel":
                 return await self._cancel(seat, event_id, question)
+            if question.verb == "retry":
+                return await self._retry(seat.handle, event_id, question.id)
+            if question.verb == "view":
+                return Answer(is_done=True, view=await self._view(seat.handle))
             assert question.at is not None
             return Answer(is_done=await self.owner.expire(seat, event_id, question.id, question.at))
         except OUTAGES:
             return Answer(may_have_acted=True)
+
+    async def _view(self, handle: str) -> SeatView:
+        waits = await self._host.waits(handle)
+        return SeatView(await self.owner.serving(handle), waits)
+
+    async def _retry(self, handle: str, event_id: str, id: str) -> Answer:
+        if event_id in self._retrying:
+            return Answer(may_have_acted=True)
+        self._retrying.add(event_id)
+        try:
+            facts = await self._facts(handle, id)
+            note = await retry(self._host, event_id, facts.task, status_of(handle, id, facts))
+        finally:
+            self._retrying.discard(event_id)
+        return Answer(is_done=True, note=note)
 
     async def _cancel(self, seat: SeatCancels, event_id: str, question: Question) -> Answer:
         await seat.load()

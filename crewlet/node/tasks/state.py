@@ -14,6 +14,7 @@ from crewlet.turns.ledger import Worked
 
 NO_SUCH_TASK: Final = "the seat has no task with this id; an id is kept for seven days"
 HAS_ENDED: Final = "the task had already ended"
+NOT_DELAYED: Final = "the task is not delayed any more"
 IS_SHARED: Final = "its turn also serves other tasks, so it goes on"
 
 

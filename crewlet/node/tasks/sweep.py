@@ -1,4 +1,4 @@
-"""Erases what is stored about work that has ended (docs/internals/adr/0040).
+"""Erases what is stored about work that has ended (docs/internals/adr/0041).
 
 A task's row goes after its result. A row that a crash leaves behind counts as forgotten
 (`crewlet.node.task_ids`), whereas a result without a row would answer a new task.

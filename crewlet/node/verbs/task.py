@@ -1,4 +1,4 @@
-"""Verbs for a task that has an id: read its status, cancel it, and list the delayed ones."""
+"""Verbs for tasks that have an id: show, list, cancel, retry and reschedule them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from crewlet.node.tasks.service import NoOwner
 from crewlet.task_status import DelayedTask, TaskStatus
 
 CANCEL_S: Final = 8.0
-"""How long a cancel waits for the seat's owner. Shorter than one try of a client."""
+"""How long a cancel or a retry waits for the seat's owner. Shorter than one try of a client."""
 
 
 class OfTask(Struct, frozen=True, forbid_unknown_fields=True):
@@ -24,6 +24,25 @@ class OfTask(Struct, frozen=True, forbid_unknown_fields=True):
 
     handle: str
     id: str
+
+
+class Reschedule(Struct, frozen=True, forbid_unknown_fields=True):
+    """The task is due `delay_s` from now."""
+
+    handle: str
+    id: str
+    delay_s: float
+
+
+class Page(Struct, frozen=True, forbid_unknown_fields=True):
+    """`state` is waiting, running, delayed or failed; empty for all of these.
+
+    `after` is the last id of the page before."""
+
+    handle: str
+    state: str = ""
+    limit: int = 100
+    after: str = ""
 
 
 class SetProgress(Struct, frozen=True, forbid_unknown_fields=True):
@@ -62,6 +81,53 @@ async def cancel(node: NodeParts, args: OfTask, caller: Caller) -> Rows:
     with _refusing():
         status = await node.tasks.cancel(args.handle, args.id, by=caller.user, within_s=CANCEL_S)
     yield status
+
+
+@VERBS.add(
+    "task.retry",
+    OfTask,
+    target=the_handle,
+    people_only=True,
+    route=ACT,
+    about="Run a task's dead letter again",
+    row=TaskStatus,
+)
+async def retry(node: NodeParts, args: OfTask, caller: Caller) -> Rows:
+    await _check_seat(node, args.handle)
+    with _refusing():
+        status = await node.tasks.retry(args.handle, args.id, within_s=CANCEL_S)
+    yield status
+
+
+@VERBS.add(
+    "task.reschedule",
+    Reschedule,
+    target=the_handle,
+    people_only=True,
+    route=ACT,
+    about="Give a delayed task another time",
+    row=TaskStatus,
+)
+async def reschedule(node: NodeParts, args: Reschedule, caller: Caller) -> Rows:
+    await _check_seat(node, args.handle)
+    with _refusing():
+        status = await node.tasks.reschedule(args.handle, args.id, args.delay_s)
+    yield status
+
+
+@VERBS.add(
+    "task.ls",
+    Page,
+    route="GET /tasks",
+    about="A page of a seat's failed, running, waiting and delayed tasks",
+    row=TaskStatus,
+)
+async def ls(node: NodeParts, args: Page, caller: Caller) -> Rows:
+    await _check_seat(node, args.handle)
+    with _refusing():
+        rows = await node.tasks.page(args.handle, args.state or None, args.limit, args.after)
+    for row in rows:
+        yield row
 
 
 @VERBS.add(

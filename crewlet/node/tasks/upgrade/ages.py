@@ -91,7 +91,8 @@ async def _open_tasks(upgrade: Upgrade) -> dict[str, TaskRow]:
     async for letter, event in dead_events(upgrade.broker):
         handle = topics.handle_of(letter.mailbox.topic) or ""
         if handle and letter.mailbox == topics.inbox_of(handle):
-            await add(event, TaskRow(handle, dead_letter=summary_of(letter)))
+            row = TaskRow(handle, letter=letter.id, failed_at=event.timestamp)
+            await add(event, structs.replace(row, dead_letter=summary_of(letter)))
     return found
 
 
@@ -103,6 +104,7 @@ async def _write_row(store: Store, event_id: str, found: TaskRow | None) -> None
     if found is not None:
         position = found.position or row.position
         row = structs.replace(row, at=found.at, id=row.id or found.id, position=position)
+        row = structs.replace(row, letter=found.letter, failed_at=found.failed_at)
     elif worked := await Ledger(store).with_result(row.handle, event_id):
         row = structs.replace(row, at=worked.completed_at)
     else:

@@ -1,0 +1,212 @@
+"""Lists a seat's tasks, a page at a time: the dead letters, the inbox, and then the delayed ones.
+
+A task has its place in each of these lists also after it has left it. So the id of a page's last
+task is enough to go on from, and no node keeps a cursor.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import reprlib
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from contextlib import aclosing
+from datetime import UTC, datetime
+from typing import Final, TypeAlias, TypeVar
+
+from msgspec import Struct, structs
+
+from crewlet import topics
+from crewlet.errors import NodeRefused
+from crewlet.events.bodies.tasks import task_id_of
+from crewlet.events.ids import is_named, named_id
+from crewlet.node.open_work import dead_events, messages_in
+from crewlet.node.task_rows import TaskRow, TaskRows
+from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.state import Facts, status_of
+from crewlet.task_status import TaskStatus
+from crewlet.turns.inquiry_store import InquiryStore
+from crewlet.turns.runs.store import RunStore
+
+AT_ONCE: Final = 16
+"""How many tasks are read at a time."""
+
+EARLIEST: Final = datetime.min.replace(tzinfo=UTC)
+
+T = TypeVar("T")
+
+ByTime: TypeAlias = tuple[datetime, str]
+"""A place among the dead letters or the delayed tasks: a time, and the task's id."""
+
+
+class SeatView(Struct, frozen=True):
+    """What the seat's owner sees, by event id: the tasks in a turn, and why messages wait.
+
+    `waits` has only the oldest messages, and the key '' for the rest."""
+
+    serving: frozenset[str] = frozenset()
+    waits: Mapping[str, str] = {}
+
+
+class Cursor(Struct, frozen=True):
+    """The place in each list after which a page begins. None leaves that list out."""
+
+    failed: ByTime | None = (EARLIEST, "")
+    position: tuple[int, str] | None = (-1, "")
+    delayed: ByTime | None = (EARLIEST, "")
+
+
+def cursor_after(id: str, row: TaskRow, now_in: str, position: int, state: str | None) -> Cursor:
+    """`now_in` is the state of the task `id` today, and `state` that of the listing."""
+    failed = (row.failed_at or EARLIEST, id)
+    delayed = (row.due_at or row.was_due_at or EARLIEST, id)
+    if state is not None:
+        return Cursor(failed, (position, id), delayed)
+    if now_in == "failed" and row.dead_letter:
+        return Cursor(failed=failed)
+    if row.due_at or (row.was_due_at and not position):
+        return Cursor(None, None, delayed)
+    return Cursor(None, (position, id))
+
+
+class TaskList:
+    """One page of one seat. Raises StoreUnavailable or a BrokerError."""
+
+    def __init__(
+        self,
+        host: TaskHost,
+        handle: str,
+        facts: Callable[[str], Awaitable[Facts]],
+        status: Callable[[str], Awaitable[TaskStatus]],
+        view: SeatView,
+    ) -> None:
+        self._host = host
+        self._handle = handle
+        self._inbox = topics.inbox_of(handle)
+        self._rows = TaskRows(host.store, host.clock)
+        self._facts = facts
+        self._status = status
+        self._view = view
+
+    async def page(self, state: str | None, limit: int, after: str) -> list[TaskStatus]:
+        """Raises NodeRefused if the seat has no task `after`."""
+        cursor = await self._cursor(after, state) if after else Cursor()
+        found: dict[str, TaskStatus] = {}  # an inbox can have two copies of a task
+        async with aclosing(self._candidates(state, cursor)) as candidates:
+            while batch := await _take(candidates, min(AT_ONCE, limit - len(found))):
+                statuses = await asyncio.gather(*(self._read(id, kind) for id, kind in batch))
+                for (id, kind), status in zip(batch, statuses, strict=True):
+                    if id != after and _belongs(status, kind, state):
+                        found.setdefault(id, status)
+        return list(found.values())
+
+    async def _read(self, id: str, kind: str) -> TaskStatus:
+        if kind == "running":
+            return await self._status(id)
+        status = status_of(self._handle, id, await self._facts(id))
+        if status.state != "waiting":
+            return status
+        waits = self._view.waits
+        cause = waits.get(named_id(self._handle, id), waits.get("", ""))
+        return structs.replace(status, waits_for=cause)
+
+    async def _cursor(self, id: str, state: str | None) -> Cursor:
+        facts = await self._facts(id)
+        if (row := facts.task) is None:
+            what = f"{self._handle} has no task {reprlib.repr(id)}"
+            raise NodeRefused(f"{what}: `after` is the last id of the page before")
+        now_in = status_of(self._handle, id, facts).state
+        position = row.position
+        if now_in == "waiting" and state in (None, "waiting"):
+            position = await self._position_of(named_id(self._handle, id), row)
+        return cursor_after(id, row, now_in, position, state)
+
+    async def _position_of(self, task: str, row: TaskRow) -> int:
+        """A message that was given back is further behind than its row says."""
+        if task not in self._view.serving:
+            start = max(row.position - 1, 0)
+            async with aclosing(messages_in(self._host.broker, self._inbox, start, 1)) as messages:
+                async for message, event in messages:
+                    if event.id == task:
+                        return message.position
+        return row.position
+
+    # -- ids that may belong on the page, each with the state in which it was found -------
+
+    async def _candidates(
+        self, state: str | None, cursor: Cursor
+    ) -> AsyncGenerator[tuple[str, str]]:
+        if cursor.failed is not None and state in (None, "failed"):
+            for id in _later(await self._dead(), cursor.failed):
+                yield id, "failed"
+        if cursor.position is not None and state in (None, "waiting", "running"):
+            async with aclosing(self._open(state, cursor.position)) as found:
+                async for one in found:
+                    yield one
+        if cursor.delayed is not None and state in (None, "delayed"):
+            delayed = await self._host.timers.delayed(self._handle)
+            for id in _later([(one.due_at, one.id) for one in delayed], cursor.delayed):
+                yield id, "delayed"
+
+    async def _dead(self) -> list[ByTime]:
+        found: list[ByTime] = []
+        async for letter, event in dead_events(self._host.broker):
+            if letter.mailbox != self._inbox:
+                continue
+            if id := task_id_of(event):
+                found.append((event.timestamp, id))
+            else:
+                rows = await self._rows_of(await self._rows.waiting_on(self._handle, event))
+                found += [(event.timestamp, row.id) for row in rows]
+        return found
+
+    async def _open(
+        self, state: str | None, after: tuple[int, str]
+    ) -> AsyncGenerator[tuple[str, str]]:
+        """A running task keeps the place that its message had."""
+        running = [] if state == "waiting" else await self._running()
+        running = sorted(place for place in running if place > after)
+        if state != "running":
+            messages = messages_in(self._host.broker, self._inbox, max(after[0], 0))
+            async with aclosing(messages):
+                async for message, event in messages:
+                    while running and running[0][0] <= message.position:
+                        yield heapq.heappop(running)[1], "running"
+                    if event.id not in self._view.serving and (id := task_id_of(event)):
+                        yield id, "waiting"
+        for _, id in sorted(running):
+            yield id, "running"
+
+    async def _running(self) -> list[tuple[int, str]]:
+        """Also of runs that are over, because their ends may still wait in the inbox."""
+        tasks = set(self._view.serving)
+        for stored in await RunStore(self._host.store).list(self._handle):
+            tasks.update(stored.run.origin.triggers)
+        for inquiry in await InquiryStore(self._host.store).all():
+            tasks.update(() if inquiry.result else inquiry.callers)
+        return [(row.position, row.id) for row in await self._rows_of(list(tasks))]
+
+    async def _rows_of(self, messages: Sequence[str]) -> list[TaskRow]:
+        tasks = list(filter(is_named, messages))
+        rows: list[TaskRow | None] = []
+        for start in range(0, len(tasks), AT_ONCE):
+            rows += await asyncio.gather(*map(self._rows.get, tasks[start : start + AT_ONCE]))
+        return [row for row in rows if row is not None and row.id and row.handle == self._handle]
+
+
+def _belongs(status: TaskStatus, found_as: str, state: str | None) -> bool:
+    """A task whose turn has just begun or ended still has its place in the inbox."""
+    if state is None and found_as in ("waiting", "running"):
+        return status.state in ("waiting", "running")
+    return status.state == found_as
+
+
+def _later(places: Sequence[ByTime], after: ByTime) -> list[str]:
+    return [place[1] for place in sorted(places) if place > after]
+
+
+async def _take(items: AsyncGenerator[T], count: int) -> list[T]:
+    taken: list[T] = []
+    while len(taken) < count and (item := await anext(items, None)) is not None:
+        taken.append(item)
+    return taken

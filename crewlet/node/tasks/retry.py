@@ -1,0 +1,52 @@
+"""Runs a task's dead letter again, under the task's id."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from crewlet import topics
+from crewlet.broker.port import DeadLetter
+from crewlet.node.dead_letters import event_of, replay
+from crewlet.node.open_work import dead_events
+from crewlet.node.task_rows import TaskRow, TaskRows
+from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.state import NO_SUCH_TASK
+from crewlet.task_status import TaskStatus
+
+DEAD: Final = "dead_letter"
+
+NOT_FAILED: Final = "the task has not failed"
+NO_LETTER: Final = "only a dead letter keeps its text: send the task again with a new id"
+
+
+async def retry(host: TaskHost, task: str, row: TaskRow | None, status: TaskStatus) -> str:
+    """Return why nothing has changed, or ''. Raises StoreUnavailable or a BrokerError.
+
+    It also finishes a retry that was cut, after which the task reads `waiting`."""
+    if row is None:
+        return NO_SUCH_TASK
+    may_have_letter = status.outcome == DEAD or (row.replayed and not status.has_ended)
+    letter = await _letter_of(host, task, row) if may_have_letter else None
+    if letter is None:
+        return NO_LETTER if status.state == "failed" else NOT_FAILED
+    await replay(host.broker, host.ledger, host.clock, letter.id, dry_run=False)
+    return ""
+
+
+async def _letter_of(host: TaskHost, task: str, row: TaskRow) -> DeadLetter | None:
+    """The row's number spares a search, unless it is missing or outdated."""
+    known = await host.broker.dead_letter(row.letter) if row.letter else None
+    if known is not None and await _is_of(host, known, task, row.handle):
+        return known
+    if row.dead_letter:
+        async for letter, _ in dead_events(host.broker):
+            if await _is_of(host, letter, task, row.handle):
+                return letter
+    return None
+
+
+async def _is_of(host: TaskHost, letter: DeadLetter, task: str, handle: str) -> bool:
+    if letter.mailbox != topics.inbox_of(handle) or (event := event_of(letter)) is None:
+        return False
+    rows = TaskRows(host.store, host.clock)
+    return event.id == task or task in await rows.waiting_on(handle, event)
