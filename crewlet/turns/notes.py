@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Final
+from uuid import UUID
 
 from msgspec import Struct
 
@@ -19,6 +21,15 @@ MAX_WAITING: Final = 20
 
 Recorder = Callable[[Note, bool, str, int], None]
 """Called on the node's loop with (note, delivered, phase, round), once for each note."""
+
+
+def is_told(note: Note) -> bool:
+    """Whether it is from `seat tell`. Such a note has a UUID, and a feature names its own."""
+    try:
+        UUID(note.id)
+    except ValueError:
+        return False
+    return True
 
 
 class Fates(Struct, frozen=True):
@@ -60,6 +71,7 @@ class NoteQueue:
         self._loop = asyncio.get_running_loop()
         self._lock = threading.Lock()
         self._waiting: list[Note] = []
+        self._on_their_way: Collection[str] = ()
         self._save: Callable[[Sequence[Note]], None] | None = None
 
     def keep(self, earlier: Sequence[Note], save: Callable[[Sequence[Note]], None]) -> None:
@@ -82,23 +94,43 @@ class NoteQueue:
             self._set([*self._waiting, note])
         return True
 
+    @property
+    def unread(self) -> tuple[Note, ...]:
+        return tuple(self._waiting)
+
     def take(self, phase: str, round: int) -> list[Note]:
         """Return the unread notes and record them as delivered. Any thread may call it."""
-        notes = self._drain()
+        return self.deliver(
+            [note.id for note in self.unread if note.id not in self._on_their_way], phase, round
+        )
+
+    @contextmanager
+    def sending(self, ids: Collection[str]) -> Iterator[None]:
+        """Hide notes from `take` while the block brings them to the model. They stay unread."""
+        self._on_their_way = ids
+        try:
+            yield
+        finally:
+            self._on_their_way = ()
+
+    def deliver(self, ids: Collection[str], phase: str, round: int) -> list[Note]:
+        """Like `take`, for these notes."""
+        notes = self._remove(ids)
         for note in notes:
             self._loop.call_soon_threadsafe(self._record, note, True, phase, round)
         return notes
 
     def expire(self) -> None:
         """Record the unread notes as expired, because the turn has ended."""
-        for note in self._drain() if self._save is None else ():
-            self._record(note, False, "", 0)
+        if self._save is None:
+            for note in self._remove([note.id for note in self.unread]):
+                self._record(note, False, "", 0)
 
-    def _drain(self) -> list[Note]:
+    def _remove(self, ids: Collection[str]) -> list[Note]:
         with self._lock:
-            if notes := self._waiting:
-                self._set([])
-        return list(notes)
+            if notes := [note for note in self._waiting if note.id in ids]:
+                self._set([note for note in self._waiting if note.id not in ids])
+        return notes
 
     def _set(self, notes: list[Note]) -> None:
         self._waiting = notes

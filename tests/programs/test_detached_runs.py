@@ -7,17 +7,21 @@ import os
 import signal
 import sys
 import threading
+from datetime import timedelta
 
 import msgspec
 import pytest
 
+from crewlet.agents.programs import turn_run
 from crewlet.agents.programs.run_folder import RunFolder
 from crewlet.agents.programs.start import PROTOCOLS, Start
-from tests.doubles import Answer
+from crewlet.features.checks.machine.sentences import FINISH
+from tests.doubles import Answer, Failure
 from tests.programs.company import until
 from tests.programs.detached import (
     COMMENTS,
     FAULTS,
+    PUSH,
     WAIT,
     Program,
     forget_waiting,
@@ -390,3 +394,47 @@ async def test_an_acp_agent_that_passes_no_gateway_is_charged_an_estimate(
         ((cost, _),) = await acme.spent()
     assert 0 < spent < 2
     assert cost == pytest.approx(spent, abs=1e-6)
+
+
+def with_note(acme, model, then, meanwhile=lambda: None):
+    """A step during which a person sends a note. `then` is the resumed session's answer."""
+    loop = asyncio.get_running_loop()
+
+    def step(asked):
+        model.steps = [then]
+        meanwhile()
+        note = acme.ask("seat.tell", handle="dev", text="Leave the schema")
+        asyncio.run_coroutine_threadsafe(note, loop).result()
+        return "first"
+
+    return step
+
+
+@pytest.mark.certifies(2752)
+@in_loop
+async def test_a_sleep_uses_none_of_a_runs_time(start, model, monkeypatch):
+    def sleep():
+        now = turn_run.now_of
+        monkeypatch.setattr(turn_run, "now_of", lambda turn: now(turn) + timedelta(hours=9))
+
+    async with start() as acme:
+        model.steps = [with_note(acme, model, "second", sleep)]
+        await acme.node.send("dev", "fix it")
+        assert (await acme.outcome("ack")).value("answer", str, "") == "second"
+        assert await until(lambda: fates(acme)) == [("Leave the schema", "delivered")]
+
+
+@pytest.mark.certifies(2752)
+@in_loop
+async def test_a_note_that_the_model_never_got_expires_and_auto_asks(
+    start, model, origin, monkeypatch
+):
+    monkeypatch.setattr("crewlet.features.runs.feature.SWEEP_S", 0.05)
+    workspace = {"repo": str(origin), "check": "true", "merge": "auto"}
+    async with start(workspace=workspace) as acme:
+        finish = Answer(calls=[(FINISH, {})])
+        model.steps = [shell(PUSH), finish, with_note(acme, model, Failure(400, "no"))]
+        await acme.node.send("dev", "fix it")
+        assert (await acme.outcome("ack")).value("answer", str, "") == "first"
+        assert "has not read a note" in json.dumps(await until(acme.questions, 20))
+        assert await until(lambda: fates(acme), 20) == [("Leave the schema", "expired")]

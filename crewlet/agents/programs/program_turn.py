@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, TypeAlias
 
 import structlog
 from msgspec import structs
@@ -30,6 +30,7 @@ from crewlet.agents.session import AgentSession, agent_session
 from crewlet.agents.turn_workspace import open_workspace
 from crewlet.errors import BudgetExhausted, TurnStopped
 from crewlet.redaction import redacted
+from crewlet.turns.context import node_context
 from crewlet.turns.contract.outcomes import Interrupted, answered, nak, outcome_of
 from crewlet.turns.contract.phases import Phase
 from crewlet.turns.contract.turn import (
@@ -43,8 +44,11 @@ from crewlet.turns.contract.turn import (
     Unavailable,
     state_of,
 )
+from crewlet.turns.notes import NoteQueue
 
 LOST: Final = "lost: its folder is gone, or this version cannot attend its runner"
+
+_Running: TypeAlias = Callable[[], Awaitable[Result]]
 
 log = structlog.get_logger(__name__)
 
@@ -79,6 +83,7 @@ class ProgramTurn:
             return Interrupted(LOST, 0.0, keeps_run=False)
         else:
             self._system = adopted.stage.system
+            self._run.ends_s = adopted.run_ends_s or self._run.ends_s
         async with self._turn.phase("execute") as phase:
             try:
                 await self._run.begin()
@@ -107,7 +112,7 @@ class ProgramTurn:
             known = result.session if isinstance(result, Reported) else None
         else:
             adopting = partial(self._launcher.adopt, start, phase)
-            outcome, known = await self._follow_up(session, start.stage, adopting)
+            outcome, known = await self._tell(session, phase, start.stage, adopting)
         reminded = start is not None and start.stage.name == "remind"
         while isinstance(outcome, Ack) and known is not None and self._launcher.allowance.left_usd:
             stage = Stage(
@@ -117,7 +122,9 @@ class ProgramTurn:
                 answer=outcome.answer or "",
                 system=self._system,
             )
-            if text := prompt.notes_text(self._turn.notes(phase.name, len(phase.rounds))):
+            if unread := (queue.unread if (queue := self._notes()) else ()):
+                text = prompt.notes_text(unread)
+                stage = structs.replace(stage, told=tuple(note.id for note in unread))
                 await session.log.append(user_message(text, Mark(kind="note")))
             elif not reminded and await self._is_unseen(session):
                 text = NOTHING_WRITTEN
@@ -126,7 +133,7 @@ class ProgramTurn:
             else:
                 break
             starting = partial(self._launcher.run, text, stage, phase)
-            outcome, known = await self._follow_up(session, stage, starting)
+            outcome, known = await self._tell(session, phase, stage, starting)
         return outcome
 
     async def _is_unseen(self, session: AgentSession) -> bool:
@@ -265,8 +272,24 @@ class ProgramTurn:
         outcome = self._outcome(result)
         return outcome if isinstance(outcome, Misconfigured | Unavailable) else None
 
+    def _notes(self) -> NoteQueue | None:
+        return None if (context := node_context(self._turn)) is None else context.told
+
+    async def _tell(
+        self, session: AgentSession, phase: Phase, stage: Stage, running: _Running
+    ) -> tuple[Outcome, ProgramSession | None]:
+        """The stage's notes count as delivered only once the program has answered them."""
+        if (queue := self._notes()) is None:
+            return await self._follow_up(session, stage, running)
+        round = len(phase.rounds)
+        with queue.sending(stage.told):
+            outcome, known = await self._follow_up(session, stage, running)
+        if known is not None or isinstance(outcome, Suspend):
+            queue.deliver(stage.told, phase.name, round)
+        return outcome, known
+
     async def _follow_up(
-        self, session: AgentSession, stage: Stage, running: Callable[[], Awaitable[Result]]
+        self, session: AgentSession, stage: Stage, running: _Running
     ) -> tuple[Outcome, ProgramSession | None]:
         """The work is done, so a failure here must not run the turn again."""
         first = Ack(stage.answer)

@@ -25,7 +25,8 @@ class Stage(Struct, frozen=True, kw_only=True):
     """Why the program was started, and with which session.
 
     `note` is the log's note of the session before the turn. `answer` is that of the turn's `work`,
-    which stands if a later stage fails. `system` is `Job.system`.
+    which stands if a later stage fails. `system` is `Job.system`. `told` are the ids of the
+    operator's notes in its text.
     """
 
     name: Literal["work", "probe", "tell", "remind"]
@@ -34,6 +35,7 @@ class Stage(Struct, frozen=True, kw_only=True):
     note: str = ""
     answer: str = ""
     system: str = ""
+    told: tuple[str, ...] = ()
 
 
 class Start(Struct, frozen=True, kw_only=True):
@@ -41,6 +43,7 @@ class Start(Struct, frozen=True, kw_only=True):
 
     `parked` is the run in which it has asked a person, and `asked` are the colleagues it has asked.
     `ends` are those of the session's files before the start, if it can be taken back.
+    `run_ends_s` is `TurnRun.ends_s`.
     """
 
     protocol: int
@@ -55,6 +58,7 @@ class Start(Struct, frozen=True, kw_only=True):
     parked: str = ""
     asked: tuple[str, ...] = ()
     ends: Ends | None = None
+    run_ends_s: float | None = None
 
 
 class RoundsFile:
