@@ -7,7 +7,6 @@ without an open request has no task.
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -23,6 +22,7 @@ from crewlet.turns.runs.actions import Raise
 from crewlet.turns.runs.repeats import asking_about, is_repeat, raise_in
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import Notified, Run, command_for
+from crewlet.turns.waking import wait_by_both_clocks
 
 AGAIN_S: Final = 5.0
 """The wait after a store or broker error, and while another node owns the seat."""
@@ -91,9 +91,7 @@ class Reminders:
                     log.warning("request_not_tended", seat=handle, error=str(error))
                     await asyncio.sleep(AGAIN_S)
                     continue
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(min(waits, default=AGAIN_S)):
-                        await changed.wait()
+                await wait_by_both_clocks(self._host.clock, min(waits, default=AGAIN_S), changed)
         finally:
             del self._tasks[handle]
 

@@ -1,0 +1,27 @@
+"""Waits for a time of the wall clock, which goes on while the machine sleeps."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from datetime import timedelta
+from typing import Final
+
+from actors.ports import Clock
+
+LOOK_S: Final = 5.0
+
+
+async def wait_by_both_clocks(
+    clock: Clock, seconds: float, unless: asyncio.Event | None = None
+) -> None:
+    """Return when either clock has advanced by `seconds`, or when `unless` is set."""
+    event = unless or asyncio.Event()
+    until = clock.now() + timedelta(seconds=seconds)
+    while True:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(min(seconds, LOOK_S)):
+                await event.wait()
+        seconds -= LOOK_S
+        if seconds <= 0 or event.is_set() or clock.now() >= until:
+            return
