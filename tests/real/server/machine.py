@@ -93,7 +93,7 @@ def run_unit():
     assert os.getppid() == 1
     unit = confined.settings_of(UNIT)
     allowed = confined.calls_in(unit["SystemCallFilter"].split())
-    assert (unit["ProtectSystem"], unit["PrivateTmp"]) == ("strict", "yes")
+    assert unit["ProtectSystem"] == "strict" and "/tmp:" in unit["TemporaryFileSystem"]
     assert confined.libc.unshare(confined.NAMESPACES["mnt"]) == 0
     writable = [f"/var/lib/{unit['StateDirectory']}", *unit.get("ReadWritePaths", "").split()]
     for folder in writable:
