@@ -1,0 +1,62 @@
+"""Ends a turn that a person has stopped, if its node died before the turn had ended."""
+
+from __future__ import annotations
+
+from actors.delivery import Defer
+from crewlet.broker.coordination.store import PAUSES
+from crewlet.errors import StoreUnavailable
+from crewlet.features.feature import Host, Parts
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.contract.turn import Outcome, Turn
+from crewlet.turns.hooks import Call, TurnHooks
+from crewlet.turns.pending import PendingTurn
+from crewlet.turns.steps import AGAIN_S
+from crewlet.turns.stops import Stop, key_of, saved_stops
+
+
+class EarlierStops:
+    """Reads a seat's stops once for each lease, so that a turn costs no request."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._read: dict[str, tuple[object, list[Stop]]] = {}
+        self._due: dict[tuple[str, str], Stop] = {}
+
+    async def guard(self, work: PendingTurn) -> Defer | None:
+        """Messages that have arrived since the stop get a turn of their own."""
+        handle = work.seat.handle
+        try:
+            stops = await self._stops_of(handle, work.partition.fence)
+        except StoreUnavailable as error:
+            return Defer(f"could not read the stops of {handle}: {error}", retry_after_s=AGAIN_S)
+        for stop in stops:
+            if any(map(stop.covers, work.messages)):
+                work.postpone([one.id for one in work.messages if not stop.covers(one)])
+                self._due |= {(handle, one.id): stop for one in work.messages}
+                break
+        return None
+
+    async def wrap(self, call: Call, turn: Turn) -> Outcome | Stopped:
+        """A model's handler still closes its log and ends its program, and stops before a step."""
+        handle = turn.seat.handle
+        found = [self._due.pop((handle, event.id), None) for event in turn.events]
+        running = self._host.turns.running(handle, turn.turn_id)
+        if (stop := next(filter(None, found), None)) is None or running is None:
+            return await call(turn)
+        self._host.turns.stop_turn(running, stop.by, stop.reason, stop.by_seat)
+        return await call(turn) if self._host.is_agent_or_program(handle) else Stopped(stop.by)
+
+    async def retire(self, handle: str) -> None:
+        self._read.pop(handle, None)
+        await self._host.store.delete(PAUSES, key_of(handle))
+
+    async def _stops_of(self, handle: str, fence: object) -> list[Stop]:
+        if handle not in self._read or self._read[handle][0] != fence:
+            self._read[handle] = fence, await saved_stops(self._host.store, handle)
+        return self._read[handle][1]
+
+
+async def setup(host: Host) -> Parts:
+    stops = EarlierStops(host)
+    hooks = TurnHooks(guards=(stops.guard,), wrap=(stops.wrap,))
+    return Parts(hooks=hooks, retire=(stops.retire,))
