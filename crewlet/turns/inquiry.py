@@ -98,7 +98,13 @@ def hears_last_reply(inquiry: Inquiry, handled: Collection[str]) -> bool:
 
 def may_be_silent(inquiry: Inquiry, handled: Collection[str]) -> bool:
     """Whether the callers get an answer although this turn gives none."""
-    return bool(inquiry.words or still_due(inquiry, handled))
+    return bool(still_due(inquiry, handled) or _words_that_stand(inquiry, handled))
+
+
+def _words_that_stand(inquiry: Inquiry, handled: Collection[str]) -> str:
+    """Words from before a reply, such as "I have asked QA", are no answer once it is heard."""
+    hears_reply = not inquiry.replies.intersection(inquiry.due).isdisjoint(handled)
+    return "" if hears_reply else inquiry.words
 
 
 def with_callers(inquiry: Inquiry, callers: Collection[str], triggers: Collection[str]) -> Inquiry:
@@ -144,7 +150,7 @@ def after_turn(inquiry: Inquiry, end: TurnEnd) -> Inquiry:
 def _words_after(inquiry: Inquiry, end: TurnEnd) -> str:
     words, receipts = _RECEIPT_LINE.subn("", end.result.answer)
     if not words.strip():
-        return inquiry.words
+        return _words_that_stand(inquiry, end.messages)
     # A rerun that repeats a question believes it open, but another turn has heard the reply.
     is_overtaken = not inquiry.replies.difference(inquiry.due).isdisjoint(end.asked)
     if is_overtaken and inquiry.words:

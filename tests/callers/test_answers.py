@@ -10,6 +10,7 @@ from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.broker.coordination.store import TASKS
 from crewlet.errors import TaskFailed, TurnStopped
 from crewlet.testing import Step
+from crewlet.turn import Ack
 from tests.callers.office import COMPANY, Office, ask, reply
 
 FINAL = "The price is 42."
@@ -49,14 +50,21 @@ async def say_yes(office, seat):
         [ask("dev"), ask("qa"), FINAL],
         [[ask("dev"), ask("qa")], "", "", FINAL],
         [[ask("dev"), reply("I have asked.")], FINAL],
-        [[ask("dev"), reply(FINAL)], reply("")],
-        [[ask("dev"), ask("qa")], FINAL, "", ""],
+        [[ask("dev"), reply("I have asked.")], reply(""), FINAL],
+        [[ask("dev"), ask("qa")], "I have asked.", "", "", FINAL],
     ],
     ids=["one", "in a row", "at once", "own receipt", "empty reply", "silent"],
 )
 @pytest.mark.certifies(1700)
 def test_the_caller_gets_the_last_words(lead, id):
     assert Office(lead=lead, dev=["42"], qa=["Right"]).answer(id=id) == FINAL
+
+
+@pytest.mark.certifies(1700)
+def test_words_from_before_the_reply_are_no_answer():
+    office = Office(lead=[[ask("dev"), reply("I have asked.")]], dev=["42"])
+    on_reply(office, "lead", Ack())
+    assert not office.answer()
 
 
 @pytest.mark.certifies(1700)

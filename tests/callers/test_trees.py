@@ -37,7 +37,7 @@ TURN = ContextVar("turn")
 class Script:
     """A seat asks the questions of each round at once, and then ends as `end` says.
 
-    `early` answers beside its first questions, and is silent later. `flaky` fails once after them.
+    `early` also answers beside its first questions. `flaky` fails once after them.
     """
 
     name: str
@@ -51,7 +51,7 @@ class Script:
         return list(itertools.chain(*self.rounds))
 
     def words(self, heard):
-        parts = [] if self.end == "early" else map(heard, self.questions)
+        parts = map(heard, self.questions)
         return f"{self.name}({' '.join(parts)})"
 
     def expected(self):
@@ -120,8 +120,8 @@ class Trees(Office):
         for script, round in map(self.place_of, events):
             if self.has_heard(itertools.chain(*script.rounds[:round])):
                 calls += [ask(one.seat, one.name) for one in [*script.rounds, []][round]]
-        if script.end == "early":
-            return [*calls, reply("" if round else script.words(None))]
+        if script.end == "early" and calls and not round:
+            return [*calls, reply("I have asked.")]
         shared = self.chat if any(script is one for one in self.chat) else [script]
         ready = [one for one in shared if self.has_heard(one.questions)]
         words = " ".join(one.words(lambda each: self.heard[each.name]) for one in ready)
