@@ -13,7 +13,7 @@ from typing import Final, Protocol, runtime_checkable
 
 from msgspec import Struct
 
-from crewlet.broker.coordination.archive import Archive, KeepsReplaced, discard
+from crewlet.broker.coordination.archive import Archive, KeepsReplaced, Write, discard
 from crewlet.broker.coordination.store import Bucket, Conflict, Entry, Store
 
 BATCH: Final = 2_000
@@ -21,6 +21,9 @@ BATCH: Final = 2_000
 
 MOST: Final = 100_000
 """Ended rows that a sweep collects before it erases them."""
+
+DELETED_KEPT: Final = timedelta(days=8)
+"""How long a tombstone stays. A question's row lasts a week, so few rows lie before an old one."""
 
 
 @runtime_checkable
@@ -111,3 +114,24 @@ async def erase_covered(store: Store, bucket: Bucket) -> None:
     for key, count in (await store.count_writes(bucket)).items():
         if count > 1 and (writes := await store.writes(bucket, key)):
             await store.erase(bucket, key, writes[-1].entry.revision - 1)
+
+
+async def erase_deleted(store: Store, bucket: Bucket, now: datetime) -> None:
+    """Erase the old tombstones of a bucket with its own log, because each one slows every `list`.
+
+    The log's whole beginning goes. If only the tombstone did, a killed broker could bring back the
+    value beneath it. Raises StoreUnavailable, and may then be repeated."""
+    assert not bucket.log
+    if not isinstance(store, KeepsReplaced):
+        return
+    last: list[Write] = []
+    for key in await store.count_writes(bucket):
+        last += (await store.writes(bucket, key))[-1:]
+    old = (one for one in last if one.entry.gone and now - one.at >= DELETED_KEPT)
+    if not (through := max((one.entry.revision for one in old), default=0)):
+        return
+    for entry in (one.entry for one in last):
+        if not entry.gone and entry.revision < through:
+            with suppress(Conflict):  # it has a later revision already
+                await store.update(bucket, entry.key, entry.value, entry.revision)
+    await store.erase(bucket, "", through)

@@ -17,8 +17,8 @@ from actors.fleet.lease import SeatLease
 from crewlet.agents import origins
 from crewlet.agents.transcripts.sweeper import erase_ended_turns
 from crewlet.broker.coordination.archive import discard
-from crewlet.broker.coordination.store import LEDGER, TASKS, Entry, Store
-from crewlet.broker.coordination.sweep import Rule, erase_covered, erase_ended
+from crewlet.broker.coordination.store import CHANNELS, LEDGER, RUNS, TASKS, Entry, Store
+from crewlet.broker.coordination.sweep import Rule, erase_covered, erase_deleted, erase_ended
 from crewlet.events.ids import is_named
 from crewlet.node.open_work import OpenWork, open_work
 from crewlet.node.task_ids import KEPT
@@ -77,6 +77,8 @@ async def sweep(host: TaskHost) -> None:
     await origins.erase_ended_origins(host.store, work.ids, now)
     in_logs = await erase_ended_turns(host.store, work.ids, now)
     await erase_cancelled(host.store, work.ids | in_logs, now)
+    for bucket in (CHANNELS, RUNS):
+        await erase_deleted(host.store, bucket, now)
 
 
 async def _delete_returned_timers(host: TaskHost) -> None:
