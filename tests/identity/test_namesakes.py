@@ -1,6 +1,7 @@
 """A system user or a person who is named like an agent is not taken for that agent."""
 
 import asyncio
+import os
 from types import SimpleNamespace
 
 import pytest
@@ -11,6 +12,7 @@ from crewlet.features.approvals.answers import _may_answer
 from crewlet.features.domains.calls import author_of
 from crewlet.features.tracker.commands import ADD_COMMENT, CREATE, AddComment, CreateItem
 from tests.board.team import COMPANY, in_team
+from tests.wakes.scene import in_scene
 
 pytestmark = pytest.mark.certifies(2047)
 
@@ -40,9 +42,31 @@ def test_a_namesake_wakes_the_agent_and_matches_its_route(caller, more, turns):
     in_team(test, company=COMPANY + ROUTE + more)
 
 
-def test_code_that_runs_under_its_seats_name_does_not_wake_itself():
+@pytest.mark.parametrize(
+    ("caller", "name"),
+    [
+        (Caller(user="dev", uid=1000, pid=os.getpid()), "dev"),
+        (Caller(user="dev", uid=1000, pid=0), "dev"),
+        (TOKEN, "dev"),
+        (Caller(user="dev", uid=1000, pid=os.getppid()), "user:dev"),
+        (PERSON, "user:dev"),
+    ],
+    ids=["the handler", "unknown process", "token", "another process", "person"],
+)
+def test_only_its_own_process_writes_as_a_seat_with_code(caller, name):
     company = parse_company("name: A\nroles: [{name: Dev, handler: {command: [cat]}}]")
-    assert author_of(company, SYSTEM_USER).name == "dev"
+    assert author_of(company, caller).name == name
+
+
+def test_a_system_user_wakes_the_python_seat_of_that_name():
+    async def test(scene):
+        by = author_of(scene.company, Caller(user="dev", uid=1000, pid=os.getppid()))
+        new = CreateItem(title="A", project="ENG", assignee="dev")
+        await scene.first.node.state_logs.write(CREATE, new, by=by)
+        await asyncio.sleep(10)
+        assert scene.woken() == [("dev", "assigned")]
+
+    in_scene(test)
 
 
 @pytest.mark.parametrize(("namesake_of", "counts"), [("dev", False), ("ops", True), ("", True)])

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Mapping
 from typing import Any, Final, TypeVar
 
 import msgspec
+import psutil
 from msgspec import Struct, inspect
 
 from actors.admin import Caller
+from crewlet.agents.processes.owners import turn_of
 from crewlet.company import Company
-from crewlet.features.domains.seats import NAMESAKE, is_agent_or_program
+from crewlet.features.domains.seats import NAMESAKE, is_agent, is_agent_or_program
 from crewlet.features.people import is_admin, is_local
 from crewlet.sources.generic_rule import ANYBODY
 from crewlet.storage.statelog.domain import Rejected
@@ -85,9 +88,27 @@ def author_of(company: Company, caller: Caller) -> Author:
         guest = not (caller.seat or is_admin(caller))
         by = Author(name=caller.person or caller.user, role=OPERATOR, seat=caller.seat, guest=guest)
         by = msgspec.structs.replace(by, machine=not (is_local(caller) or caller.person))
-    if (is_local(caller) or caller.person) and is_agent_or_program(company, by.name):
+    if _is_namesake(company, caller, by.name):
         by = msgspec.structs.replace(by, name=NAMESAKE + by.name)
     return msgspec.structs.replace(by, assistant=caller.transport == "mcp")
+
+
+def _is_namesake(company: Company, caller: Caller, name: str) -> bool:
+    """A Python or command handler may run as the user of its seat's name: its process tells."""
+    if not (is_local(caller) or caller.person) or not is_agent(company, name):
+        return False
+    return is_agent_or_program(company, name) or not (is_local(caller) and _is_ours(caller))
+
+
+def _is_ours(caller: Caller) -> bool:
+    """Whether the call may come from this node's process or a descendant. An unknown one may."""
+    if caller.via or not caller.pid or turn_of(caller.pid):
+        return True
+    try:
+        process = psutil.Process(caller.pid)
+        return any(one.pid == os.getpid() for one in (process, *process.parents()))
+    except psutil.Error:
+        return True
 
 
 def refusal_of(error: LogRefusal | Rejected | BadParams) -> dict[str, Any]:
