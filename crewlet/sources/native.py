@@ -29,6 +29,10 @@ OUTSIDERS_SEAT: Final = "outsiders_seat"
 FROM_OUTSIDER: Final = "from_outsider"
 """In an event's metadata: its own recipient is that seat."""
 
+FILED_IN_A_ROW: Final = "filed_in_a_row"
+"""In the metadata of an item that an agent has filed: 1, or one more than for the item whose filing
+woke that agent."""
+
 BY_MACHINE: Final = "by_machine"
 """In an event's metadata: a machine, an assistant or a guest wrote it, so it teaches nothing."""
 

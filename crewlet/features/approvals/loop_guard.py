@@ -26,7 +26,7 @@ from crewlet.events import Event, types
 from crewlet.features.approvals.answers import decide
 from crewlet.features.approvals.approvals import run_id_of
 from crewlet.features.feature import Host
-from crewlet.inbound.acts import act_of
+from crewlet.inbound.acts import act_of, filed_in_a_row
 from crewlet.inbound.followers import FIRST
 from crewlet.inbound.last_comment import last_comment
 from crewlet.turns.pending import PendingTurn
@@ -47,6 +47,7 @@ ASKS_WITHIN: Final = timedelta(seconds=30)
 
 _ASKER: Final = "asks "
 _FAILED_CI: Final = "ci "
+_FILED: Final = "filed"
 
 log = structlog.get_logger(__name__)
 
@@ -59,6 +60,7 @@ class Wake(Struct, frozen=True, kw_only=True):
     acted, and `outsider` a vendor's user without a seat. `by_bot`: another company's bot has
     commented, which counts if it follows an agent's comment. `keeps_ci`: an agent or a bot changed
     the state. Failed CI runs stay counted then, because a push comes before each of them.
+    `filed_in_a_row`: the new item is the last of so many that agents have filed for one another.
     """
 
     conversation: str = ""
@@ -68,6 +70,7 @@ class Wake(Struct, frozen=True, kw_only=True):
     outsider: bool = False
     by_bot: bool = False
     keeps_ci: bool = False
+    filed_in_a_row: int = 0
 
 
 def wake_of(event: Event, company: Company) -> Wake:
@@ -87,7 +90,7 @@ def wake_of(event: Event, company: Company) -> Wake:
     if act.failed_ci:
         return Wake(conversation=conversation, cause=_FAILED_CI + act.id)
     if act.agent and act.is_talk:
-        return Wake(conversation=conversation, cause=act.id)
+        return Wake(conversation=conversation, cause=act.id, filed_in_a_row=filed_in_a_row(event))
     person = act.person or act.operator
     outsider = not (act.agent or person or act.is_bot)
     return Wake(
@@ -96,13 +99,21 @@ def wake_of(event: Event, company: Company) -> Wake:
         person=person,
         outsider=outsider,
         keeps_ci=not (person or outsider),
+        filed_in_a_row=filed_in_a_row(event),
     )
+
+
+def _is_one_too_many(wake: Wake, limit: int) -> bool:
+    """After each yes, agents may file `limit` further items for one another."""
+    return wake.filed_in_a_row > limit and (wake.filed_in_a_row - 1) % limit == 0
 
 
 def counted(causes: Sequence[str], wakes: Sequence[Wake], limit: int) -> tuple[list[str], bool]:
     """Return the conversation's causes after a turn for `wakes`, and whether it may run."""
     if any(wake.resets and not wake.keeps_ci for wake in wakes):
         return [], True
+    if limit and any(_is_one_too_many(wake, limit) for wake in wakes):
+        return [*causes] or [_FILED], False
     failures = [wake for wake in wakes if wake.cause.startswith(_FAILED_CI)]
     if any(wake.resets for wake in wakes):
         causes = [cause for cause in causes if cause.startswith(_FAILED_CI)]
@@ -132,7 +143,7 @@ def _causes_and_asker(row: Sequence[str]) -> tuple[list[str], Asker | None]:
 def _has_nothing_to_reset(work: PendingTurn, wakes: dict[str, Wake]) -> bool:
     """Whether the turn is for the act that began its conversation. Any count is of later wakes."""
     is_first = all(event_of(one).extra(FIRST, bool, False) for one in work.messages)
-    return is_first and all(wake.resets for wake in wakes.values())
+    return is_first and all(wake.resets and not wake.filed_in_a_row for wake in wakes.values())
 
 
 class LoopGuard:
@@ -266,6 +277,8 @@ class LoopGuard:
         what = f"Agents woke one another {times} or a change of state"
         if wake_of(last, company).cause.startswith(_FAILED_CI):
             what = f"CI has failed again. Agents were woken {times}"
+        elif (filed := filed_in_a_row(last)) > company.approvals.loop_guard:
+            what = f"Agents have filed {filed} items in a row for one another, up to {conversation}"
         text = f"{what}, so they are held there. Yes resumes them; no drops the messages that wait."
         run_id = run_id_of("loop", seat.handle, conversation)
         of = company.approvers_of(seat.handle)

@@ -10,6 +10,7 @@ from crewlet.inbound.disabled import whom_to_ask
 from crewlet.sources.native import (
     ASK_PERSON,
     BY_MACHINE,
+    FILED_IN_A_ROW,
     NAMESAKE_OF,
     OUTSIDERS_SEAT,
     TRACKER,
@@ -19,7 +20,7 @@ from crewlet.sources.native import (
     Delivery,
 )
 from crewlet.storage.statelog.domain import Wake
-from crewlet.storage.statelog.envelope import OPERATOR, Author
+from crewlet.storage.statelog.envelope import OPERATOR, SEAT, Author
 from crewlet.storage.statelog.position import Position
 
 
@@ -34,7 +35,7 @@ def delivery_of(
             text=wake.text,
             to=_without_author(wake.to, by) or _lead(source, wake, company),
             progress=wake.progress,
-            metadata=_metadata(wake, by),
+            metadata=_metadata(wake, by, company),
         )
         for wake in wakes
     )
@@ -56,12 +57,15 @@ def concerns_a_seat(source: str, delivery: Delivery, company: Company) -> bool:
     )
 
 
-def _metadata(wake: Wake, by: Author) -> Mapping[str, str | tuple[str, ...]]:
+def _metadata(wake: Wake, by: Author, company: Company) -> Mapping[str, str | tuple[str, ...]]:
     """Only a comment with `said` can answer a request for a person."""
     is_no_person = by.guest or by.assistant or by.machine
     metadata = {**wake.metadata, BY_MACHINE: "yes"} if is_no_person else wake.metadata
-    if by.seat and by.name.startswith(NAMESAKE):
-        metadata = {**metadata, NAMESAKE_OF: by.name.removeprefix(NAMESAKE)}
+    name = by.name.removeprefix(NAMESAKE)
+    if by.seat and name != by.name and is_agent_or_program(company, name):
+        metadata = {**metadata, NAMESAKE_OF: name}
+    if by.role == SEAT and wake.event_type == "item.created":
+        metadata = {**metadata, FILED_IN_A_ROW: str(by.filed_in_a_row + 1)}
     if by.guest or (by.assistant and by.seat):
         return {name: value for name, value in metadata.items() if name != "said"}
     seat = by.seat or str(wake.metadata.get("assignee", ""))  # the node writes without a seat

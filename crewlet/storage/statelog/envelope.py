@@ -24,7 +24,8 @@ class Author(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `assistant`: an operator's assistant wrote it over MCP, so these are not a person's words.
     `guest`: with `iam: true`, an operator who has no seat and is no admin.
-    `machine`: with `iam: true`, the token of no person."""
+    `machine`: with `iam: true`, the token of no person.
+    `filed_in_a_row`: how many items agents have filed for one another up to this turn's."""
 
     name: str
     role: str
@@ -34,6 +35,7 @@ class Author(Struct, frozen=True, kw_only=True, omit_defaults=True):
     assistant: bool = False
     guest: bool = False
     machine: bool = False
+    filed_in_a_row: int = 0
 
 
 class Envelope(Struct, frozen=True, kw_only=True):
