@@ -135,7 +135,8 @@ def chat(handle: str, conversation: str | None, data: Path, out: Output) -> None
         return
     for line in sys.stdin.buffer:
         if text := line.decode("utf-8", "replace").strip():
-            (row,) = ask(data, "send", {"handle": handle, "text": text, "conversation": name})
+            message = {"handle": handle, "text": text, "conversation": name, "for_chat": True}
+            (row,) = ask(data, "send", message)
             TaskWait(handle, json.loads(row), data).finish(out)
 
 

@@ -116,7 +116,7 @@ class TerminalChat:
         if not (text := _text_of(line)):
             return
         message = {"handle": self._handle, "text": text, "conversation": self._name}
-        (sent,) = map(json.loads, ask(self._data, "send", message))
+        (sent,) = map(json.loads, ask(self._data, "send", {**message, "for_chat": True}))
         if rows := self._requests.rows:
             click.echo("crewlet: sent as a message; each request still needs its answer", err=True)
             click.echo("\n".join(how_to_answer(row, self._data) for row in rows), err=True)

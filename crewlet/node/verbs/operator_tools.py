@@ -49,7 +49,8 @@ def _tool(verb: str, operation: AnyOperation) -> Tool:
         fields = schema["properties"]
         schema["properties"] = {k: {**fields[k], "description": v} for k, v in offered.items()}
     if verb == "send":
-        del schema["properties"]["sender"], schema["properties"]["traceparent"]
+        for name in ("sender", "traceparent", "for_chat"):
+            del schema["properties"][name]
     about = operation.tool or ACTS[verb]
     name = verb.replace(".", "_")
     return Tool(name=name, description=about, parameters=schema, writes=operation.acts)

@@ -123,7 +123,8 @@ export function Conversation({ agent, name, isNew, onSent }) {
   const seat = useSeats().get(handle);
   const sender = session.use().person ?? "operator";
   async function send(acting, text, conversation) {
-    const [{ event_id: id }] = await acting("send", { handle, text, sender, conversation });
+    const message = { handle, text, sender, conversation, for_chat: true };
+    const [{ event_id: id }] = await acting("send", message);
     setSent((old) => [...old, { id, text, at: Date.now() }]);
   }
   async function run({ text, chat, asked }, form) {

@@ -1,0 +1,1 @@
+"""A role's `rate` and `background`."""
