@@ -173,22 +173,34 @@ class _Assembly:
         self.is_complete = False
 
     def add(self, event: Json) -> None:
-        self._rest |= {key: event[key] for key in ("usage", "error") if event.get(key)}
+        for key in ("usage", "error"):
+            if event.get(key):
+                self._rest[key] = event[key]
         self.is_complete |= event.get("type") == "done" or "error" in self._rest
         for choice in (event.get("choices") or ())[:1]:
-            ended = {key: choice[key] for key in ("finish_reason", "error") if choice.get(key)}
-            self._choice |= ended | {"message": self._message}
-            self.is_complete |= bool(ended)
             delta = choice.get("delta") or choice.get("message") or {}
-            _merge(self._message, without(delta, "tool_calls", "reasoning_details"))
-            if delta.get("reasoning_content") or delta.get("reasoning"):
-                self._listener.thought()
-            if isinstance(content := delta.get("content"), str | list):
-                self._listener.text(_text(content))
-            for call in delta.get("tool_calls") or ():
-                self._add_call(call)
-            for detail in delta.get("reasoning_details") or ():
-                self._add_detail(detail)
+            self._choice["message"] = self._message
+            for key in ("finish_reason", "error"):
+                if choice.get(key):
+                    self._choice[key] = choice[key]
+                    self.is_complete = True
+            self._add_delta(delta)
+
+    def _add_delta(self, delta: Json) -> None:
+        content = delta.get("content")
+        if len(delta) == 1 and type(content) is str:  # nearly every event of a long answer
+            extend(self._message, "content", content)
+            self._listener.text(content)
+            return
+        _merge(self._message, without(delta, "tool_calls", "reasoning_details"))
+        if delta.get("reasoning_content") or delta.get("reasoning"):
+            self._listener.thought()
+        if isinstance(content, str | list):
+            self._listener.text(_text(content))
+        for call in delta.get("tool_calls") or ():
+            self._add_call(call)
+        for detail in delta.get("reasoning_details") or ():
+            self._add_detail(detail)
 
     def _add_call(self, piece: Json) -> None:
         """Some servers give every call the index 0 or none, so a new id also starts a call."""
