@@ -90,6 +90,24 @@ def test_a_refusal_spends_nothing_more_and_the_next_message_asks_again(run):
     run(test, DONE, DONE)
 
 
+@pytest.mark.certifies(2804)
+def test_a_refusal_stands_on_the_item_with_its_reason_and_wakes_no_agent(run):
+    async def test(scene, seen):
+        await write(scene, "new", title="Dig", assignee="dev", followers=["ops"], budget_usd=0.5)
+        (row,) = await scene.first.ask("todo")
+        args = {"handle": row["handle"], "run_id": row["id"], "text": "no Too dear."}
+        done = await scene.first.one("run.answer", **args)
+        assert done["note"] == "refused: the budget of ENG-1 stays as it is"
+        await asyncio.sleep(60)
+        assert await scene.first.ask("todo") == []
+        text = (await scene.item()).comments[0].text
+        assert text.startswith("operator ann refused the request of ")
+        assert "to raise the budget of ENG-1 from 0.5" in text
+        assert (text.endswith("> Too dear."), seen) == (True, [])
+
+    run(test, DONE)
+
+
 def test_a_later_budget_counts_earlier_turns_and_the_parts_on_any_seat(run):
     async def test(scene, seen):
         await write(scene, "new", title="Whole", assignee="ada")

@@ -1,4 +1,4 @@
-"""Lets `run.answer` reach a question of `ask_person` that is a comment on an item, and no run."""
+"""Lets `run.answer` reach an item: its questions, which are no runs, and its thread."""
 
 from __future__ import annotations
 
@@ -17,3 +17,7 @@ class ItemQuestions(ABC):
     @abstractmethod
     async def answer(self, key: str, comment: int, text: str, caller: Caller) -> None:
         """Write the answer as the caller's comment."""
+
+    @abstractmethod
+    async def note(self, handle: str, key: str, text: str) -> bool:
+        """Write the node's comment about a request of the seat. False if that has failed."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from actors.admin import Caller, Refused
+from crewlet.errors import CrewletError
 from crewlet.features.approvals.on_items import ItemQuestions
 from crewlet.features.domains.calls import author_of
 from crewlet.features.domains.verbs import refused
@@ -10,7 +11,9 @@ from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import read_item
 from crewlet.features.tracker.requesters import people_to_ask
 from crewlet.redaction import redacted_for_storage
+from crewlet.sources.native import NODE
 from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.refusals import LogRefusal
 
 
@@ -41,3 +44,14 @@ class Answering(ItemQuestions):
             raise Refused("bad_args", str(error), exit=2) from None
         if written.outcome == "unknown":
             raise Refused("not_so", f"the broker did not confirm the answer; look at {key}")
+
+    async def note(self, handle: str, key: str, text: str) -> bool:
+        from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
+
+        by = Author(name=NODE, role=SYSTEM, seat=handle)  # so the comment does not wake that seat
+        try:
+            new = AddComment(key=key, text=redacted_for_storage(text))
+            written = await self._host.state_logs.write(ADD_COMMENT, new, by=by)
+        except (CrewletError, ValueError):
+            return False
+        return written.outcome != "unknown"
