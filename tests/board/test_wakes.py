@@ -8,6 +8,7 @@ import pytest
 
 from crewlet.agents.models.scripted import Step
 from crewlet.company import parse_company
+from crewlet.features.tracker.arguments import ListEdit
 from crewlet.features.wakes import delivery
 from tests.board.team import COMPANY, in_team, writes
 from tests.wakes.scene import ADA, seat
@@ -99,6 +100,16 @@ def test_the_answer_after_a_close_reaches_only_the_seats_that_waited() -> None:
 
     closing = {"key": "ENG-2", "state": "done"}
     in_team(test, closes)
+
+
+def test_an_assignee_that_stops_following_hears_nothing_of_its_successor() -> None:
+    async def test(team) -> None:
+        await team.new(assignee="dev", followers=("dev",))
+        team.model.requests.clear()
+        await team.set(by=ADA, assignee="ops", followers=ListEdit(remove=("dev",)), wait_s=20)
+        assert [one.seat for one in team.model.requests] == ["ops"]
+
+    in_team(test)
 
 
 def test_a_route_still_gets_a_closed_item() -> None:

@@ -76,7 +76,7 @@ class _Record:
     disabled: Set[str]
 
     def about_item(self, change: Change) -> Change:
-        quiet = self._planners(change)
+        quiet = self._planners(change) | self._unfollowed()
         to = {one: why for one, why in change.to.items() if why != FOLLOWED or one not in quiet}
         change = replace(change, to=to)
         if "created" in self.fields or "assignee" in self.fields:
@@ -104,6 +104,10 @@ class _Record:
         planners = {self.item.opened_by, by_id(self.tables, self.item.parent).assignee}
         workers = {change.metadata["assignee"], *self.fields.get("assignee", ())}
         return set(filter(self._is_model, planners - workers - self._named_followers()))
+
+    def _unfollowed(self) -> set[str]:
+        """Return the seats that the record takes off the followers, also a former assignee."""
+        return set(self.fields.get("followers", ("", ""))[0].split(", "))
 
     def _named_followers(self) -> set[str]:
         """A close names the parent's assignee by itself, so it does not count."""
