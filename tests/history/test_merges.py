@@ -173,6 +173,21 @@ def test_a_long_trace_keeps_its_beginning_and_its_end() -> None:
     for_each([0], test)
 
 
+def test_the_wait_between_two_attempts_is_no_working_time() -> None:
+    async def test(_: random.Random) -> None:
+        fleet, turn = Fleet(2), {"turn_id": "t", "agent_role": "dev"}
+        for node, ago, outcome in (("n0", 800, "suspend"), ("n1", 20, "ack")):
+            start = fleet.event(f"s{ago}", ago, types.AGENT_TURN_STARTED, resumed=ago < 99, **turn)
+            end = fleet.event(
+                f"e{ago}", ago - 3, types.AGENT_TURN_COMPLETED, outcome=outcome, **turn
+            )
+            fleet.add(node, start, end)
+        (row,) = (await fleet.history.turns(TurnsArgs())).rows
+        assert (row.duration_s, row.worked_s) == (783, 6)
+
+    for_each([0], test)
+
+
 def test_a_turn_without_an_end_is_running_and_shows_its_open_phase() -> None:
     async def test(_: random.Random) -> None:
         fleet, turn = Fleet(2), {"turn_id": "t", "agent_role": "dev"}

@@ -97,7 +97,8 @@ class TurnRow(Struct, frozen=True, kw_only=True):
 
     `outcome` is that of the last attempt. If its end is not recorded, `ended_at` is null, and it is
     `running`, or `interrupted` if its node was killed and runs again. `duration_s` is the time from
-    the first start to the end. `spend` and `tokens` are the totals of all its phases."""
+    the first start to the end, and `worked_s` leaves out the waits between its attempts.
+    `spend` and `tokens` are the totals of all its phases."""
 
     id: str
     seat: str
@@ -107,6 +108,7 @@ class TurnRow(Struct, frozen=True, kw_only=True):
     started_at: datetime
     ended_at: datetime | None
     duration_s: float | None
+    worked_s: float
     attempts: int
     outcome: str
     failed: bool

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import pairwise
 from typing import Final
 
 from msgspec.structs import astuple, replace
@@ -102,6 +103,7 @@ def fold_turn(marks: Sequence[Mark], restarts: Mapping[str, int] | None = None) 
         started_at=moment(began),
         ended_at=moment(end.key.microseconds) if end else None,
         duration_s=(end.key.microseconds - began) / SECOND if end else None,
+        worked_s=_worked_s(marks),
         attempts=max(1, *(mark.attempt for mark in marks)),
         outcome=end.outcome if end else INTERRUPTED if was_killed else RUNNING,
         failed=end is not None and end.failed,
@@ -112,6 +114,13 @@ def fold_turn(marks: Sequence[Mark], restarts: Mapping[str, int] | None = None) 
         tokens=spend.tokens,
         spend=spend,
     )
+
+
+def _worked_s(marks: Sequence[Mark]) -> float:
+    """Sum the attempts that have ended."""
+    bounds = (mark for mark in marks if mark.kind != "spend")
+    spans = (pair for pair in pairwise(bounds) if (pair[0].kind, pair[1].kind) == ("start", "end"))
+    return sum(end.key.microseconds - start.key.microseconds for start, end in spans) / SECOND
 
 
 def is_from_start(marks: Sequence[Mark]) -> bool:

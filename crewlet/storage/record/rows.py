@@ -9,6 +9,7 @@ from msgspec import Raw, Struct
 
 from crewlet.errors import CrewletError
 from crewlet.events import Event, types
+from crewlet.events.bodies import WorkItem
 
 KEEP_DAYS: Final = 30
 MAX_ROWS: Final = 500
@@ -241,6 +242,7 @@ def row_of(event: Event) -> EventRow | None:
     conversation = event.value("conversation_key", str, "") or event.extra(
         "conversation_identity", str, ""
     )
+    conversation = conversation or _conversation_helped(event)
     if event.type == types.TURN_COMPLETED and "turn" in event.body:
         turn = event.value("turn", _Turn, _Turn())
         seat = (turn.seat or _Handle()).handle
@@ -263,6 +265,15 @@ def row_of(event: Event) -> EventRow | None:
         failed=kind.is_failure(event),
         summary=summary_of(event, seat),
     )
+
+
+def _conversation_helped(event: Event) -> str:
+    """A turn on a colleague's question or answer counts in the conversation of its work item."""
+    if "work_item_basis" not in event.body:
+        return ""
+    item = event.value("work_item", WorkItem, None)
+    is_carried = event.value("work_item_basis", str, "") in ("asked_by", "resume")
+    return f"{item.backend}:{item.id}" if item and is_carried else ""
 
 
 def summary_of(event: Event, seat: str) -> str:

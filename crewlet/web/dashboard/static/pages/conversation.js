@@ -92,7 +92,8 @@ async function asksOf(page) {
   const until = new Date(new Date(rows[0].at).getTime() + ANSWER_WITHIN_MS).toISOString();
   const replies = await sentBy([...asked.values()].map(textOf), { since, until });
   const isAnswer = ({ event }) => asked.get(event.channel_id) === event.sender;
-  return [...questions, ...replies.filter(isAnswer)];
+  const all = [...questions, ...replies.filter(isAnswer)];
+  return [...new Map(all.map((one) => [one.row.id, one])).values()];
 }
 
 function useAsks(page) {
@@ -114,7 +115,9 @@ function Timeline({ id, page, cursor }) {
   const closed = new Set(ends.map(({ row }) => row.parent_span_id));
   const hidden = ({ row }) =>
     HIDDEN.has(row.type) || (row.type === "agent_turn_started" && closed.has(row.span_id));
-  const entries = [...page.rows.toReversed(), ...(asks.rows ?? [])]
+  const isAnswer = ({ row, event }) =>
+    ends.some((end) => end.row.turn_id === row.turn_id && end.event?.answer === event.text);
+  const entries = [...page.rows.toReversed(), ...(asks.rows ?? []).filter((one) => !isAnswer(one))]
     .filter((one) => !hidden(one))
     .sort((a, b) => Date.parse(a.row.at) - Date.parse(b.row.at));
   return html`${page.cursor &&

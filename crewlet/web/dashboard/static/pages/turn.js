@@ -38,6 +38,7 @@ function Summary({ turn, traceback }) {
     ["Agent", html`<${Person} handle=${turn.seat} />`],
     ["Started", html`<${Time} at=${turn.started_at} />`],
     turn.duration_s !== null && ["Took", duration(turn.duration_s)],
+    turn.duration_s - turn.worked_s >= 1 && ["Worked for", duration(turn.worked_s)],
     ["Attempts", number(turn.attempts)],
     turn.tokens > 0 && ["Tokens", number(turn.tokens)],
     ["Cost", costOf(turn.spend)],

@@ -102,12 +102,14 @@ function ItemTurn({ turn, comments, readsAnswer, retry }) {
 /** The item also has turns that the record has dropped, and those of other conversations. */
 function allTurns(item, recorded) {
   const known = new Set(recorded.map((turn) => turn.id));
-  const row = ({ turn, seat, outcome, seconds, cost_usd, at }) => {
-    const times = { started_at: Date.parse(at) - seconds * 1000, ended_at: at };
-    return { id: turn, seat, outcome, duration_s: seconds, spend: { cost_usd }, ...times };
-  };
-  const others = item.turns.filter(({ turn }) => !known.has(turn)).map((one) => row(one));
-  return [...recorded, ...new Map(others.map((turn) => [turn.id, turn])).values()];
+  function row([id, attempts]) {
+    const sum = (field) => attempts.reduce((total, one) => total + one[field], 0);
+    const [first, { seat, outcome, at }] = [attempts[0], attempts.at(-1)];
+    const times = { started_at: Date.parse(first.at) - first.seconds * 1000, ended_at: at };
+    return { id, seat, outcome, worked_s: sum("seconds"), spend: { cost_usd: sum("cost_usd") }, ...times };
+  }
+  const others = item.turns.filter(({ turn }) => !known.has(turn));
+  return [...recorded, ...[...groupBy(others, ({ turn }) => turn)].map(row)];
 }
 
 function entriesOf({ item, comments, changes, conversation, answer, retry }) {

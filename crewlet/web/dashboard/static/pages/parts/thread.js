@@ -101,7 +101,7 @@ export function TurnEntry({ turn, answer, texts, retry, action = null }) {
   const open = operator && (chosen ?? (running || asks));
   const did = word("did", turn.outcome);
   const tone = running ? "info busy" : turn.outcome === "ack" ? "" : toneOfTurn(turn);
-  const took = turn.outcome === "ack" && ` for ${duration(turn.duration_s)}`;
+  const took = turn.outcome === "ack" && ` for ${duration(turn.worked_s)}`;
   const facts = [turn.attempts > 1 && `${turn.attempts} tries`, costOf(turn.spend)];
   const ended = ["stopped", "abandon"].includes(turn.outcome);
   return html`<li class="entry turn-entry">

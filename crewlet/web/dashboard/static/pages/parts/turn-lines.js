@@ -30,7 +30,7 @@ function wokenText({ woken_by: by, woken_as: as }) {
 }
 
 function Line({ turn, unnamed }) {
-  const took = turn.outcome === "ack" && duration(turn.duration_s);
+  const took = turn.outcome === "ack" && duration(turn.worked_s);
   const facts = [turn.attempts > 1 && `${turn.attempts} tries`, took, costOf(turn.spend)];
   const troubled = turn.reason && !["ack", "suspend"].includes(turn.outcome);
   return html`<li class="row turn-line">
