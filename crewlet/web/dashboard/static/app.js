@@ -1,6 +1,6 @@
 // The frame: login, menu, search, and the page that the route names.
 
-import { logIn, session } from "./api.js";
+import { logIn, session, useOperator } from "./api.js";
 import { Empty, Failure, IconButton, Loading, Notices, Page } from "./components.js";
 import { useDomainsOfNode } from "./domains.js";
 import { useInboxOfNode } from "./inbox.js";
@@ -11,6 +11,7 @@ import { Overlays, fileItem, openSearch, useMayFile } from "./overlays.js";
 import { useRosterOfNode } from "./roster.js";
 import { href, match, navigate, route } from "./router.js";
 import { ROUTES } from "./routes.js";
+import { scrollBack } from "./visits.js";
 
 function LoggedOut({ state, why, signIn }) {
   const out = state === "out";
@@ -71,6 +72,14 @@ function Offline() {
   </p>`;
 }
 
+function ReadOnly() {
+  if (useOperator()) return null;
+  return html`<p class="read-only banner">
+    You are a viewer, so you can read but not write, answer or approve. For that, ask
+    ${session.get().login ? " an admin for the role operator" : " for an operator's login link"}.
+  </p>`;
+}
+
 const sheets = new Map();
 
 function loadSheet(file) {
@@ -104,7 +113,8 @@ function Outlet({ page: { file, css }, params, query }) {
 }
 
 function Frame() {
-  const { segments, query } = route.use();
+  const current = route.use();
+  const { segments, query, scroll } = current;
   const found = ROUTES.find(({ path }) => match(path, segments));
   const place = href(...segments);
   /** @type {Ref<HTMLElement>} */
@@ -117,6 +127,7 @@ function Frame() {
     main.current.focus({ preventScroll: true });
     scrollTo(0, 0);
   }, [place]);
+  useEffect(() => (scroll ? scrollBack(document.documentElement, scroll) : undefined), [current]);
   const params = found && match(found.path, segments);
   return html`<div class="frame">
     <header class="side">
@@ -128,7 +139,7 @@ function Frame() {
       <${Account} />
     </header>
     <main ref=${main} tabindex="-1">
-      <${Offline} />
+      <${Offline} /><${ReadOnly} />
       ${found
         ? html`<${Outlet} key=${place} page=${found} params=${params} query=${query} />`
         : html`<${Page} title="No such page">

@@ -31,6 +31,7 @@ export const HEADLINES = new Map([
 /** Whether the node would take this session's answer to a row of /todo. */
 export function isMine({ kind, people }) {
   const { person, login, role } = session.get();
+  if (role === "viewer") return false;
   if (login && !person && role !== "admin") return kind === "failed"; // no request can name them
   const forAnyone = kind === "failed" || (kind === "question" && !people.length);
   return !person || forAnyone || people.includes(person);
@@ -98,7 +99,7 @@ export function useInboxOfNode() {
   useEffect(() => {
     inbox.set(result);
     if (!data) return;
-    const lines = linesOf(data);
+    const lines = session.get().role === "viewer" ? [] : linesOf(data);
     waiting.set(lines.length);
     announce(lines, Object.keys(data.missing).join());
   }, [data, error]);

@@ -1,6 +1,7 @@
 // Hash routes: `#/seats/dev?tab=mail`. Filters live in the query, so a link restores them.
 
 import { store } from "./lib.js";
+import { recall } from "./visits.js";
 
 export function decoded(segment) {
   try {
@@ -13,7 +14,9 @@ export function decoded(segment) {
 function parse() {
   const [, path, search] = /^#?([^?]*)\??(.*)$/s.exec(location.hash);
   const segments = path.split("/").filter(Boolean).map(decoded);
-  return { segments, query: Object.fromEntries(new URLSearchParams(search)) };
+  // The position is read now, because it changes as soon as the old page's rows are gone.
+  const scroll = recall("scroll");
+  return { segments, query: Object.fromEntries(new URLSearchParams(search)), scroll };
 }
 
 export const route = store(parse());

@@ -1,6 +1,7 @@
 // A table. A long one scrolls, and only the rows in view are in the document.
 
-import { html, useState } from "../lib.js";
+import { html, useEffect, useRef, useState } from "../lib.js";
+import { recall, remember, scrollBack } from "../visits.js";
 import { Empty } from "./layout.js";
 
 const SHORT = 50;
@@ -22,10 +23,17 @@ function Spacer({ rows }) {
   </tr>`;
 }
 
-/** `columns`: [{title, cell(row), number, minor (hidden on a phone), width ("8rem"), class}].
- *  Above 50 rows, or with `windowed`, each row is one line high. `empty` is a text or markup. */
+/** `columns`: [{title, cell(row), number, minor, width ("8rem"), class}].
+ *  Above 50 rows, or with `windowed`, each row is one line high. `empty` is a text or markup.
+ *  On a phone, only `windowed` hides the `minor` columns, so its rows must link to their whole. */
 export function Table({ label, columns, rows, rowKey, rowClass, empty, windowed }) {
   const [top, setTop] = useState(0);
+  /** @type {Ref<HTMLElement>} */
+  const box = useRef();
+  useEffect(() => {
+    const scroll = recall(`table ${label}`);
+    return scroll && box.current ? scrollBack(box.current, scroll) : undefined;
+  }, []);
   if (!rows.length) {
     return typeof empty === "object" ? empty : html`<${Empty}>${empty ?? "Nothing to show."}<//>`;
   }
@@ -33,7 +41,10 @@ export function Table({ label, columns, rows, rowKey, rowClass, empty, windowed 
   const shown = columns.filter(Boolean);
   const first = long ? Math.max(0, Math.min(top, rows.length - IN_VIEW) - MARGIN) : 0;
   const end = long ? Math.min(rows.length, first + IN_VIEW + 2 * MARGIN) : rows.length;
-  const scrolled = (event) => setTop(Math.floor(event.currentTarget.scrollTop / ROW_PX));
+  function scrolled() {
+    remember(`table ${label}`, box.current.scrollTop);
+    setTop(Math.floor(box.current.scrollTop / ROW_PX));
+  }
   const heading = (column) =>
     html`<th scope="col" class=${classOf(column)} style=${{ width: column.width }}>
       ${column.title}
@@ -50,7 +61,8 @@ export function Table({ label, columns, rows, rowKey, rowClass, empty, windowed 
       ${shown.map((column) => cell(column, row))}
     </tr>`;
   return html`<div
-    class="table ${long ? "windowed" : "whole"}"
+    ref=${box}
+    class="table ${long ? "windowed" : "whole"} ${windowed ? "fitted" : ""}"
     role="group"
     aria-label=${label}
     tabindex="0"

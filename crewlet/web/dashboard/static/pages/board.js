@@ -12,6 +12,7 @@ import { useNews } from "../live.js";
 import { fileItem, useMayFile } from "../overlays.js";
 import { nameOf, roster } from "../roster.js";
 import { href, route, setQuery } from "../router.js";
+import { useRemembered } from "../visits.js";
 import { capital } from "../words.js";
 import { Chips, pick } from "./parts/bits.js";
 import { setField } from "./parts/item-edit.js";
@@ -288,7 +289,7 @@ function Controls({ projects, seats, bySeat }) {
 }
 
 export default function Board({ query }) {
-  const [counts, setCounts] = useState({});
+  const [counts, setCounts] = useRemembered("cards", {});
   const projects = domains.use().tracker ?? [];
   const mayFile = useMayFile();
   const bySeat = query.tab === "seats";

@@ -9,6 +9,7 @@ import { html, useEffect, useState } from "../lib.js";
 import { canNotify, notifying, toggleNotifications } from "../notifications.js";
 import { href } from "../router.js";
 import { Hold, causeOf } from "../states.js";
+import { useRemembered } from "../visits.js";
 import { Alarm } from "./alarms.js";
 import { Answer } from "./parts/answer.js";
 import { PullRequest, useBranches } from "./parts/item-work.js";
@@ -26,7 +27,7 @@ const MARKS = { unchanged: "no change", failed: "check failed" };
 const failed = (error) => notify(error.message, "bad");
 
 function Group({ title, icon, rows, Row, keyOf = (row) => row.id }) {
-  const [shown, setShown] = useState(SHOWN);
+  const [shown, setShown] = useRemembered(title, SHOWN);
   const more = html`<button type="button" class="link" aria-label="Show more: ${title}"
     onClick=${() => setShown(shown + 3 * SHOWN)}>Show more</button>`;
   return html`<${Section} title=${title} icon=${icon} count=${rows.length}
@@ -157,7 +158,7 @@ function groupsOf(data, first) {
 }
 
 export default function Inbox({ query }) {
-  const { person, login } = session.use();
+  const { person, login, role } = session.use();
   const result = inbox.use();
   useRowKeys();
   useEffect(() => {
@@ -172,9 +173,10 @@ export default function Inbox({ query }) {
       Approvals, questions, failures, alarms and work to review appear here.
     <//>`;
   }
+  const isUnbound = !person && !login && role !== "viewer";
   const unbound = "For your own items, log in with `crewlet dashboard --person HANDLE`.";
   return html`<div class="column-page inbox">
-    <${Page} title="Inbox" about=${!person && !login && html`<${Prose} text=${unbound} />`}
+    <${Page} title="Inbox" about=${isUnbound && html`<${Prose} text=${unbound} />`}
       actions=${html`<${NotifyButton} />`}>
       <${Missing} missing=${result.data?.missing} />
       <${Loaded} of=${result}>${groups}<//>

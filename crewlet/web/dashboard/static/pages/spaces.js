@@ -5,8 +5,9 @@ import { Card, CheckFilter, Empty, Filters, SelectFilter, Table } from "../compo
 import { Icon, Page, Person, TextFilter, Time } from "../components.js";
 import { domains, readRows, useReading } from "../domains.js";
 import { counted, number } from "../format.js";
-import { groupBy, html, useEffect, useRef, useState } from "../lib.js";
+import { groupBy, html, useEffect, useRef } from "../lib.js";
 import { href, navigate } from "../router.js";
+import { useRemembered } from "../visits.js";
 import { NewPage, pagePath } from "./parts/page-editor.js";
 import { DomainPage, SearchNotes } from "./parts/served.js";
 
@@ -28,7 +29,7 @@ function rowsOf(pages, isOpen) {
 }
 
 function Tree({ title, pages, more, showMore }) {
-  const [chosen, setChosen] = useState({});
+  const [chosen, setChosen] = useRemembered(`open ${title}`, {});
   const isOpen = (id) => chosen[id] ?? pages.length <= OPEN_UP_TO;
   const toggle = ({ id, title: name }) =>
     html`<button type="button" class="twisty" aria-expanded=${isOpen(id)}
@@ -129,7 +130,7 @@ async function readPages(read, query, count) {
 }
 
 function Listing({ query }) {
-  const [count, setCount] = useState(PAGES);
+  const [count, setCount] = useRemembered("pages", PAGES);
   const load = (read) => readPages(read, query, count);
   const result = useReading("pages", query, load, { variant: count, every: REFRESH_S });
   const spaces = useRef([]);

@@ -8,6 +8,7 @@ import { counted, number } from "../format.js";
 import { html, useState } from "../lib.js";
 import { same } from "../merge.js";
 import { href } from "../router.js";
+import { useRemembered } from "../visits.js";
 import { DomainPage } from "./parts/served.js";
 import { ExportButton, TableButtons } from "./parts/table-forms.js";
 
@@ -97,7 +98,7 @@ function columnsOf({ store, columns }, rows, query, edit) {
 }
 
 export default function Store({ params: { store }, query }) {
-  const [count, setCount] = useState(PAGE);
+  const [count, setCount] = useRemembered("rows", PAGE);
   const [editing, setEditing] = useState(null);
   const operator = useOperator();
   const filter = { where: query.where, order: query.order };

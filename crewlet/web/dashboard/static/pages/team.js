@@ -174,17 +174,22 @@ function History({ chart }) {
     ${open > 0 && html`<${Changes} revision=${open} onClose=${() => setOpen(0)} />`}`;
 }
 
+const NEEDS_ADMIN = "Only an admin can hire, or edit the company.";
+const HAS_NO_FILE = "This company has no file, so it cannot be edited here.";
+
 const TABS = { units: "Units", lines: "Reporting lines", history: "History" };
 const VIEWS = new Map(Object.entries({ lines: Lines, history: History }));
 
 export default function Team({ query }) {
   const company = useCompany();
   const chart = company.data?.rows[0];
+  const isLocked = useOperator() && chart && !chart.editable;
   const actions = html`
     <${FormButton} form=${CompanyForm} chart=${chart} label="Edit company" />
     <${FormButton} form=${UnitForm} chart=${chart} label="New unit" />
     <${FormButton} form=${HireForm} chart=${chart} label="Hire" icon="user-plus" class="primary" />`;
   return html`<${Page} title="Team" about=${chart?.mission} actions=${actions}>
+    ${isLocked && html`<p class="banner">${chart.revision ? NEEDS_ADMIN : HAS_NO_FILE}</p>`}
     <${Tabs} tabs=${TABS} />
     <${Loaded} of=${company}>
       ${() => html`<${VIEWS.get(query.tab) ?? Units} chart=${chart} />`}

@@ -3,7 +3,8 @@
 import { get, useGet } from "../../api.js";
 import { Failure } from "../../components.js";
 import { counted } from "../../format.js";
-import { html, useMemo, useState } from "../../lib.js";
+import { html, useEffect, useMemo, useState } from "../../lib.js";
+import { recall, remember } from "../../visits.js";
 
 const PAGE = 100;
 
@@ -27,7 +28,7 @@ export function usePages(path, filter) {
   const first = useGet(path, query);
   /** @type {State<Attempt & { after?: Json, pages?: Json[] }>} */
   const [stored, setStored] = useState({});
-  // Older pages continue one first page, so a new first page discards them.
+  // Older pages continue one first page, so they are read again after a new one.
   const older = first.data && stored.after === first.data ? stored : {};
   const data = useMemo(() => {
     if (!first.data) return undefined;
@@ -39,13 +40,16 @@ export function usePages(path, filter) {
     if (older.busy || !data.cursor) return;
     const kept = { after: first.data, pages: older.pages ?? [] };
     setStored({ ...kept, busy: true });
+    remember(path, Math.max(recall(path) ?? 0, kept.pages.length + 1));
     const next = await get(path, { ...query, cursor: data.cursor }).then(
       (page) => ({ ...kept, pages: [...kept.pages, page] }),
       (error) => ({ ...kept, error }),
     );
     setStored((now) => (now.after === kept.after ? next : now));
   }
-  const paged = Boolean(older.pages);
+  const lacksPages = (older.pages?.length ?? 0) < (recall(path) ?? 0) && !older.error;
+  useEffect(() => void (data && lacksPages && more()), [data]);
+  const paged = Boolean(recall(path));
   return { ...first, data, more, paged, busy: older.busy, moreError: older.error };
 }
 

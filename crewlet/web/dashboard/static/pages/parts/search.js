@@ -1,6 +1,6 @@
 // The one search box: the menu, agents, items, pages, and ids or their starts.
 
-import { get, useLoad } from "../../api.js";
+import { get, useLoad, useOperator } from "../../api.js";
 import { Avatar, Chooser, Dialog, Icon } from "../../components.js";
 import { ITEM_KEY, domains } from "../../domains.js";
 import { inbox, isMine } from "../../inbox.js";
@@ -52,10 +52,12 @@ async function ask(text) {
   const exact = [...(item ? [itemOption(item)] : []), ...(ids ? idOptions(ids) : [])];
   // The page Find also knows runs and asks, and says which nodes it could not ask.
   const further = option(href("find", { id: text }), "search", text, "Look up this id");
+  const rest = (rows = [], place, noun) =>
+    rows.length === EACH ? [option(href(place, { text }), "search", `All matching ${noun}`, "")] : [];
   return {
     exact: !exact.length && SURELY_ID.test(text) ? [further] : exact,
-    items: items?.items.map(itemOption) ?? [],
-    pages: hits?.hits.map(page) ?? [],
+    items: [...(items?.items.map(itemOption) ?? []), ...rest(items?.items, "work", "items")],
+    pages: [...(hits?.hits.map(page) ?? []), ...rest(hits?.hits, "pages", "pages")],
     failed: [...new Set(failed)],
   };
 }
@@ -64,7 +66,8 @@ async function ask(text) {
 function actionsOf({ rows = [], asked = [], review = [] } = {}) {
   const verb = (row) => (row.tool === "workspace.merge" ? "Merge" : VERBS[row.kind]);
   const about = ({ item, handle }) => (item ? `${item.key} ${item.title}` : nameOf(handle));
-  const all = [...rows.filter(isMine), ...[...asked, ...review].map((item) => item.need)];
+  const needs = (items) => items.map((item) => item.need);
+  const all = [...[...rows, ...needs(asked)].filter(isMine), ...needs(review)];
   return all.map((row) => [row.id, `${verb(row) ?? "Answer"}: ${about(row)}`]);
 }
 
@@ -78,6 +81,7 @@ function useNearby(text, file) {
     const avatar = html`<${Avatar} name=${handle} size="sm" />`;
     return option(href("seats", handle), avatar, name, kind === "agent" ? "Agent" : "Person");
   };
+  const actions = useOperator() ? actionsOf(inbox.get().data) : [];
   const pages = entries.filter((page) => (text ? has(page.title) : !page.under));
   return {
     first: [
@@ -85,7 +89,7 @@ function useNearby(text, file) {
       ...some(seats.values(), (one) => has(one.handle, one.name)).map(seat),
       ...pages.map((page) => option(`#${page.path}`, page.icon, page.title, "Go to")),
     ],
-    actions: some(actionsOf(inbox.get().data), ([, action]) => has(action)).map(([id, action]) =>
+    actions: some(actions, ([, action]) => has(action)).map(([id, action]) =>
       option(`#/?id=${encodeURIComponent(id)}`, "inbox", action, "Inbox")),
     items: some(items.values(), (one) => has(one.key, one.title)).map(itemOption),
   };
