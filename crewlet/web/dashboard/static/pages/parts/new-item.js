@@ -12,7 +12,8 @@ import { Attach } from "./attach.js";
 import { PRIORITY_OPTIONS, Priority, STATE_OPTIONS, State } from "./work.js";
 
 const EMPTY = {
-  title: "", body: "", state: "todo", priority: "normal", labels: [], assignee: null, parent: null,
+  title: "", body: "", state: "todo", priority: "normal", labels: [],
+  project: "", assignee: null, parent: null,
 };
 
 const loadParts = () => Promise.all(ITEM_PARTS.map((file) => import(`./${file}.js`)));
@@ -42,7 +43,8 @@ function Pills({ projects }) {
   </div>`;
 }
 
-/** `first` has the first values. A form that starts from a text or a goal has a draft of its own. */
+/** `first` has the first values, and the `origin` of a copied text. A form that starts from a text
+ *  or a goal has a draft of its own. */
 export function NewItem({ first, onClose }) {
   const projects = domains.get().tracker ?? [];
   const project = projects.find((one) => one === route.get().query.project) ?? projects[0];
@@ -50,8 +52,8 @@ export function NewItem({ first, onClose }) {
   const parts = useLoad("parts", loadParts).data;
   async function run(values, { write }) {
     const more = (await loadParts()).map((part) => part.newArgs?.(values));
-    const own = Object.fromEntries(Object.keys(initial).map((name) => [name, values[name]]));
-    return write("POST", "/work", Object.assign(own, ...more));
+    const own = Object.fromEntries(Object.keys(EMPTY).map((name) => [name, values[name]]));
+    return write("POST", "/work", Object.assign(own, ...more, values.origin, first.origin));
   }
   function done({ key }) {
     notify(`Filed ${key}`);
