@@ -2,13 +2,15 @@
 
 import { useOperator } from "../api.js";
 import { Card, Diff, Empty, Facts, Filters, Icon, IconButton, Person } from "../components.js";
-import { Section, SelectFilter, Table, Time, notifyFailure } from "../components.js";
+import { Confirm, Section, SelectFilter, Table, Time, notify, notifyFailure } from "../components.js";
 import { Markdown } from "../components/markdown.js";
-import { readRows, useReading } from "../domains.js";
+import { readLatest, readRows, useReading } from "../domains.js";
 import { hasDraft } from "../drafts.js";
 import { number } from "../format.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib.js";
-import { href } from "../router.js";
+import { nameOf } from "../roster.js";
+import { href, navigate } from "../router.js";
+import { useRemembered } from "../visits.js";
 import { write } from "../writes.js";
 import { EditPage, pagePath } from "./parts/page-editor.js";
 import { linksOf, relativeLinksOf, titleOf } from "./parts/page-links.js";
@@ -49,6 +51,37 @@ function Side({ page }) {
   </div>`;
 }
 
+function RestoreButton({ page: { id, latest_version: latest, trashed }, version }) {
+  const [seen, setSeen] = useState(null);
+  if (!useOperator() || trashed || version === latest) return null;
+  const run = (_values, form) => form.write("PATCH", pagePath(id), { revert_to: version }, form.version);
+  async function reread() {
+    const now = await readLatest(pagePath(id), { max_bytes: 1 });
+    const warning = `${nameOf(now.by)} has changed the page meanwhile. Restore again to replace that.`;
+    return { values: {}, version: now.version, warning };
+  }
+  function done() {
+    notify(`Restored the text of version ${version}`);
+    navigate(href("pages", id));
+  }
+  return html`<button type="button" aria-label="Restore version ${version}"
+      onClick=${() => setSeen(latest)}>Restore</button>
+    ${seen &&
+    html`<${Confirm} title="Restore version ${version}?" draft="restore ${id} ${version}"
+      label="Restore" version=${seen} run=${run} reread=${reread} onDone=${done}
+      onClose=${() => setSeen(null)}>
+      <p>Its text becomes the next version. The title stays, and no version is lost.</p>
+    <//>`}`;
+}
+
+function OldVersion({ page }) {
+  return html`<div class="banner warn actions">
+    <span class="grow">This is version ${page.version} of ${page.latest_version}.</span>
+    <a class="button" href=${href("pages", page.id)}>Show the latest</a>
+    <${RestoreButton} page=${page} version=${page.version} />
+  </div>`;
+}
+
 function Text({ page, section }) {
   const pageLink = useMemo(() => linksOf(page), [JSON.stringify([page.space, page.links])]);
   const relativeLink = useMemo(() => relativeLinksOf(page), [pageLink]);
@@ -60,11 +93,7 @@ function Text({ page, section }) {
     const heading = article.current.querySelector(`[data-section="${CSS.escape(section)}"]`);
     heading?.focus();
   }, [section]);
-  return html`${page.version !== page.latest_version &&
-    html`<p class="banner warn">
-      This is version ${page.version} of ${page.latest_version}.${" "}
-      <a href=${href("pages", page.id)}>Show the latest</a>
-    </p>`}
+  return html`${page.version !== page.latest_version && html`<${OldVersion} page=${page} />`}
     <div class="with-aside">
       <article ref=${article}>
         ${page.body
@@ -76,17 +105,25 @@ function Text({ page, section }) {
     </div>`;
 }
 
-function Revisions({ page: { id }, revisions, showMore }) {
+function Revisions({ page, revisions, showMore }) {
+  const { id } = page;
+  const addresses = new Map(revisions.rows.map((row) => [row.version, row.page]));
+  function what({ changes, version, page: address }) {
+    const before = addresses.get(version - 1) ?? address;
+    const names = changes.join(", ").replaceAll("_", " ");
+    return before === address ? names : html`${names}: <bdi>${before}</bdi> → <bdi>${address}</bdi>`;
+  }
   const text = ({ version }) =>
     html`<a href=${href("pages", id, { version })}>Version ${version}</a>`;
   const diff = ({ version }) =>
     html`<a href=${href("pages", id, { tab: "diff", old: version - 1, new: version })}
-      aria-label="Changes of version ${version}">Changes</a>`;
+      aria-label="Changes of version ${version}">Changes</a>${" "}
+      <${RestoreButton} page=${page} version=${version} />`;
   const columns = [
     { title: "Version", cell: text, class: "nowrap" },
-    { title: "When", cell: (row) => html`<${Time} at=${row.at} />`, minor: true },
+    { title: "When", cell: (row) => html`<${Time} at=${row.at} />` },
     { title: "Author", cell: (row) => html`<${Author} by=${row.by} turn=${row.turn} />` },
-    { title: "What", cell: (row) => row.changes.join(", ").replaceAll("_", " "), minor: true },
+    { title: "What", cell: what },
     { title: "Note", cell: (row) => row.note && html`<bdi title=${row.note}>${row.note}</bdi>` },
     { title: html`<span class="unseen">Diff</span>`, cell: diff, class: "end" },
   ];
@@ -149,7 +186,7 @@ export default function OnePage({ params: { id }, query: { section, ...query } }
   const operator = useOperator();
   const edits = operator && query.tab === "edit";
   const tab = edits ? "edit" : Object.hasOwn(TABS, query.tab) ? query.tab : "text";
-  const [count, setCount] = useState(REVISIONS);
+  const [count, setCount] = useRemembered("revisions", REVISIONS);
   const load = (read) => readPage(read, id, tab, query, count);
   const result = useReading("pages", [id, query], load, { variant: count, every: REFRESH_S });
   // The title and the tabs stay while another tab loads.
