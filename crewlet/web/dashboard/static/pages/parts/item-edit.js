@@ -1,18 +1,33 @@
 // Changes of an item, each against the version that the person has seen.
 
+import { get } from "../../api.js";
+import { notify } from "../../components.js";
 import { readLatest } from "../../domains.js";
 import { same } from "../../merge.js";
 import { nameOf } from "../../roster.js";
 import { isOutdated, write } from "../../writes.js";
-import { itemPath } from "./work.js";
+import { isUnmerged, itemPath } from "./work.js";
 
 const TRIES = 5;
 
 const latest = (item) => readLatest(itemPath(item.key), { comments: 1 });
 const valueOf = (item, name) => item[name]?.key ?? item[name] ?? null;
 
+/** Closing an item merges nothing, and its card cannot show that. */
+async function warnIfUnmerged({ key }) {
+  const left = (await get(`${itemPath(key)}/branches`)).rows.find(isUnmerged);
+  if (!left || left.approved) return;
+  notify(`${key} is done, but not merged. Its work stays on \`${left.branch}\`.`, "bad");
+}
+
 /** Set one field. It throws if that field has been changed since `item` was read. */
 export async function setField(item, name, value) {
+  const written = await replaceField(item, name, value);
+  if (name === "state" && value === "done") warnIfUnmerged(item).catch(() => {}); // its page says it too
+  return written;
+}
+
+async function replaceField(item, name, value) {
   let now = item;
   for (let tries = 1; ; tries++) {
     try {

@@ -8,7 +8,7 @@ import { html } from "../../lib.js";
 import { Changes, publicationOf } from "./code.js";
 import { AgentWords, Answers, Fold } from "./requests.js";
 import { ReviewButtons } from "./review.js";
-import { itemPath } from "./work.js";
+import { isOpen, isUnmerged, itemPath } from "./work.js";
 
 const REFRESH_S = 3;
 const TONES = { passed: "good", merged: "good", failed: "bad" };
@@ -47,7 +47,8 @@ export function PartVerdict({ part }) {
   const { data } = useBranches(part.state !== "todo" && part.key);
   const check = data?.rows[0]?.check;
   if (!check && !(data && part.state === "done")) return null;
-  const verdict = check && !check.skipped ? check.verdict : "not checked";
+  const judged = check && !check.skipped ? check.verdict : "not checked";
+  const verdict = part.state === "done" && data.rows.some(isUnmerged) ? "not merged" : judged;
   return html`<span class="status small ${TONES[verdict] ?? "warn"}">${verdict}</span>`;
 }
 
@@ -67,6 +68,10 @@ function Branch({ item, work, merge }) {
     <p class="muted">
       <${Name} handle=${seat} /> · <code>${branch}</code> · ${counted(files, "file")}
     </p>
+    ${!isOpen(item.state) && isUnmerged(work) && !work.approved &&
+    html`<p class="banner warn">
+      <b>Not merged.</b> ${item.key} is closed, and its work stays on <code>${branch}</code>.
+    </p>`}
     ${(check || files > 0) && html`<${Verdict} work=${work} />`}
     ${work.reason && html`<p class="muted">Reason for the merge: ${work.reason}.</p>`}
     ${work.mergeable &&

@@ -5,7 +5,7 @@ import { html, useState } from "../../lib.js";
 import { write } from "../../writes.js";
 import { itemForm } from "./item-edit.js";
 import { Words } from "./requests.js";
-import { itemPath } from "./work.js";
+import { isUnmerged, itemPath } from "./work.js";
 
 const SEND_BACK = {
   valuesOf: () => ({}),
@@ -34,7 +34,7 @@ export function MergeChased({ need: { handle, id, commit } }) {
 
 export function ReviewButtons({ item, branches = [] }) {
   const [open, setOpen] = useState(false);
-  const left = branches.find((work) => work.file_count && work.check?.verdict !== "merged");
+  const left = branches.find(isUnmerged);
   const done = () => notify(`${item.key} is done${left ? `; its work stays on ${left.branch}` : ""}`);
   const accept = () =>
     write("PATCH", itemPath(item.key), { state: "done" }, item.version).then(done, notifyFailure);

@@ -92,3 +92,6 @@ export function ItemLink({ to }) {
 export function commas(parts) {
   return parts.flatMap((part, index) => (index ? [", ", part] : [part]));
 }
+
+/** Whether a row of an item's branches has changes that its base lacks. */
+export const isUnmerged = (work) => work.file_count > 0 && work.check?.verdict !== "merged";
