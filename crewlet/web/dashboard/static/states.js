@@ -2,6 +2,8 @@
 
 import { Badge, Prose, Remedies } from "./components.js";
 import { html } from "./lib.js";
+import { live } from "./live.js";
+import { nameOf } from "./roster.js";
 import { WORDS, capital, word } from "./words.js";
 
 const ORDER = Object.keys(WORDS.state);
@@ -17,6 +19,13 @@ export const byUrgency = (a, b) => ORDER.indexOf(a) - ORDER.indexOf(b);
 
 export function toneOf(state) {
   return Object.keys(TONES).find((tone) => TONES[tone].split(" ").includes(state)) ?? "warn";
+}
+
+/** The notice for a task that was sent to these agents. It names those that take no messages now. */
+export function sentNote(sent, handles) {
+  const held = handles.map((handle) => live.get()?.seats.get(handle)).filter((seat) => seat?.held);
+  const waits = ({ handle, state }) => `It waits for ${nameOf(handle)}: ${causeOf(state)}.`;
+  return [`${sent}.`, ...held.map(waits)].join(" ");
 }
 
 export function State({ state }) {

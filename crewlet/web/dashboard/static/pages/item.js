@@ -5,6 +5,7 @@ import { number } from "../format.js";
 import { inbox } from "../inbox.js";
 import { html, useState } from "../lib.js";
 import { useNews } from "../live.js";
+import { href } from "../router.js";
 import { ITEM_PARTS } from "../routes.js";
 import { Answer } from "./parts/answer.js";
 import { MERGE } from "./parts/code.js";
@@ -73,6 +74,10 @@ function Activity({ data: { item, comments, questions, history }, more, conversa
         Show more changes
       </button>`}
     </div>`}
+    ${conversation.page.data?.cursor &&
+    html`<a class="small" href=${href("turns", { conversation: `tracker:${item.key}` })}>
+      Earlier turns
+    </a>`}
     <${ItemThread} item=${item} conversation=${conversation} answer=${answer} added=${added}
       comments=${distinct([...questions, ...comments], (one) => one.number)}
       changes=${distinct(changes, (one) => `${one.position} ${one.field}`)} />`;

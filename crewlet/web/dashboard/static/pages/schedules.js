@@ -6,6 +6,7 @@ import { ActButton, Table, TextFilter, Time } from "../components.js";
 import { html } from "../lib.js";
 import { coverage } from "../live.js";
 import { href } from "../router.js";
+import { sentNote } from "../states.js";
 import { word } from "../words.js";
 import { Said } from "./parts/bits.js";
 import { WorkLine } from "./parts/transcript.js";
@@ -27,8 +28,9 @@ function Fired({ outcome, note }) {
   return html`<${Badge} tone=${tone}>${word("fire", outcome)}<//> <${Prose} text=${note} />`;
 }
 
-function RunNow({ row: { name, scope } }) {
-  const done = (rows) => rows.find((row) => !row.changed)?.note ?? `Sent the task of ${name}`;
+function RunNow({ row: { name, scope, targets } }) {
+  const done = (rows) =>
+    rows.find((row) => !row.changed)?.note ?? sentNote(`Sent the task of ${name}`, targets);
   return html`<${ActButton} verb="schedule.run" args=${{ name, scope }} label="Run now"
     name="Run now: ${name}" done=${done} />`;
 }

@@ -9,12 +9,13 @@ import { inbox } from "../inbox.js";
 import { html, useState } from "../lib.js";
 import { coverage, live } from "../live.js";
 import { href, setQuery } from "../router.js";
-import { Hold, State, causeOf, labelOf } from "../states.js";
+import { Hold, State, causeOf, labelOf, sentNote } from "../states.js";
 import { word } from "../words.js";
 import { Conversation, newName } from "./chat.js";
 import { costOf } from "./parts/bits.js";
 import { BudgetForm, SeatForm } from "./parts/company-forms.js";
 import { FormButton, modelOf, useCompany } from "./parts/company.js";
+import { DelayedTasks } from "./parts/delayed.js";
 import { Fold, Request } from "./parts/requests.js";
 import { Budgets, Instructions, Items, Memory, Tools, pathOf } from "./parts/seat-tabs.js";
 import { useSeats } from "./parts/status.js";
@@ -92,7 +93,7 @@ function Acts({ seat, working }) {
       <${Message} label="Note" />
     <//>
     <${ActButton} verb="send" args=${withText} label="Send a task" confirm="New task for ${handle}"
-      done=${() => `The task is in the inbox of ${handle}.`}>
+      done=${() => sentNote(`The task is in the inbox of ${handle}`, [handle])}>
       <${Message} label="Task" />
     <//>`;
 }
@@ -228,7 +229,7 @@ function Chat({ handle, member, query }) {
 }
 
 const TABS = {
-  turns: ["Work", Requests, Items, Turns],
+  turns: ["Work", Requests, Items, DelayedTasks, Turns],
   chat: ["Chat", Chat],
   instructions: ["Instructions", Instructions],
   tools: ["Tools", Tools],
@@ -242,13 +243,16 @@ const LABELS = Object.fromEntries(Object.entries(TABS).map(([tab, [label]]) => [
 function Role({ member, chart }) {
   const people = (handles) =>
     handles.length > 0 && commas(handles.map((one) => html`<${Person} handle=${one} />`));
+  const managed = people(member.manages.slice(0, REPORTS_SHOWN));
+  const more = member.manages.length - REPORTS_SHOWN;
+  const rest = more > 0 && html` and <a href=${href("team", { tab: "lines" })}>${more} more</a>`;
   return html`<div>
     <${Facts} items=${[
       ["Handle", member.handle],
       [member.kind === "agent" ? "Model" : "Kind", modelOf(member, chart)],
       ["Unit", member.unit.join(" / ") || null],
       ["Reports to", people(member.reports_to) || null],
-      ["Manages", people(member.manages.slice(0, REPORTS_SHOWN)) || null],
+      ["Manages", managed ? [managed, rest] : null],
     ]} />
   </div>`;
 }

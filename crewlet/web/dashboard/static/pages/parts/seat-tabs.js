@@ -35,7 +35,11 @@ export function Items({ handle }) {
   </li>`;
   const items = open.data?.items ?? [];
   if (!items.length) return null;
-  return html`<${Section} title="Open items" count=${items.length}><${Rows}>${items.map(row)}<//><//>`;
+  const isCut = open.data.more ?? open.data.next != null;
+  const all = isCut && html`<a href=${href("work", { assignee: handle })}>All on the board</a>`;
+  return html`<${Section} title="Open items" count="${items.length}${isCut ? "+" : ""}" actions=${all}>
+    <${Rows}>${items.map(row)}<//>
+  <//>`;
 }
 
 const FOR_OPERATORS = html`<${Empty} icon="lock" title="Only operators see this" />`;
