@@ -11,6 +11,7 @@ import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
 import { toolName } from "../../words.js";
 import { act, write } from "../../writes.js";
+import { Said } from "./bits.js";
 import { Changes, MERGE, actionOf, publicationOf } from "./code.js";
 import { Subject, placeOf } from "./subject.js";
 import { itemPath } from "./work.js";
@@ -52,8 +53,11 @@ export function Answers({ row }) {
     return [button("Merge", yes, { primary: true }), button("Send back", no, back, why)];
   }
   if (row.kind === "approval") {
-    const why = html`<${Words} label="Reason for the agent (optional)" />`;
-    const refuse = { danger: true, confirm: `Refuse the call of ${toolName(row.tool)}?` };
+    const [what, reason] = row.tool === RAISE_BUDGET
+      ? ["a larger budget", "Reason (optional)"]
+      : [`the call of ${toolName(row.tool)}`, "Reason for the agent (optional)"];
+    const why = html`<${Words} label=${reason} />`;
+    const refuse = { danger: true, confirm: `Refuse ${what}?` };
     return [button("Approve", yes, { primary: true }), button("Refuse", no, refuse, why)];
   }
   if (row.kind === "loop") {
@@ -66,6 +70,17 @@ export function Answers({ row }) {
   return button("Answer", (words) => words, answer, form);
 }
 
+const letterPath = (row) => `/dead-letters/${encodeURIComponent(row.id)}`;
+
+function FailedMessage({ row }) {
+  const event = useGet(letterPath(row)).data?.rows[0]?.event;
+  const text = event?.text || event?.notification?.body;
+  return text && html`<figure class="agent-words">
+    <figcaption class="muted small">The message</figcaption>
+    <${Said} text=${text} />
+  </figure>`;
+}
+
 /** An item gets another assignee, and a person's message is sent to another agent. A vendor's text
  *  is not passed on, because it would arrive as the operator's own words. */
 function Reassign({ row }) {
@@ -75,10 +90,16 @@ function Reassign({ row }) {
   if (!item && row.event_type !== "task_assigned") return null;
   async function reassign(handle) {
     if (item) {
-      await write("PATCH", itemPath(item), { assignee: handle });
+      // The news of the change would fail too. It skips an assignee that stops following with it.
+      const failing = [row.handle];
+      await write("PATCH", itemPath(item), { followers: { add: failing } });
+      await write("PATCH", itemPath(item), { assignee: handle, followers: { remove: failing } });
     } else {
-      const [{ event }] = (await get(`/dead-letters/${encodeURIComponent(row.id)}`)).rows;
-      await act("send", { handle, text: event.text, sender: event.sender });
+      const [{ event }] = (await get(letterPath(row))).rows;
+      const { text, sender, outsider, by_machine } = event;
+      // With this id, the agent gets it once, also if the drop fails and it is reassigned again.
+      const id = `reassigned-${event.id}`;
+      await act("send", { handle, id, text, sender, outsider, by_machine });
     }
     await act("dlq.drop", { ids: [row.id] });
     notify(`${nameOf(handle)} has it now`);
@@ -154,7 +175,7 @@ export function headline(row) {
 }
 
 /** The arguments are never cut, because an approval releases exactly them. */
-function Content({ row }) {
+function Content({ row, withMessage }) {
   const asked = publicationOf(row);
   if (asked) return html`<${Publication} handle=${row.handle} id=${row.id} asked=${asked} />`;
   if (row.tool === RAISE_BUDGET) {
@@ -168,8 +189,10 @@ function Content({ row }) {
   }
   if (row.kind === "question") return html`<${Markdown} text=${row.text} />`;
   const text = html`<p class="said" dir="auto"><${Prose} text=${row.text} /></p>`;
-  if (row.kind !== "failed" || !row.handle || !row.conversation) return text;
-  return html`${text}<${Fold} class="details" head="Details"><${Cause} row=${row} /><//>`;
+  if (row.kind !== "failed") return text;
+  return html`${withMessage && html`<${FailedMessage} row=${row} />`}${text}
+    ${row.handle && row.conversation &&
+    html`<${Fold} class="details" head="Details"><${Cause} row=${row} /><//>`}`;
 }
 
 export function Request({ row, withSubject = false }) {
@@ -186,7 +209,7 @@ export function Request({ row, withSubject = false }) {
         <${Subject} conversation=${row.conversation} seat=${row.handle} />
       </div>`}
     </div>
-    <${Content} row=${row} />
+    <${Content} row=${row} withMessage=${withSubject} />
     ${mayAct && html`<div class="actions"><${failed ? Retry : Answers} row=${row} /></div>`}
     ${!mayAct && !failed &&
     html`<p class="muted">Waits for ${row.people.map(nameOf).join(" or ") || "an operator"}.</p>`}
