@@ -52,6 +52,7 @@ async function send(op, method, path, body, version) {
     if (answer.position) noteWrite(path, answer.position);
     if (answer.outcome === "pending") throw unconfirmed("This node has not applied it yet.");
     if (answer.outcome === "unknown") throw unconfirmed("The broker did not confirm it.");
+    forgetClicks((click) => click.about === subjectOf(path, body) && click.op !== op);
     if (path.startsWith("/work") && answer.note) notify(answer.note, "bad");
     return answer;
   } catch (error) {
@@ -82,13 +83,22 @@ function clickOf(key) {
   return click?.until > Date.now() ? click : null;
 }
 
-function keepClick(key, op, ms) {
-  for (const old of [...clicks.keys(), ...Object.keys(localStorage)]) {
-    if (!old.startsWith(PREFIX) || clickOf(old)?.ms === UNCONFIRMED_MS) continue;
-    clicks.delete(old);
-    localStorage.removeItem(old);
+/** After Resume without a reply, and then Pause, the next Resume is a new act. */
+function subjectOf(path, { handle = "", id = "", name = "", run_id: run = "", ids = [] } = {}) {
+  return path.startsWith("/acts/") ? [handle, id, name, run, ...ids].join(" ") : path;
+}
+
+function forgetClicks(isOver) {
+  for (const key of [...clicks.keys(), ...Object.keys(localStorage)]) {
+    if (!key.startsWith(PREFIX) || (clickOf(key) && !isOver(clickOf(key)))) continue;
+    clicks.delete(key);
+    localStorage.removeItem(key);
   }
-  clicks.set(key, { op, ms, until: Date.now() + ms });
+}
+
+function keepClick(key, click, ms) {
+  forgetClicks((old) => old.ms !== UNCONFIRMED_MS);
+  clicks.set(key, { ...click, ms, until: Date.now() + ms });
   try {
     localStorage.setItem(key, JSON.stringify(clicks.get(key)));
   } catch {
@@ -100,14 +110,14 @@ function keepClick(key, op, ms) {
 export const { write, act } = writer(async (method, path, body, version) => {
   const named = (_key, value) => (value instanceof File ? [value.name, value.size] : value);
   const key = PREFIX + JSON.stringify([location.pathname, method, path, body, version], named);
-  const op = clickOf(key)?.op ?? newOpId();
-  keepClick(key, op, UNCONFIRMED_MS);
+  const click = clickOf(key) ?? { op: newOpId(), about: subjectOf(path, body) };
+  keepClick(key, click, UNCONFIRMED_MS);
   try {
-    const answer = await send(op, method, path, body, version);
-    keepClick(key, op, CONFIRMED_MS);
+    const answer = await send(click.op, method, path, body, version);
+    keepClick(key, click, CONFIRMED_MS);
     return answer;
   } catch (error) {
-    if (!isUnsettled(error)) keepClick(key, op, 0);
+    if (!isUnsettled(error)) keepClick(key, click, 0);
     throw error;
   }
 });

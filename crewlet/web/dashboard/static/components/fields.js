@@ -32,12 +32,13 @@ export function Field({ label, name = null, hint = "", children }) {
   </div>`;
 }
 
-/** An input without a label around it. `rows` makes it a text area. */
-export function Input({ name, rows = 0, ...rest }) {
+/** An input without a label around it. `rows` makes it a text area. The form checks `maxlength`,
+ *  because the browser would cut a pasted text without a word. */
+export function Input({ name, rows = 0, maxlength = null, ...rest }) {
   const { values, set, locked } = useForm();
   return html`<${rows ? "textarea" : "input"} name=${name} rows=${rows || null} autocomplete="off"
     value=${values[name] ?? ""} readonly=${locked} onInput=${(event) => set(name, event.target.value)}
-    ...${rest} />`;
+    data-most=${maxlength} ...${rest} />`;
 }
 
 /** Other attributes pass through to the `Input`. */

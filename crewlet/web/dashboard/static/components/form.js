@@ -60,10 +60,15 @@ function DraftNotes({ form: { draft, restored, error, busy, reset } }) {
     ${draftsOf(draft.name).filter((other) => !isOwn(other)).map(offer)}`;
 }
 
-/** The browser's `required` accepts a text of spaces. */
-function blankOf(element) {
-  const blank = [...element.querySelectorAll(":required")].find((one) => !one.value.trim());
-  return blank && Object.assign(new Error("Write more than spaces."), { details: { field: blank.name } });
+/** The first mistake that the browser does not find. Its `required` accepts a text of spaces. */
+function mistakeIn(element) {
+  for (const { name, required, value, dataset } of element.querySelectorAll("input, textarea")) {
+    const { length } = [...value];
+    const why = required && !value.trim() ? "Write more than spaces."
+      : length > dataset.most && `This has ${length} characters. Write at most ${dataset.most}.`;
+    if (why) return Object.assign(new Error(why), { details: { field: name } });
+  }
+  return null;
 }
 
 /** The children are fields (fields.js), or a function of the form's state that returns them.
@@ -87,8 +92,8 @@ export function Form(props) {
   function submitted(event) {
     event.preventDefault();
     event.stopPropagation(); // a dialog may stand within another form
-    const blank = blankOf(element.current);
-    if (blank) form.fail(blank);
+    const mistake = mistakeIn(element.current);
+    if (mistake) form.fail(mistake);
     else form.submit(Object.fromEntries(new FormData(element.current)));
   }
   function pressed(event) {
