@@ -93,7 +93,7 @@ function Choices({ label, options = [], search, create, chosen, onPick, onRemove
   const [text, setText] = useState("");
   const [entered, setEntered] = useState(false);
   const { data, error, loading } = useLoad(search && `text ${text}`, () => search(text));
-  const found = ranked(options, data ?? [], text, !loading && create);
+  const found = ranked(options, data ?? [], text, loading ? null : create);
   function choose(option, byKey = false) {
     // The node may know a better match than those that are shown so far.
     if (byKey && text && loading) return setEntered(true);
