@@ -7,6 +7,7 @@ import pytest
 from crewlet.features.pages import commands, questions
 from crewlet.features.pages.domain import PAGES
 from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.search import by_words
 from crewlet.storage.statelog.search import index as index_module
 from crewlet.storage.statelog.search.index import SearchIndex
 from crewlet.storage.statelog.search.text import MAX_PHRASE_TOKENS, MAX_QUERY_TOKENS, terms
@@ -203,8 +204,8 @@ def test_a_page_with_common_words_is_scored_once(wiki, monkeypatch):
     index = caught_up(SearchIndex(PAGES.corpus), wiki)
     scores = []
     index._db.create_scalar_function("counted", lambda score: scores.append(score) or score)
-    counting = re.sub(r"bm25\(.*?\)", r"counted(\g<0>)", index_module._SEARCH)
-    monkeypatch.setattr(index_module, "_SEARCH", counting)
+    counting = re.sub(r"bm25\(.*?\)", r"counted(\g<0>)", by_words._SEARCH)
+    monkeypatch.setattr(by_words, "_SEARCH", counting)
     found = index.search(wiki.tester.tables, "pager keys")
     assert [match.matched for match in found.matches] == ["all"] * 6 + ["some"]
     assert len(scores) == 7

@@ -1,4 +1,13 @@
-"""The FTS5 index of one domain, in a file of its own. It holds nothing that the rows do not."""
+"""The full-text index of one domain, such as the pages, in an SQLite file of its own.
+
+The index holds nothing that the domain's rows do not. So it is never repaired or migrated: a file
+that fails, or has another format, is deleted and built again from the rows.
+
+It follows the rows in short steps, so that a search never waits long. Each object has a stamp,
+which grows when its text changes, and the index keeps a cursor in the order of the stamps. The
+cursor is not stored. After each start a full pass compares every object with its indexed digest,
+which makes a file of any age or origin correct.
+"""
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
@@ -9,7 +18,7 @@ import threading
 import time
 import unicodedata
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final
 
 import apsw
 from msgspec.structs import replace
@@ -17,16 +26,9 @@ from msgspec.structs import replace
 from crewlet.storage import sqlite
 from crewlet.storage.statelog.corpus import Corpus, Found, Match
 from crewlet.storage.statelog.domain import Rejected, Row, Tables
-from crewlet.storage.statelog.search.meaning import DEPTH, ByWords, Indexed, Similarities, hybrid
-from crewlet.storage.statelog.search.text import (
-    as_typed,
-    attempts,
-    indexed,
-    name_parts,
-    pieces,
-    terms,
-    with_symbols,
-)
+from crewlet.storage.statelog.search.by_words import SPELLED, STEMS, by_words
+from crewlet.storage.statelog.search.meaning import DEPTH, Indexed, Similarities, hybrid
+from crewlet.storage.statelog.search.text import indexed, name_parts, terms
 
 FORMAT: Final = f"3/{unicodedata.unidata_version}"
 """An index of another format is built again. Folding depends on Python's Unicode tables."""
@@ -34,8 +36,6 @@ FORMAT: Final = f"3/{unicodedata.unidata_version}"
 STEP_ROWS: Final = 500
 STEP_CHARS: Final = 500_000
 """A step ends after this much text, which bounds its read transaction and a search's wait."""
-
-TITLE_WEIGHT: Final = 4.0
 
 SEARCH_CPU_S: Final = 5.0
 """A search that takes longer is given up, because others wait for the index."""
@@ -52,22 +52,9 @@ CREATE VIRTUAL TABLE words USING fts5(title, body, content='', contentless_delet
 CREATE VIRTUAL TABLE spelled USING fts5(title, body, content='', contentless_delete=1,
   tokenize="unicode61 remove_diacritics 0 categories 'L* N* M*'");
 """
-_STEMS: Final = "words"
-_SPELLED: Final = "spelled"
-"""The same words with their endings: the beginning of a word can be longer than its stem."""
-
-_SEARCH: Final = """
-SELECT no NOT IN (SELECT value FROM json_each(:typed)), bm25({0}, :weight, 1.0), id
-FROM {0} JOIN document ON no = {0}.rowid
-WHERE {0} MATCH :query AND :group IN ('', grp)
-  AND +{0}.rowid NOT IN (SELECT rowid FROM {0}(:but))
-ORDER BY 1, 2, 3 LIMIT :limit
-"""
-_AS_TYPED: Final = "SELECT count(*), json_group_array(rowid) FROM spelled(?)"
-_NOTHING: Final = '""'
-"""An empty phrase matches no document."""
 
 _START: Final = (-1, "")
+"""The cursor, a stamp and an id, before the first object."""
 
 
 def digest_of(group: str, title: str, body: str) -> bytes:
@@ -75,71 +62,11 @@ def digest_of(group: str, title: str, body: str) -> bytes:
 
 
 _HIDDEN: Final = digest_of("", "", "")
-
-
-class _Scored(NamedTuple):
-    """A row of `_SEARCH`. The best sorts first; `tier` is 0 if it has the text as typed."""
-
-    tier: int
-    bm25: float
-    id: str
-
-
-def _by_words(
-    db: apsw.Connection, text: str, group: str, limit: int, *, each: bool = False
-) -> dict[str, ByWords]:
-    """Documents with all words come first, and among them those with the text as it was typed.
-
-    With `each`, the limit is that of each attempt."""
-    if not (wanted := terms(text)):
-        return {}
-    whole, beginnings, *loose = (query for _, query in attempts(wanted))
-    hits: dict[str, ByWords] = {}
-    typed = as_typed(text)
-    ((typed_count, typed_in),) = db.execute(_AS_TYPED, (typed,))
-    shared = {"typed": typed_in, "weight": TITLE_WEIGHT, "group": group, "limit": limit}
-
-    def best(table: str, query: str, but: str = _NOTHING) -> list[_Scored]:
-        if not each and len(hits) >= limit:
-            return []
-        values: dict[str, Any] = {**shared, "query": query, "but": but}
-        return [_Scored(*row) for row in db.execute(_SEARCH.format(table), values)]
-
-    def add(rows: list[_Scored], *, has_all: bool = True) -> None:
-        for row in rows:
-            hits.setdefault(row.id, ByWords(-row.bm25, has_all))
-
-    if symbols := with_symbols(text):
-        add(best(_STEMS, f"{whole} {symbols}"))
-    # Beside a document with C++, one that has only C has not all words.
-    is_best = not hits
-    with_all = best(_STEMS, whole)
-    add(with_all, has_all=is_best)
-    has_whole_words = bool(hits)
-    if typed_count > sum(row.tier == 0 for row in with_all):
-        add(best(_SPELLED, f"{typed} AND {beginnings}"), has_all=is_best)
-    if not has_whole_words:
-        add(best(_SPELLED, beginnings))
-        add(best(_STEMS, beginnings))
-    if symbols and '"' not in text:  # a quoted phrase stays required
-        add(best(_STEMS, f"{symbols} AND ({' OR '.join([symbols, *loose])})"), has_all=False)
-    is_plain = all(not term.quoted and pieces(term) == [term.text] for term in wanted)
-    for query in loose:
-        if with_all and is_plain:
-            # Both queries give a document the same score, and scoring takes most of the time.
-            rows = sorted(with_all + best(_STEMS, query, but=whole))[:limit]
-        else:
-            rows = best(_STEMS, query)
-        add(rows, has_all=False)
-    return hits
+"""A hidden object, such as a trashed page, is indexed as an empty one, so that it is counted."""
 
 
 class SearchIndex:
-    """Follows the rows in steps, and answers searches. Any thread may call it.
-
-    The first pass compares every object's text with the index, so that a file of any age or
-    origin becomes correct. Later steps read only the objects with newer stamps. A file that fails
-    is deleted and built again."""
+    """Follows the rows in steps, and answers searches. Any thread may call it."""
 
     def __init__(self, corpus: Corpus, path: Path | None = None) -> None:
         self.corpus = corpus
@@ -149,7 +76,8 @@ class SearchIndex:
         self._cursor: tuple[int, str] = _START
         self._unseen: set[str] | None = None
         """During a full pass, the indexed ids that it has not met yet."""
-        self._passed = False
+        self._is_complete = False
+        """Whether a full pass has ended."""
         self._fault = ""
         self._documents: dict[str, Indexed] | None = None
         """The table `document` without the hidden ones. Only a ranking by meaning loads it."""
@@ -181,7 +109,9 @@ class SearchIndex:
     def documents(self) -> dict[str, Indexed] | None:
         """Return the indexed documents by id; None until a full pass has ended."""
         with self._lock:
-            return dict(self._loaded(self._db)) if self._db is not None and self._passed else None
+            if self._db is None or not self._is_complete:
+                return None
+            return dict(self._loaded(self._db))
 
     def search(
         self,
@@ -191,9 +121,13 @@ class SearchIndex:
         limit: int = 20,
         similar: Similarities | None = None,
     ) -> Found:
-        """Rank the documents with words of `text`, or `similar` to it, within `group` if given."""
+        """Return the best `limit` documents for `text`, which is a user's words.
+
+        `tables` are the domain's rows, and tell whether the index is behind. `group` limits the
+        search to one space or project. With `similar`, meaning counts beside the words.
+        Raises Rejected after SEARCH_CPU_S."""
         with self._lock:
-            indexing = not self._passed or bool(self._changed(tables, 1))
+            indexing = not self._is_complete or bool(self._changed(tables, 1))
             if self._db is None:
                 return Found(indexing=True)
             db = self._db
@@ -214,10 +148,10 @@ class SearchIndex:
         self, db: apsw.Connection, text: str, group: str, limit: int, similar: Similarities | None
     ) -> Found:
         if similar is None or not (wanted := terms(text)):
-            hits = _by_words(db, text, group, limit).items()
+            hits = by_words(db, text, group, limit).items()
             matches = [Match(id, "all" if hit.has_all else "some") for id, hit in hits]
             return Found(matches=tuple(matches[:limit]))
-        words = _by_words(db, text, group, max(limit, DEPTH), each=True)
+        words = by_words(db, text, group, max(limit, DEPTH), limit_each=True)
         documents = self._loaded(db)
         quotes = any(term.quoted for term in wanted)
         matches = hybrid(words, similar, documents, group, needs_words=quotes)
@@ -247,8 +181,19 @@ class SearchIndex:
         )
 
     def _step(self, db: apsw.Connection, tables: Tables) -> bool:
-        if not self._passed and self._unseen is None:
-            self._unseen = {id for (id,) in db.execute("SELECT id FROM document")}
+        if not self._is_complete and self._unseen is None:
+            self._unseen = _indexed_ids(db)
+        if self._index_changes(db, tables):
+            return True
+        if self._unseen is not None:  # the full pass ends, and these objects no longer exist
+            self._remove(db, self._unseen)
+            self._unseen = None
+            self._is_complete = True
+        self._remove_purged(db, tables)
+        return not self._is_complete
+
+    def _index_changes(self, db: apsw.Connection, tables: Tables) -> bool:
+        """Index one step's objects after the cursor. Return whether more may follow."""
         rows = self._changed(tables, STEP_ROWS)
         chars = 0
         for id, stamp in rows:
@@ -258,21 +203,18 @@ class SearchIndex:
                 self._unseen.discard(id)
             if chars >= STEP_CHARS:
                 return True
-        if len(rows) == STEP_ROWS:
-            return True
-        if self._unseen is not None:
-            self._remove(db, self._unseen)
-            self._unseen = None
-            self._passed = True
-        # A purged object has no row and therefore no stamp; it shows only in the count.
+        return len(rows) == STEP_ROWS
+
+    def _remove_purged(self, db: apsw.Connection, tables: Tables) -> None:
+        """A purged object has no row and therefore no stamp. It shows only in the count."""
         count = tables.one(f"SELECT count(*) FROM ({self.corpus.stamps})")
-        if count != db.execute("SELECT count(*) FROM document").fetchone():
-            alive = {id for (id,) in tables.all(f"SELECT id FROM ({self.corpus.stamps})")}
-            known = {id for (id,) in db.execute("SELECT id FROM document")}
-            self._remove(db, known - alive)
-            if alive - known:
-                self._restart()
-        return not self._passed
+        if count == db.execute("SELECT count(*) FROM document").fetchone():
+            return
+        alive = {id for (id,) in tables.all(f"SELECT id FROM ({self.corpus.stamps})")}
+        known = _indexed_ids(db)
+        self._remove(db, known - alive)
+        if alive - known:  # the cursor has passed an object, which only a full pass can find
+            self._restart()
 
     def _put(self, db: apsw.Connection, tables: Tables, id: str) -> int:
         """Index one object unless it is current. Return the number of characters read."""
@@ -284,7 +226,7 @@ class SearchIndex:
             db.execute("INSERT INTO document VALUES (NULL, ?, ?, ?)", (id, digest, group))
             texts = (f"{indexed(text)}\n{name_parts(text)}" for text in (title, body))
             values: tuple[int | str, ...] = (db.last_insert_rowid(), *texts)
-            for table in (_STEMS, _SPELLED):
+            for table in (STEMS, SPELLED):
                 db.execute(f"INSERT INTO {table} (rowid, title, body) VALUES (?, ?, ?)", values)
             if self._documents is not None and digest != _HIDDEN:
                 self._documents[id] = Indexed(digest, group)
@@ -292,7 +234,7 @@ class SearchIndex:
 
     def _delete(self, db: apsw.Connection, id: str) -> None:
         number = "SELECT no FROM document WHERE id = ?"
-        for table in (_STEMS, _SPELLED):
+        for table in (STEMS, SPELLED):
             db.execute(f"DELETE FROM {table} WHERE rowid = ({number})", (id,))
         db.execute("DELETE FROM document WHERE id = ?", (id,))
         if self._documents is not None:
@@ -301,7 +243,7 @@ class SearchIndex:
     def _remove(self, db: apsw.Connection, ids: set[str]) -> None:
         for id in sorted(ids):
             self._delete(db, id)
-        for table in (_STEMS, _SPELLED) if ids else ():
+        for table in (STEMS, SPELLED) if ids else ():
             # Deleted words stay in the file until its segments are merged.
             db.execute(f"INSERT INTO {table} ({table}) VALUES ('optimize')")
 
@@ -333,7 +275,7 @@ class SearchIndex:
     def _restart(self) -> None:
         self._cursor = _START
         self._unseen = None
-        self._passed = False
+        self._is_complete = False
         self._documents = None
 
     def _close(self) -> None:
@@ -348,3 +290,7 @@ class SearchIndex:
         if self._path is not None:
             for suffix in ("", "-wal", "-shm"):
                 Path(f"{self._path}{suffix}").unlink(missing_ok=True)
+
+
+def _indexed_ids(db: apsw.Connection) -> set[str]:
+    return {id for (id,) in db.execute("SELECT id FROM document")}
