@@ -61,8 +61,7 @@ class PendingTurn:
     their earlier turn, if its program still has a run. Closing `slot` frees the turn's slot of the
     node. `running` is set once the turn has started, and `cancel` once its tasks are cancelled.
     `resumed_ids` are the own ids of the tasks that it continues. `admission` is set if its seat
-    is paced. `start` is None unless a task can
-    expire.
+    is paced. `start` is None unless a task can expire.
     """
 
     def __init__(self, partition: Partition, at: SeatHandler) -> None:
