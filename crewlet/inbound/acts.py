@@ -136,11 +136,3 @@ def _is_new_message(found: Notification) -> bool:
             return found.event_type.endswith("comment.created")
         case _:
             return found.event_type in _NEW_MESSAGES.get(found.source, ())
-
-
-def filed_in_a_row(event: Event) -> int:
-    """See `FILED_IN_A_ROW`. Only the tracker's counts, since a webhook may choose its metadata."""
-    found = event.value("notification", Notification, None)
-    if found is None or found.source != native.TRACKER:
-        return 0
-    return int(str(found.metadata.get(native.FILED_IN_A_ROW, 0)))

@@ -61,6 +61,11 @@ RETAINED: Final = "record.retained"
 """The event type of a delivery that names a record which the publishing node could not apply."""
 
 
+def filed_in_a_row(source: str, metadata: Mapping[str, object]) -> int:
+    """A custom webhook chooses its own metadata, so only the tracker's counts."""
+    return int(str(metadata.get(FILED_IN_A_ROW, 0))) if source == TRACKER else 0
+
+
 class Change(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What one record means for one conversation. `to` maps handles to their reasons."""
 

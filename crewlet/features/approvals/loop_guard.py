@@ -26,9 +26,10 @@ from crewlet.events import Event, types
 from crewlet.features.approvals.answers import decide
 from crewlet.features.approvals.approvals import run_id_of
 from crewlet.features.feature import Host
-from crewlet.inbound.acts import act_of, filed_in_a_row
+from crewlet.inbound.acts import act_of
 from crewlet.inbound.followers import FIRST
 from crewlet.inbound.last_comment import last_comment
+from crewlet.sources import Notification, native
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.active import NoRun
 from crewlet.turns.runs.events import ENDS, RELEASED, held_for
@@ -90,7 +91,7 @@ def wake_of(event: Event, company: Company) -> Wake:
     if act.failed_ci:
         return Wake(conversation=conversation, cause=_FAILED_CI + act.id)
     if act.agent and act.is_talk:
-        return Wake(conversation=conversation, cause=act.id, filed_in_a_row=filed_in_a_row(event))
+        return Wake(conversation=conversation, cause=act.id, filed_in_a_row=_filed_in_a_row(event))
     person = act.person or act.operator
     outsider = not (act.agent or person or act.is_bot)
     return Wake(
@@ -99,8 +100,13 @@ def wake_of(event: Event, company: Company) -> Wake:
         person=person,
         outsider=outsider,
         keeps_ci=not (person or outsider),
-        filed_in_a_row=filed_in_a_row(event),
+        filed_in_a_row=_filed_in_a_row(event),
     )
+
+
+def _filed_in_a_row(event: Event) -> int:
+    found = event.value("notification", Notification, None)
+    return 0 if found is None else native.filed_in_a_row(found.source, found.metadata)
 
 
 def _is_one_too_many(wake: Wake, limit: int) -> bool:
@@ -277,7 +283,7 @@ class LoopGuard:
         what = f"Agents woke one another {times} or a change of state"
         if wake_of(last, company).cause.startswith(_FAILED_CI):
             what = f"CI has failed again. Agents were woken {times}"
-        elif (filed := filed_in_a_row(last)) > company.approvals.loop_guard:
+        elif (filed := _filed_in_a_row(last)) > company.approvals.loop_guard:
             what = f"Agents have filed {filed} items in a row for one another, up to {conversation}"
         text = f"{what}, so they are held there. Yes resumes them; no drops the messages that wait."
         run_id = run_id_of("loop", seat.handle, conversation)

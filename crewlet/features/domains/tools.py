@@ -24,8 +24,8 @@ from crewlet.features.domains.placeholders import CLEAR, EXACT, with_cleared, wi
 from crewlet.features.domains.register import Domains
 from crewlet.features.domains.replies import for_model, reply_of, tool_text, within_page
 from crewlet.features.domains.tool_schema import offer_of, schema_of
-from crewlet.inbound.acts import filed_in_a_row
 from crewlet.redaction import redacted_data
+from crewlet.sources.native import filed_in_a_row
 from crewlet.storage.statelog.answers import Surface, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SEAT, Author
@@ -52,7 +52,8 @@ class SeatTools:
         is_limited = bool(await state_of(turn).insiders_limit())
         outsider = is_limited or not from_insiders(turn.events, self._domains.company())
         by = Author(name=handle, role=SEAT, seat=handle, turn=turn.turn_id, outsider=outsider)
-        by = replace(by, filed_in_a_row=max(map(filed_in_a_row, turn.events), default=0))
+        filed = (filed_in_a_row(event.source, event.metadata) for event in turn.events)
+        by = replace(by, filed_in_a_row=max(filed, default=0))
         tool = next((tool for tool, *_ in self._allowed(by.seat) if tool.name == name), None)
         if tool is None or (tool.writes and not by.turn):
             return ToolResult(f"The tool {name[:80]} is no longer available.", failed=True)
