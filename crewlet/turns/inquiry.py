@@ -148,13 +148,13 @@ def after_turn(inquiry: Inquiry, end: TurnEnd) -> Inquiry:
 
 
 def _words_after(inquiry: Inquiry, end: TurnEnd) -> str:
-    words, receipts = _RECEIPT_LINE.subn("", end.result.answer)
-    if not words.strip():
-        return _words_that_stand(inquiry, end.messages)
     # A rerun that repeats a question believes it open, but another turn has heard the reply.
     is_overtaken = not inquiry.replies.difference(inquiry.due).isdisjoint(end.asked)
     if is_overtaken and inquiry.words:
         return inquiry.words
+    words, receipts = _RECEIPT_LINE.subn("", end.result.answer)
+    if not words.strip():
+        return _words_that_stand(inquiry, end.messages)
     return words.strip() if receipts else words
 
 

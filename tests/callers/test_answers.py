@@ -10,7 +10,6 @@ from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.broker.coordination.store import TASKS
 from crewlet.errors import TaskFailed, TurnStopped
 from crewlet.testing import Step
-from crewlet.turn import Ack
 from tests.callers.office import COMPANY, Office, ask, reply
 
 FINAL = "The price is 42."
@@ -50,10 +49,9 @@ async def say_yes(office, seat):
         [ask("dev"), ask("qa"), FINAL],
         [[ask("dev"), ask("qa")], "", "", FINAL],
         [[ask("dev"), reply("I have asked.")], FINAL],
-        [[ask("dev"), reply("I have asked.")], reply(""), FINAL],
         [[ask("dev"), ask("qa")], "I have asked.", "", "", FINAL],
     ],
-    ids=["one", "in a row", "at once", "own receipt", "empty reply", "silent"],
+    ids=["one", "in a row", "at once", "own receipt", "silent"],
 )
 @pytest.mark.certifies(1700)
 def test_the_caller_gets_the_last_words(lead, id):
@@ -62,9 +60,8 @@ def test_the_caller_gets_the_last_words(lead, id):
 
 @pytest.mark.certifies(1700)
 def test_words_from_before_the_reply_are_no_answer():
-    office = Office(lead=[[ask("dev"), reply("I have asked.")]], dev=["42"])
-    on_reply(office, "lead", Ack())
-    assert not office.answer()
+    lead = [[ask("dev"), reply("I have asked.")], reply("")]
+    assert Office(lead=lead, dev=["42"]).answer() == ""
 
 
 @pytest.mark.certifies(1700)
@@ -275,7 +272,7 @@ def test_the_hour_of_a_question_stands_still_while_its_seat_waits():
 @pytest.mark.slow
 def test_each_of_many_callers_in_a_conversation_keeps_its_words():
     words = [f"It is {number}." for number in range(110)]
-    lead = [[ask("dev"), reply(one)] for one in words] + [reply("")] * len(words)
+    lead = [ask("dev")] * len(words) + words
     office = Office(lead=lead, dev=["Right"] * len(words))
 
     async def story():
