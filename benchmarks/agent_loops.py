@@ -19,6 +19,7 @@ from benchmarks.meter import Meter
 from crewlet import Node, Turn
 from crewlet.agents.handler import Agent
 from crewlet.agents.transcripts import service as transcripts
+from crewlet.agents.transcripts.service import logs_of
 from crewlet.broker.settings import StreamSettings, Sync
 from crewlet.company import NodeSettings, parse_company
 from crewlet.events import types
@@ -159,7 +160,7 @@ class NodeLoop(Loop):
             outcome = await self.in_turn(self._agent, prompt)
         with meter.cpu_only():
             await asyncio.sleep(SETTLE_S)
-            await self.node.agents.logs.idle()
+            await logs_of(self.node.agents).idle()
         return str(outcome.answer if isinstance(outcome, Ack) else outcome)
 
     async def run_calls(self, meter: Meter, tool: str, count: int) -> list[str]:

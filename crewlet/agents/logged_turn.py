@@ -9,10 +9,10 @@ from typing import Final
 from msgspec import Struct
 
 from crewlet.agents.log_store import Numbered
-from crewlet.agents.origins import log_of_event
 from crewlet.agents.transcripts.listing import logs_page, turns_back
 from crewlet.agents.transcripts.service import Transcripts
 from crewlet.agents.turn_steps import Step, steps_of
+from crewlet.turns.context import log_of_event
 
 SKEW: Final = timedelta(seconds=5)
 """The attempts of a turn may have run on nodes whose clocks differ."""

@@ -17,7 +17,7 @@ from crewlet.agents.log_store import digest_of, encoded
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Entry, Store
 from crewlet.broker.coordination.sweep import Rule, erase_ended
 from crewlet.events import types
-from crewlet.turns.context import conversation_in
+from crewlet.turns.context import conversation_in, log_of_event
 from crewlet.turns.contract.turn import Turn
 
 ORIGINS: Final = Bucket("origins", log=OWNERSHIP)
@@ -72,11 +72,6 @@ async def erase_ended_origins(store: Store, open_ids: Collection[str], now: date
 
 def _saved_at(entry: Entry) -> datetime | None:
     return msgspec.json.decode(entry.value, type=Origin).at
-
-
-def log_of_event(id: str) -> str:
-    """The log of a turn that is in no conversation, by its first event."""
-    return f"event:{id}"
 
 
 def _key(handle: str, cause: str) -> str:

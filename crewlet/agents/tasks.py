@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from crewlet.agents.origins import log_of_event, origin_of
+from crewlet.agents.origins import origin_of
 from crewlet.agents.posting import is_agent_or_program
 from crewlet.agents.services import agents_of
 from crewlet.broker.coordination.store import Store
-from crewlet.turns.context import conversation_in
+from crewlet.turns.context import conversation_in, log_of_event
 from crewlet.turns.contract.turn import Turn
 
 

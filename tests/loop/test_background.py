@@ -9,6 +9,7 @@ from crewlet.agents import handler
 from crewlet.agents.memory import background
 from crewlet.agents.memory.log_state import LogState
 from crewlet.agents.threads import Post
+from crewlet.agents.transcripts.service import logs_of
 from tests.doubles import Vendor
 from tests.outbound import scene as hooks
 from tests.wakes.scene import in_scene
@@ -378,7 +379,9 @@ def test_a_thread_exposes_the_conversation_to_a_stranger(model, has_thread):
         await scene.hear(hooks.slack(user="UADA", **({"thread_ts": root} if has_thread else {})))
         (name,) = await scene.values("agent_turn_started", "conversation_key")
         state = LogState()
-        for position, row in await (await scene.node.parts.agents.logs.reader("dev", name)).read():
+        for position, row in await (
+            await logs_of(scene.node.parts.agents).reader("dev", name)
+        ).read():
             state.apply(position, row)
         assert state.trusted is not has_thread
 

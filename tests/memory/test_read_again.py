@@ -7,6 +7,7 @@ import pytest
 
 from crewlet.agents.memory import orders
 from crewlet.agents.threads import Thread
+from crewlet.agents.transcripts.service import logs_of
 from crewlet.features.tracker.commands import (
     ADD_COMMENT,
     CREATE,
@@ -35,7 +36,7 @@ async def write(talk, command, args, by):
 
 
 async def after_a_gap(talk):
-    talk.scene.node.parts.agents.logs.retention = timedelta(seconds=15)
+    logs_of(talk.scene.node.parts.agents).retention = timedelta(seconds=15)
     for _ in range(2):
         await asyncio.sleep(10)
         await talk.comment("Ping")

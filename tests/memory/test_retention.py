@@ -8,6 +8,7 @@ from crewlet.agents.memory.log_lines import lines_of
 from crewlet.agents.memory.log_state import LogState
 from crewlet.agents.rows import Events, Replaced
 from crewlet.agents.transcripts.listing import turns_page
+from crewlet.agents.transcripts.service import logs_of
 from crewlet.agents.turn_steps import steps_of
 from tests.memory.talks import DAY_S, GAP, call, play
 from tests.memory.test_kept import HOUR, NOW, turn, work
@@ -28,7 +29,7 @@ def test_a_text_that_expires_while_a_turn_waits_reaches_no_reader():
         await talk.answer("no, later")
         assert "old-secret" not in talk.last
         assert GAP in talk.last and talk.last.count("semicolons") == 2
-        rows, _ = await turns_page(talk.scene.node.parts.agents.logs, "dev", "chat:c", 100)
+        rows, _ = await turns_page(logs_of(talk.scene.node.parts.agents), "dev", "chat:c", 100)
         ids = [row.turn_id for _, row in rows if isinstance(row, Events)]
         for shown in (list(lines_of(rows)), [steps_of(rows, id, ()) for id in ids]):
             assert "semicolons" in str(shown) and "old-secret" not in str(shown)

@@ -17,6 +17,7 @@ from actors.ports import Clock
 from actors.tasks import Tasks
 from crewlet.agents.log_store import Numbered, StoredLog
 from crewlet.agents.rows import Row
+from crewlet.agents.services import AgentServices
 from crewlet.agents.transcripts.transcript import (
     ERASE_AFTER_S,
     Erasure,
@@ -161,3 +162,9 @@ class Transcripts:
             await self.keeping.store.erase(erasure.bucket, erasure.selection, erasure.through)
         except StoreUnavailable as error:
             log.info("fold_postponed", key=erasure.selection, reason=str(error))
+
+
+def logs_of(agents: AgentServices) -> Transcripts:
+    """Return the conversation logs of a node."""
+    logs = agents.transcripts
+    return logs if isinstance(logs, Transcripts) else Transcripts(agents.store, agents.clock)

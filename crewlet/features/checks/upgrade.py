@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from crewlet.agents.origins import log_of_event, saved_origin
+from crewlet.agents.origins import saved_origin
 from crewlet.events.bodies import WorkItem
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import sentences
@@ -27,6 +27,7 @@ from crewlet.features.checks.store import KEPT
 from crewlet.features.checks.upgrade_work import forget_work, is_newer, read_work
 from crewlet.features.tracker.lookup import read_item
 from crewlet.sources.native import TRACKER
+from crewlet.turns.context import log_of_event
 from crewlet.turns.runs.publication import Publication
 from crewlet.turns.runs.state_machine import Origin, Run
 

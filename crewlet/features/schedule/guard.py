@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from actors.admin import Refused
 from actors.delivery import Delivery, ReceivedMessage
 from actors.ports import BrokerError
-from crewlet.agents.origins import log_of_event
 from crewlet.agents.rows import Begun, Output, Row, Said
+from crewlet.agents.transcripts.service import logs_of
 from crewlet.broker.peeking import waiting_behind
 from crewlet.broker.port import Waiting
 from crewlet.broker.queue.decode import event_of
@@ -39,6 +39,7 @@ from crewlet.features.schedule.state import ScheduleState, ScheduleStateStore
 from crewlet.features.skipping import skip_message
 from crewlet.storage.history.arguments import EventsArgs, SeriesArgs
 from crewlet.storage.history.reader import FleetHistory
+from crewlet.turns.context import log_of_event
 from crewlet.turns.pending import PendingTurn
 
 SEARCHED: Final = 10_000
@@ -146,7 +147,7 @@ async def _logged(host: Host, fire: WaitingFire) -> list[Row]:
     """The rows that the earlier attempts of the task have left."""
     agents = host.agents()
     assert agents is not None, "the seats run"
-    reader = await agents.logs.reader(fire.task.handle, log_of_event(fire.event.id))
+    reader = await logs_of(agents).reader(fire.task.handle, log_of_event(fire.event.id))
     return [row for _, row in await reader.read()]
 
 

@@ -6,11 +6,12 @@ from unittest.mock import AsyncMock
 import pytest
 
 from crewlet.agents.memory.log_state import LogState
-from crewlet.agents.origins import Origin, log_of_event
+from crewlet.agents.origins import Origin
 from crewlet.features.a2a.events import request_id
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.checks.machine.row import Source
 from crewlet.features.checks.people import colleagues
+from crewlet.turns.context import log_of_event
 from crewlet.turns.inquiry import reply_id
 from tests.guards.merging.rows import at
 from tests.guards.virtual import virtual
