@@ -48,7 +48,8 @@ async def has_cancelled(
 async def is_cancelled_work(store: Store, handle: str, work_key: str, began: datetime) -> bool:
     """Like `has_cancelled`, for a turn of which only the `work_key` is known.
 
-    That of one message is the digest in its `ledger_key`. A shared turn is never cancelled."""
+    The key of a turn with one message is that message's `ledger_digest`, under which a cancel is
+    noted. The key of a turn with several matches no note: such a turn is never cancelled."""
     return bool(work_key) and await _is_noted(store, key_of_digest(handle, work_key), began)
 
 

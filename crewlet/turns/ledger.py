@@ -8,7 +8,6 @@ duplicate is safer than a loss.
 from __future__ import annotations
 
 import asyncio
-import hashlib
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -22,7 +21,7 @@ from actors.delivery import Fence
 from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import LEDGER, Conflict, Entry, KeyListing, Store, Unwritten
 from crewlet.errors import StoreUnavailable
-from crewlet.events.ids import is_named
+from crewlet.events.ids import is_named, work_key
 from crewlet.turns.ledger_keys import LedgerKeys
 
 MOST_LISTED: Final = 10_000
@@ -255,8 +254,8 @@ def ledger_key(seat: str, event_id: str) -> str:
 
 
 def ledger_digest(event_id: str) -> str:
-    """Event ids are arbitrary text, so they are hashed."""
-    return hashlib.sha256(event_id.encode()).hexdigest()[:32]
+    """The `work_key` of a turn with only this event. Event ids are arbitrary text."""
+    return work_key([event_id])
 
 
 def key_of_digest(seat: str, digest: str) -> str:
