@@ -1,6 +1,6 @@
 """Folds a turn into the row that starts the next one. No I/O.
 
-All that a model keeps is in `Start.previous`. Released nodes build the same messages from it,
+All that a model keeps is in `Start.previous`. Each reader builds the same messages from it,
 which the index in `Replaced.count` relies on.
 """
 
@@ -121,7 +121,7 @@ def _parted(state: LogState, start: Start) -> tuple[list[Message], list[Message]
     last: list[Message] = []
     for index, message in enumerate([*state.messages, *state.closing_messages()]):
         mark = mark_of(message)
-        if mark.kind == "summary" and mark.said_at is None:  # a released node has compacted
+        if mark.kind == "summary" and mark.said_at is None:  # a stored summary may lack its date
             oldest = state.earlier[0].at if state.earlier else start.at
             older.append(remarked(message, said_at=oldest, cut=True))
         elif index < state.turn_index or mark.said_at or mark.gap:
@@ -157,7 +157,7 @@ def _is_current(messages: Sequence[Message], since: datetime) -> bool:
 def _summaries(
     state: LogState, start: Start, now: datetime, since: datetime
 ) -> tuple[TurnSummary, ...]:
-    """Expired and refused turns lose their texts, which a released node would repeat from here."""
+    """Expired and refused turns lose their texts, so that no later row keeps a copy."""
     recent = [one for one in state.earlier if now - one.at < KEPT_FOR]
     turns = [*recent, _summary(state, start)][-KEPT_TURNS:]
     refused = refusals.suspect_turns(turns) or int(state.refused in refusals.OF_CONTENT)
