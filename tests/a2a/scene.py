@@ -8,6 +8,7 @@ from typing import Any
 
 from crewlet.events import Event, types
 from crewlet.features.a2a.channel import Channel
+from crewlet.features.a2a.feature import A2AService
 from crewlet.turn import Turn
 from tests.node.operated import Operated, on_nodes
 
@@ -57,7 +58,10 @@ class Scene:
         ]
 
     async def channels(self) -> list[Channel]:
-        return [kept.channel for kept in await self.first.node.channels.all()]
+        return [
+            kept.channel
+            for kept in await self.first.node.parts.features.get(A2AService).channels.all()
+        ]
 
     async def channel(self) -> Channel:
         (channel,) = await self.channels()

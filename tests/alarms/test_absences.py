@@ -14,6 +14,7 @@ from crewlet.broker.server.voters import FILE, read_voters
 from crewlet.broker.settings import StreamSettings
 from crewlet.errors import StoreUnavailable
 from crewlet.features.alarms.absences import Absences
+from crewlet.features.telemetry.gauges import NodeMetrics
 from tests.alarms.test_fleet import codes
 from tests.alarms.test_rules import NOW
 from tests.node import operated
@@ -109,7 +110,10 @@ def test_the_alarm_comes_unasked_and_ends_only_with_a_good_look(look, replicated
         look.side_effect = Unavailable("no leader")
         await asyncio.sleep(60)
         assert await codes(one) == await codes(two) == [("spare_lost", "", "")]
-        assert b'crewlet_alarm{code="spare_lost"} 1.0' in await one.node.metrics.exposition()
+        assert (
+            b'crewlet_alarm{code="spare_lost"} 1.0'
+            in await one.node.parts.features.get(NodeMetrics).exposition()
+        )
         look.configure_mock(side_effect=None, return_value=HEALTHY)
         await asyncio.sleep(16)
         assert await codes(two) == []

@@ -10,6 +10,7 @@ from msgspec.structs import force_setattr
 
 from actors.admin import Refused
 from crewlet.broker.settings import ClusterSettings, StreamSettings
+from crewlet.features.telemetry.gauges import NodeMetrics
 from crewlet.turn import Turn, Unavailable
 from tests.node.operated import COMPANY, Operated, on_nodes
 from tests.node.test_visible_failures import UNTIL_DEAD_S, fails
@@ -137,7 +138,7 @@ def test_a_node_whose_broker_hangs_says_so_in_time(monkeypatch):
             async with asyncio.timeout(9):
                 assert await codes(one) == [("broker_away", "n1", "")]
             async with asyncio.timeout(9):
-                text = await one.node.metrics.exposition()
+                text = await one.node.parts.features.get(NodeMetrics).exposition()
         assert b'crewlet_alarm{code="broker_away"} 1.0' in text
         assert b"\ncrewlet_mail_waiting " not in text  # unknown is not 0
 

@@ -11,6 +11,7 @@ from crewlet.events import Event, Trace
 from crewlet.events.bodies import BackupRequested
 from crewlet.features.checks.machine.row import Item
 from crewlet.features.checks.store import LandingStore
+from crewlet.features.retention.keepers import NodeRetention
 from crewlet.storage.statelog.retention.rows import LastBackup, now_us
 from tests.checks.exploration import START, finding, work
 from tests.report.night import play
@@ -21,7 +22,7 @@ def test_a_backup_that_left_out_a_part_does_not_count(missing):
     async def test(night):
         node = night.first.node
         made = LastBackup(identity="", generation=1, seq=1, at_us=now_us(node.clock))
-        await node.retention.rows.note_backup("tracker", made)
+        await node.parts.features.get(NodeRetention).rows.note_backup("tracker", made)
         body = BackupRequested(dir="b", finished=True, streams=1, missing=missing)
         node.queue.record_soon(
             Event.new(body.TYPE, at=node.clock.now(), trace=Trace.root(), body=body)

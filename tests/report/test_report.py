@@ -24,6 +24,7 @@ from crewlet.features.report import text, troubles
 from crewlet.features.report.feature import VERBS
 from crewlet.features.report.reader import Reader
 from crewlet.features.report.results import CompanyReport
+from crewlet.features.retention.keepers import NodeRetention
 from crewlet.node.console import Console, Progress
 from crewlet.storage.statelog.retention.rows import LastBackup, now_us
 from tests.report.night import COMPANY, NOTIFY, idle, play
@@ -386,7 +387,7 @@ def test_the_report_says_when_there_was_no_backup_for_a_week(days, overdue):
         node = night.first.node
         at_us = now_us(node.clock) - days * 86_400 * 10**6
         made = LastBackup(identity="", generation=1, seq=1, at_us=at_us)
-        await node.retention.rows.note_backup("tracker", made)
+        await node.parts.features.get(NodeRetention).rows.note_backup("tracker", made)
         assert (await night.report())["backup_overdue"] is overdue
 
     play(test)

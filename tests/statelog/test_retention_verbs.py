@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from crewlet.company.node_file import RetentionSettings
+from crewlet.features.retention.keepers import NodeRetention
 from crewlet.storage.statelog.surfaces import LAG_UNKNOWN
 from tests.statelog.served import LOG, on_fleet
 
@@ -85,7 +86,7 @@ def test_the_status_says_in_a_sentence_that_the_lag_is_unknown():
 def test_a_full_log_takes_writes_again_after_its_capacity_is_raised():
     async def test(fleet):
         node = await fleet.start()
-        logs, mib = node.node.retention.logs, 2**20
+        logs, mib = node.node.parts.features.get(NodeRetention).logs, 2**20
         await logs.set_capacity(LOG, 1000)
         await asyncio.sleep(16)
         assert (await node.file_item("x" * 200)).json()["error"] == "log_full"

@@ -20,6 +20,7 @@ from crewlet.events.bodies import AuxiliarySpend
 from crewlet.events.phases import Round, Spend
 from crewlet.features.alarms import CODES
 from crewlet.features.telemetry import instruments
+from crewlet.features.telemetry.gauges import NodeMetrics
 from crewlet.features.telemetry.metrics import MAX_NAMES, Counts
 from tests.alarms.test_fleet import UNPLACEABLE
 from tests.node.operated import COMPANY, Operated, on_nodes
@@ -41,7 +42,9 @@ def spent(*rounds):
 
 
 async def scrape(*nodes: Operated):
-    texts = [(await one.node.metrics.exposition()).decode() for one in nodes]
+    texts = [
+        (await one.node.parts.features.get(NodeMetrics).exposition()).decode() for one in nodes
+    ]
     families = (family for text in texts for family in text_string_to_metric_families(text))
     return [sample for family in families for sample in family.samples]
 
@@ -201,7 +204,9 @@ def test_the_guide_lists_every_metric_and_alarm():
 def test_promtool_accepts_the_alerts_the_queries_and_a_scrape(tmp_path):
     async def test(one: Operated) -> None:
         await use_everything(one)
-        (tmp_path / "scrape").write_bytes(await one.node.metrics.exposition())
+        (tmp_path / "scrape").write_bytes(
+            await one.node.parts.features.get(NodeMetrics).exposition()
+        )
 
     on_nodes(test)
     exprs = [re.sub(r"\$__\w+", "5m", query) for query in queries()]

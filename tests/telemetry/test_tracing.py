@@ -22,6 +22,7 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.events import Event, Trace, types
 from crewlet.features.telemetry import feature as telemetry
+from crewlet.features.telemetry.feature import Telemetry
 from crewlet.features.telemetry.variables import CAPTURE_CONTENT, export_of
 from crewlet.node import Node
 from tests.end_to_end.harness import Company, comment, until
@@ -151,7 +152,7 @@ def test_content_is_exported_when_asked_for(collector, monkeypatch):
 def test_instruments_on_the_nodes_meter_are_exported(collector):
     async def main():
         async with running() as (node, _):
-            node.telemetry.meter.create_counter("test.count").add(1)
+            node.parts.features.get(Telemetry).meter.create_counter("test.count").add(1)
 
     asyncio.run(main())
     assert "test.count" in collector.metrics
