@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from datetime import datetime
+from datetime import datetime, timedelta
+from unittest.mock import AsyncMock
 
 import pytest
 
 from crewlet import Turn
+from crewlet.errors import StoreUnavailable
+from crewlet.features.budgets.store import AccountStore
 from crewlet.turns.context import node_context
 from tests.node.operated import Operated, on_nodes
 
@@ -81,6 +84,27 @@ def test_a_running_turn_ends_at_its_next_round_and_a_higher_limit_ends_the_hold(
         assert seat.worked == [("task", 1)]
 
     on_nodes(test, turn=seat, company=company())
+
+
+@pytest.mark.certifies(355)
+def test_a_hold_ends_with_its_window_although_a_look_at_the_budget_has_failed(monkeypatch) -> None:
+    seat = Spender()
+
+    async def test(n1: Operated) -> None:
+        for n in range(2):
+            await n1.node.send("dev", f"task {n}")
+        await asyncio.sleep(5)
+        with monkeypatch.context() as patch:
+            patch.setattr(AccountStore, "read", AsyncMock(side_effect=StoreUnavailable("down")))
+            await asyncio.sleep(60)
+        assert len(seat.worked) == 1
+        clock = type(n1.node.clock)
+        now = clock.now
+        monkeypatch.setattr(clock, "now", lambda self: now(self) + timedelta(days=1))
+        await asyncio.sleep(60)
+        assert len(seat.worked) == 2
+
+    on_nodes(test, turn=seat, company=company("150 tokens"))
 
 
 @pytest.mark.parametrize(("call_s", "turns"), [(5, 2), (120, 3)])

@@ -10,6 +10,7 @@ import pytest
 
 from crewlet import Node, redaction
 from crewlet.agents.processes.environment import child_environment
+from crewlet.agents.secrets import secrets_of
 from crewlet.agents.workspaces.credentials import credentials
 from crewlet.agents.workspaces.git import git
 from crewlet.broker.memory import MemoryBroker
@@ -62,6 +63,22 @@ def test_a_key_that_is_used_by_default_reaches_no_command(tmp_path, monkeypatch,
         monkeypatch.setenv(name, value)
     script = f'echo "${{#{variable}}} ${{#COPY}} ${{#OWN_TOKEN}}"'.replace("${", "$${")
     assert answer_of(tmp_path, {"command": ["sh", "-c", script]}, **keys) == "0 0 9"
+
+
+@pytest.mark.parametrize(
+    "file",
+    [
+        "{name: A, handler: {program: claude}, roles: [{name: Dev}]}",
+        "{name: A, roles: [{name: Dev, handler: {program: claude}}]}",
+    ],
+    ids=["company", "role"],
+)
+@pytest.mark.certifies(361)
+def test_a_programs_default_key_is_withheld_wherever_the_file_names_the_program(file):
+    variables = {"ANTHROPIC_API_KEY": KEY, "OWN_TOKEN": "its-own-1"}
+    secrets = secrets_of(parse_company(file), variables)
+    passed = child_environment("all", secrets=secrets, source=variables)
+    assert variables.keys() & passed.keys() == {"OWN_TOKEN"}
 
 
 @pytest.mark.real

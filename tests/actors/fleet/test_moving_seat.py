@@ -97,3 +97,20 @@ def test_the_timers_of_a_mailbox_end_with_its_attachment() -> None:
         await fleet.stop()
 
     run_virtual(main, seed=1)
+
+
+@pytest.mark.certifies(272)
+def test_a_seat_that_has_come_back_is_released_again_when_it_is_removed() -> None:
+    async def main() -> None:
+        fleet = Looked(3)
+        seat = await fleet.at_rest()
+        for node, to in ("ab", "ba"):
+            assert (await fleet.runtimes[node].move(seat, to)).refused == ""
+            await asyncio.sleep(1.0)
+        assert fleet.held()["a"] == [seat]
+        fleet.openings = [one for one in fleet.openings if one.handle != seat]
+        await asyncio.sleep(2 * TIMING.sweep_s)
+        assert fleet.table.rows[f"seat:{seat}"].released
+        await fleet.stop()
+
+    run_virtual(main, seed=1)

@@ -1,4 +1,4 @@
-"""A dead node's seat that each surviving node has left to another."""
+"""A dead node's seats that the first attempt has left without an owner."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ import asyncio
 
 import pytest
 
+from actors.fleet.lease import Lease
 from actors.fleet.placement_view import LEFT_S
 from actors.machines.placement import Board, Moves, fair_shares
+from actors.ports import Unavailable
 from crewlet.testing import run_virtual
 from tests.actors.fleet.fleet_bench import TIMING, Fleet
 
@@ -39,6 +41,33 @@ def test_a_seat_left_to_another_node_is_checked_again_before_its_reservation_end
         await asyncio.sleep(TIMING.ttl_s + TIMING.stand_back_s + 1.0)
         first = min(times[0] for times in looked.values())
         assert [at - first < LEFT_S + 0.1 for at, _ in fleet.table.grants[granted:]] == [True] * 2
+        await fleet.stop()
+
+    run_virtual(main, seed=1)
+
+
+@pytest.mark.certifies(272)
+def test_a_failed_write_to_end_a_dead_nodes_session_is_repeated() -> None:
+    async def main() -> None:
+        fleet = Fleet(2)
+        await fleet.ready()
+        for node in "ab":
+            await fleet.join(node)
+        await asyncio.sleep(4 * TIMING.sweep_s)
+        write = fleet.table.write
+        failures = [Unavailable("no answer came")]
+
+        def fail_once(lease: Lease) -> Lease:
+            if lease.resource == "node:b" and failures:
+                raise failures.pop()
+            return write(lease)
+
+        await fleet.crash("b")
+        fleet.table.write = fail_once
+        await asyncio.sleep(TIMING.ttl_s + 3 * TIMING.sweep_s)
+        assert not failures
+        assert fleet.table.rows["node:b"].released
+        assert fleet.held() == {"a": ["s0", "s1"]}
         await fleet.stop()
 
     run_virtual(main, seed=1)

@@ -180,6 +180,7 @@ def test_a_change_on_one_side_is_kept_and_changes_on_both_are_refused(wiki, fold
     assert (wiki.get(a).body, wiki.get(b).body) == ("one file again", "one\n\npage")
 
 
+@pytest.mark.quick
 def test_a_page_or_file_without_a_record_is_not_overwritten(wiki, folder):
     wiki.new("a", "page")
     folder.put("a.md", "file")

@@ -7,6 +7,7 @@ import pytest
 
 from crewlet.agents.memory.log_state import LogState
 from crewlet.agents.origins import Origin
+from crewlet.events.ids import work_key
 from crewlet.features.a2a.events import request_id
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.checks.machine.row import Source
@@ -82,3 +83,11 @@ async def test_a_task_has_the_checkouts_of_its_own_replies(monkeypatch):
     host = host_with(monkeypatch, question("a", task="event:1"), question("b", task="event:2"))
     found = await colleagues.checkouts_of_task(host, "dev", "event:1")
     assert found == {"event:1", log_of_event(reply_id("a"))}
+
+
+@virtual
+async def test_a_question_of_a_handler_without_a_log_leads_back_to_its_item(monkeypatch):
+    second = question("b", "ops")
+    second.work_key = work_key([request_id("a")])
+    host = host_with(monkeypatch, question("a", backend="tracker"), second)
+    assert await colleagues.is_for_item(host, answering("b"))
