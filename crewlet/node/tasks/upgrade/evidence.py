@@ -67,20 +67,29 @@ class EvidenceReader:
         return False
 
     async def completed(self, known: Evidence, timer: Timer, row: Entry | None) -> Evidence:
-        """Add what the task's row, the ledger and the inbox tell."""
+        """Return `known` with the task's `row`, and with the fields of the timer's kind."""
         known = structs.replace(known, row=decoded_row(row))
         if timer.kind == "due":
-            if known.row != late_row(timer):
-                return known
-            writes = await self._store.writes(TASKS, timer.event_id)
-            return structs.replace(known, renewed_at=writes[-1].at if writes else None)
-        if not known.is_deleted and not known.is_cancelled:
-            known = structs.replace(known, is_in_inbox=await self._is_in_inbox(timer, known.row))
-            if known.is_in_inbox is not False:
-                has_begun = await Ledger(self._store).has(timer.handle, begun_key(timer.event_id))
-                return structs.replace(known, has_begun=has_begun)
-        is_lost = row is not None and await self._expired_before_sent(timer, row)
-        return structs.replace(known, expired_before_sent=is_lost)
+            return structs.replace(known, renewed_at=await self._renewed_at(timer, known.row))
+        is_standing = not known.is_deleted and not known.is_cancelled
+        is_in_inbox = await self._is_in_inbox(timer, known.row) if is_standing else None
+        may_wait = is_standing and is_in_inbox is not False
+        return structs.replace(
+            known,
+            is_in_inbox=is_in_inbox,
+            has_begun=may_wait and await self._has_begun(timer),
+            expired_before_sent=not may_wait and await self._expired_before_sent(timer, row),
+        )
+
+    async def _renewed_at(self, timer: Timer, row: TaskRow | None) -> datetime | None:
+        """When a start has written the row; None if a send has."""
+        if row != late_row(timer):
+            return None
+        writes = await self._store.writes(TASKS, timer.event_id)
+        return writes[-1].at if writes else None
+
+    async def _has_begun(self, timer: Timer) -> bool:
+        return await Ledger(self._store).has(timer.handle, begun_key(timer.event_id))
 
     async def _is_in_inbox(self, timer: Timer, row: TaskRow | None) -> bool | None:
         if row is not None and row.position and isinstance(self._broker, PeeksFurther):
@@ -104,7 +113,9 @@ class EvidenceReader:
                 self._oldest[handle] = (oldest, is_whole)
             return self._oldest[handle]
 
-    async def _expired_before_sent(self, timer: Timer, row: Entry) -> bool:
+    async def _expired_before_sent(self, timer: Timer, row: Entry | None) -> bool:
+        if row is None:
+            return False
         result = await self._store.get(LEDGER, ledger_key(timer.handle, timer.event_id))
         if result is None or result.revision > row.revision:
             return False

@@ -1,7 +1,10 @@
 """Decides whether a stored timer still has a task. No I/O.
 
-A deleted timer returns when its tombstone expires, if its value has stayed below that. 0.9.0 left
-it there, and a killed broker can put it back (docs/internals/adr/0039).
+A timer either releases a delayed task (`due`) or ends one that has waited too long (`expiry`). A
+deleted timer returns when its tombstone expires, if its value has stayed below that. 0.9.0 left it
+there, and a killed broker can put it back (docs/internals/adr/0039). It would run its task again.
+
+A timer is judged ended only on evidence, because removing one that waits would lose its task.
 """
 
 from __future__ import annotations
@@ -57,14 +60,16 @@ def verdict_of(timer: Evidence) -> Verdict:
         return Verdict.LOST_SEND
     if timer.is_deleted or timer.is_cancelled:
         return Verdict.ENDED
-    if timer.kind == "expiry":
-        return Verdict.ENDED if _is_needless(timer) else Verdict.WAITS
-    if timer.row is None or _has_outlived_its_time(timer):
-        if _scheduler_ran_past(timer, timer.at):
-            return Verdict.ENDED
-    elif timer.row.due_at is None or _has_renewed_row_returned(timer):  # the task was released
-        return Verdict.ENDED
-    return Verdict.WAITS
+    has_ended = _is_needless(timer) if timer.kind == "expiry" else _was_released(timer)
+    return Verdict.ENDED if has_ended else Verdict.WAITS
+
+
+def _was_released(due: Evidence) -> bool:
+    """Whether the task has gone to its inbox. Its row tells, unless that has expired."""
+    if due.row is None or _has_outlived_its_time(due):
+        return _scheduler_ran_past(due, due.at)
+    is_delayed = due.row.due_at is not None
+    return not is_delayed or _has_renewed_row_returned(due)
 
 
 def _has_renewed_row_returned(timer: Evidence) -> bool:
@@ -76,8 +81,12 @@ def _has_renewed_row_returned(timer: Evidence) -> bool:
 
 
 def _has_row_of_send(timer: Evidence) -> bool:
-    """Only a send writes the id. A row with another time is of a newer timer."""
-    return timer.row is not None and bool(timer.row.id) and timer.row.due_at == timer.at
+    """Whether the row is the one that the send of this timer's task has written."""
+    row = timer.row
+    if row is None or row.due_at != timer.at:  # a row with another time is of a newer timer
+        return False
+    is_written_by_a_start = not row.id
+    return not is_written_by_a_start
 
 
 def _has_outlived_its_time(timer: Evidence) -> bool:

@@ -64,8 +64,7 @@ class _Repair:
             is_deleted=is_deleted,
             is_cancelled=await self._reader.is_cancelled(timer, entry.revision),
         )
-        is_ahead = timer.kind == "due" and timer.at > self._now
-        if is_ahead and verdict_of(known) is Verdict.WAITS:
+        if timer.kind == "due" and timer.at > self._now and not (is_deleted or known.is_cancelled):
             return  # common case: only a cancel ends a task before its time
         row = await self._store.get(TASKS, timer.event_id)
         verdict = verdict_of(await self._reader.completed(known, timer, row))
@@ -89,7 +88,9 @@ class _Repair:
         """A row that says `delayed`, now or later, would turn each new task with its id away."""
         if entry is None or (row := decoded_row(entry)) is None or timer.kind != "due":
             return
-        through = entry.revision if row.due_at == timer.at else entry.revision - 1
+        # The row of a release or of a newer task stays. Older values beneath it could return.
+        is_of_this_timer = row.due_at == timer.at
+        through = entry.revision if is_of_this_timer else entry.revision - 1
         await self._store.erase(TASKS, entry.key, through)
 
 
