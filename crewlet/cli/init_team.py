@@ -19,6 +19,7 @@ from crewlet.cli.local_repository import CommittedFiles, base_of, git_output, re
 from crewlet.cli.options import DEFAULT_DATA
 from crewlet.cli.terminal import visible
 from crewlet.company import env_file, proposals
+from crewlet.company.sections.program import PACKAGES
 from crewlet.company.starter import handles_for
 from crewlet.company.templates import Team
 from crewlet.errors import ConfigError, SeatBlocked
@@ -138,8 +139,8 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
     is_local = team.repo and ":" not in team.repo.partition("/")[0]
     if is_local and not repo_output(folder / team.repo, "rev-parse", "--verify", "HEAD"):
         yield f"the repository {team.repo} needs a first commit before an agent can work on it"
-    if team.handler != "agent" and not shutil.which(team.handler):
-        yield f"{team.handler} is not on the PATH; docs/reference/programs.md has its package"
+    if team.handler in PACKAGES and not shutil.which(team.handler):
+        yield f"{team.handler} is not on the PATH: run `npm install -g {PACKAGES[team.handler]}`"
     if team.handler == "codex":
         yield "Codex needs an API key here; a ChatGPT plan does not work"
     if team.repo or team.handler != "agent":

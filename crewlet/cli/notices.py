@@ -60,6 +60,7 @@ def local_zone() -> str:
 
 
 def send_test(file: Path) -> Finding:
+    from crewlet.company.templates import NOTIFY_LINE, NOTIFY_URL
     from crewlet.features.approvals.notify import NotifyHook
     from crewlet.node.doctor import Finding
 
@@ -68,7 +69,10 @@ def send_test(file: Path) -> Finding:
     hook = NotifyHook(lambda: company, file.absolute().parent)
     errors = asyncio.run(hook.report("test", "", text))
     if not errors:
-        fix = "add `notify` to the file: docs/manual/10-overnight.md"
+        fix = (
+            "store the URL of an ntfy topic or a chat's webhook with `crewlet secret set "
+            f"{NOTIFY_URL}`, and add `{NOTIFY_LINE}` to the file"
+        )
         return Finding("skipped", "notices", "no alarm or report will reach you", fix)
     if any(errors):
         fix = "correct `notify`; `crewlet secret set NAME` changes its URL"

@@ -20,6 +20,7 @@ from crewlet.company.starter import handles_for, scalar
 BUDGET: Final = "5 USD"
 LABEL: Final = "crewlet"
 NOTIFY_URL: Final = "NOTIFY_URL"
+NOTIFY_LINE: Final = f'notify: {{url: "${{{NOTIFY_URL}}}", report: "0 7 * * *"}}'
 LOCAL: Final = {
     "price": "{input: 0, output: 0}  # set it if this server passes requests to a paid model",
     "request_timeout_s": "900        # a CPU takes minutes to read a prompt",
@@ -144,7 +145,7 @@ class Team(Struct, frozen=True, kw_only=True):
         if self.timezone:
             yield f"scheduling: {_table({'timezone': _inline(self.timezone)})}"
         if self.notifies:
-            yield f'notify: {{url: "${{{NOTIFY_URL}}}", report: "0 7 * * *"}}  # each day at 7:00'
+            yield f"{NOTIFY_LINE}  # each day at 7:00"
 
     def _handler(self) -> Iterator[str]:
         url = {"base_url": _inline(self.base_url)} if self.base_url else {}

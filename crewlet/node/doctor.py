@@ -34,6 +34,7 @@ from crewlet.company.load import read_company
 from crewlet.company.problems import Report
 from crewlet.company.sections.handler import HandlerSpec
 from crewlet.company.sections.models import ModelSpec
+from crewlet.company.sections.program import PACKAGES
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
 from crewlet.node import doctor_connections
@@ -135,9 +136,9 @@ def _programs(company: Company, folder: Path) -> Iterator[Finding]:
         path = shutil.which(folder / program if "/" in program else program)
         missing = [key for key in default_keys(company, seat, os.environ) if not os.getenv(key)]
         if path is None:
-            one = Finding(
-                "failed", check, f"{program} is not installed", "docs/reference/programs.md"
-            )
+            package = PACKAGES.get(program)
+            fix = f"npm install -g {package}" if package else "install it, or correct its path"
+            one = Finding("failed", check, f"{program} is not installed", fix)
         elif missing and not spec.pass_env:
             one = Finding(
                 "failed", check, "it has no key", f"crewlet secret set {argument(missing[0])}"

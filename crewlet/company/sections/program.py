@@ -14,7 +14,14 @@ from crewlet.company.reader import SectionValues
 from crewlet.company.secret import Secret
 from crewlet.company.sections.endpoint import check_access
 
-PROGRAMS: Final = ("claude", "codex", "gemini")
+PACKAGES: Final = {
+    "claude": "@anthropic-ai/claude-code",
+    "codex": "@openai/codex",
+    "gemini": "@google/gemini-cli",
+}
+"""The npm package of each program."""
+
+PROGRAMS: Final = tuple(PACKAGES)
 _FAMILIES: Final = ("fable", "opus", "sonnet", "haiku", "pro", "flash", "flash-lite")
 MAX_COST_USD: Final = 5.0
 RESERVE_TOKENS: Final = 500_000
