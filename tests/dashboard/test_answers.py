@@ -6,7 +6,7 @@ from tests.checks.shop import call, running, work
 
 pytestmark = [pytest.mark.long, pytest.mark.real]
 
-WARNING = "The <b>export</b> is untested.\n- README added\n- Greeting added"
+WARNING = "The <b>export</b> is **untested**.\n- README added\n- Greeting added"
 
 
 @pytest.mark.certifies(2289)
@@ -19,7 +19,9 @@ def test_a_closed_goal_in_the_inbox_and_on_its_page(open_tab, axe):
         shop.after(goal, turns=2)
         tab = open_tab(shop)
         answer = tab.go("/").locator(".row", has_text="lead says:")
-        assert answer.inner_text().endswith(f"`no change`\n\n{WARNING}")
+        answer.get_by_text("The <b>export</b> is untested.").wait_for()
+        assert answer.locator("strong, code").all_inner_texts()[-2:] == ["no change", "untested"]
+        assert answer.locator("ul li").all_inner_texts() == ["README added", "Greeting added"]
         tab.shot("answers")
         assert tab.violations(axe) == []
         verdict = tab.go(f"/work/{goal}").locator(".linked .status", has_text="merged")

@@ -43,7 +43,7 @@ def test_a_schedule_has_a_line_with_its_last_answer_of_the_period():
         (said,) = report["answers"]
         assert (said["schedule"], said["seat"]) == ("disks", "ops")
         (line,) = printed(report)
-        assert line.text == "disks: ops says: Disk 2 is full. Needs you: x"
+        assert line.text == "disks: ops says: Disk 2 is full. ¶ Needs you: x"
         later = await night.report(since=night.first.node.clock.now().isoformat())
         assert later["answers"] == []
 

@@ -2,6 +2,7 @@
 
 import { useGet } from "../../api.js";
 import { Failure, Prose, Time } from "../../components.js";
+import { Markdown } from "../../components/markdown.js";
 import { counted, money } from "../../format.js";
 import { html } from "../../lib.js";
 import { href } from "../../router.js";
@@ -44,7 +45,7 @@ function AnswerLine({ row: { key, schedule, seat, text, turn_id: turn } }) {
     <a class="grow subject" href=${key ? href("work", key) : href("turns", turn)}>
       <span class="key">${key || schedule}</span> ${seat} says:
     </a>
-    <p class="said" dir="auto">${said}</p>
+    <div class="said"><${Markdown} text=${said} /></div>
   </li>`;
 }
 

@@ -146,7 +146,7 @@ export function AgentWords({ handle, id, latest = "" }) {
   return texts.length > 0 && html`<figure class="agent-words">
     <figcaption class="muted small"><${Name} handle=${handle} /> says</figcaption>
     <blockquote class="said" dir="auto" tabindex="0">
-      <${Prose} text=${texts.join("\n\n")} />
+      <${Markdown} text=${texts.join("\n\n")} />
     </blockquote>
   </figure>`;
 }
