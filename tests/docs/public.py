@@ -20,6 +20,31 @@ PUBLIC = dict.fromkeys(MODULES.split()) | {
     "crewlet.testing.simulated.campaign": ["play"],
 }
 
+# What python.md describes: the names that the guides use, and what their calls return or raise.
+# An empty text stands for all names of the module.
+LISTED = {
+    "crewlet": "",
+    "crewlet.adapters": "",
+    "crewlet.company": "NodeIdentity load_node_settings parse_company",
+    "crewlet.errors": """
+        AskRefused BrokerRefused BudgetExhausted ConfigError CrewletError NodeRefused
+        PublishUnknown StorageFull StoreUnavailable TaskFailed TaskTimeout""",
+    "crewlet.turn": """
+        Conversation Image ItemCost Note Parked Phase SeatView Tool ToolResult UnitView Workspace
+        workspace_for""",
+    "crewlet.handlers": "wrap",
+    "crewlet.inbound.lookup": "Found",
+    "crewlet.logs": "configure",
+    "crewlet.node.garbage": "collected_seldom",
+    "crewlet.events": "Event",
+    "crewlet.queue": "EventQueue",
+    "crewlet.broker.memory": "MemoryBroker",
+    "crewlet.sources": "delivery_key event_names parse readable verify",
+    "crewlet.testing": "ScriptedModel Step company simulate simulate_company turn",
+    "crewlet.testing.simulation": "Answer Invariant Promise Record play",
+    "actors.machines.placement": "Board GiveUp Moves Strategy fair_shares may_work",
+}
+
 
 def defined(source):
     """Yield the names that a module's source defines at its top level."""

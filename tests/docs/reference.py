@@ -13,7 +13,7 @@ from crewlet.turns.contract.artifact_client import ArtifactClient, DataClient
 from crewlet.turns.contract.page_client import PageClient
 from crewlet.turns.contract.work_client import WorkClient
 from tests.cli.test_guide import commands
-from tests.docs.public import PUBLIC, public_names
+from tests.docs.public import LISTED, public_names
 from tests.statelog.served import USING, on_fleet
 
 FOLDER = Path(__file__).parents[2] / "docs" / "reference"
@@ -122,10 +122,10 @@ def call(function):
 
 
 def is_public(name, member):
-    """A name in the docs can never be removed, so the node's own members stay out."""
+    """A name in the docs must keep working, so the node's own members stay out."""
     if name == "node":
         guides = (page.read_text() for page in (FOLDER.parent / "guide").glob("*.md"))
-        return member in ("start", "stop", "url", "company") or any(
+        return member in ("start", "stop", "stream", "url", "company") or any(
             f"node.{member}" in text for text in guides
         )
     return (name, member) not in (("turn", "at"), ("turn", "desk"))
@@ -149,12 +149,14 @@ def python_page():
         f"{GENERATED} [The turn](turn.md) has the",
         "fields of a turn, and [Python names](names.md) what stays stable. Await each call of",
         "`turn.work` and `turn.pages`; in a thread, use their `_blocking` forms.\n",
+        "This page has what handlers, hosts and tests need. The public modules have further names,",
+        "for brokers, actors and simulations: `help()` describes them, and they stay stable too.\n",
     ]
     for name, kind in METHODS.items():
         lines += [f"## {name}\n", *table(("Member", "Description"), members(name, kind))]
-    for name in sorted(PUBLIC, key=lambda one: (one.startswith("actors"), one)):
+    for name, listed in LISTED.items():
         module = import_module(name)
-        names = public_names(name)
+        names = listed.split() or public_names(name)
         about = {f"`{one}`": summary(getattr(module, one)) for one in sorted(names)}
         rows = [row for row in about.items() if row[1]]
         others = ", ".join(one for one in about if not about[one])

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 
 from crewlet.cli.app import app
 from crewlet.cli.check import check
-from tests.released.checkout import LAST_RELEASE, ROOT, archive
+from tests.released.checkout import LAST_RELEASE, ROOT, WITH_ALL_NAMES, archive
 
 COMMAND = re.compile(r"^## ([a-z -]+)\n(.*?)(?=^## |\Z)", re.M | re.S)
 SECTION = re.compile(r"^## ((?:actors|crewlet)[\w.]*)\n(.*?)(?=^## |\Z)", re.M | re.S)
@@ -25,15 +25,18 @@ def renamed():
     return re.findall(r"^\| `((?:actors|crewlet)\.[\w.]+)` \| `([\w.]+)` \|$", changelog, re.M)
 
 
-def released_page(name):
+def released_page(name, release=LAST_RELEASE):
     page = f"docs/reference/{name}"
-    with tarfile.open(fileobj=io.BytesIO(archive(LAST_RELEASE, page))) as files:
+    with tarfile.open(fileobj=io.BytesIO(archive(release, page))) as files:
         return files.extractfile(page).read().decode()
 
 
 def released_names():
-    """Yield each module of the released Python reference with each name that it lists."""
-    for module, rows in SECTION.findall(released_page("python.md")):
+    """Yield each module of the released Python reference with each name that it lists.
+
+    Later releases list fewer names, and the others keep working."""
+    pages = (released_page("python.md", one) for one in {WITH_ALL_NAMES, LAST_RELEASE})
+    for module, rows in SECTION.findall("\n".join(pages)):
         described = re.findall(r"^\| `(\w+)` \|", rows, re.M)
         listed = re.findall(r"`(\w+)`", "".join(re.findall(r"^(?:Also: |`).*", rows, re.M)))
         yield from ((module, name) for name in described + listed)
