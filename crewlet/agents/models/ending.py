@@ -8,7 +8,7 @@ from msgspec import Struct, structs
 
 from crewlet.agents.models import anthropic_wire, gemini_wire
 from crewlet.agents.models.openai.wire import reported_cost, usage_in
-from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json, ModelReply, Usage
+from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json, ModelError, ModelReply, Usage
 
 _OUTPUT_FIELDS: Final = ("delta", "choices", "candidates", "content", "output")
 """Where the events and whole answers of the four APIs have what the model wrote."""
@@ -63,7 +63,7 @@ class Arrival:
     `reply` is set if the request was cancelled while only the end of its stream was missing."""
 
     def __init__(self) -> None:
-        self.reply: ModelReply | None = None
+        self.reply: ModelReply | ModelError | None = None
         self._counts: Json = {}
         self._model = ""
         self._output_bytes = 0
