@@ -100,7 +100,7 @@ def test_a_refusal_stands_on_the_item_with_its_reason_and_wakes_no_agent(run):
         assert done["note"] == "refused: the budget of ENG-1 stays as it is"
         await asyncio.sleep(60)
         assert await scene.first.ask("todo") == []
-        text = (await scene.item()).comments[0].text
+        text = (await scene.item()).comments[-1].text
         assert text.startswith("operator ann refused the request of ")
         assert "to raise the budget of ENG-1 from 0.5" in text
         assert (text.endswith("> Too dear."), seen) == (True, [])

@@ -52,6 +52,10 @@ def test_the_box_answers_a_question_and_approves_nothing(open_tab, folder, vendo
             tab.shot(f"chat-asked-by-{seat}")
             enter("cyan")
             main.locator(".bubble").last.get_by_text("It is cyan.").wait_for(timeout=60_000)
+            tab.page.reload()
+            main.locator(".bubble").last.get_by_text("It is cyan.").wait_for()
+            for text in ("Which colour?", "cyan"):
+                main.locator(".bubble").get_by_text(text, exact=True).wait_for()
             tab.shot(f"chat-answered-{seat}")
             assert acme.call("todo") == []
         main = tab.go("/chat?seat=dev")

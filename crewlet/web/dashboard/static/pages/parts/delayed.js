@@ -4,13 +4,15 @@ import { useGet } from "../../api.js";
 import { ActButton, Failure, Rows, Section, Time } from "../../components.js";
 import { html } from "../../lib.js";
 import { nameOf } from "../../roster.js";
+import { sentNote } from "../../states.js";
 import { useRemembered } from "../../visits.js";
 
 const REFRESH = { every: 10 };
 const SHOWN = 10;
 
 function Task({ task: { handle, id, text, sender, due_at: due, expires_at: expires } }) {
-  const done = (usual) => ([{ note }]) => note || usual;
+  const sent = () => sentNote(`The task is in the inbox of ${nameOf(handle)}`, [handle]);
+  const cancelled = ([{ state }]) => (state === "cancelled" ? "The task is cancelled" : "The task has begun, and is told to stop");
   return html`<li class="row">
     <div class="grow">
       <p dir="auto">${text}</p>
@@ -20,9 +22,9 @@ function Task({ task: { handle, id, text, sender, due_at: due, expires_at: expir
       </p>
     </div>
     <${ActButton} verb="task.reschedule" args=${{ handle, id, delay_s: 0 }} label="Run now"
-      name="Run now: ${id}" done=${done(`The task is in the inbox of ${nameOf(handle)}`)} />
+      name="Run now: ${id}" done=${sent} />
     <${ActButton} verb="task.cancel" args=${{ handle, id }} label="Cancel task" danger
-      name="Cancel task ${id}" confirm="Cancel this task?" done=${done("The task is cancelled")}>
+      name="Cancel task ${id}" confirm="Cancel this task?" done=${cancelled}>
       <p dir="auto">${text}</p>
     <//>
   </li>`;

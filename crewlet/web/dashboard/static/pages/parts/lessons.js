@@ -85,9 +85,8 @@ function History({ row, onClose }) {
   <//>`;
 }
 
-/** The browser's `maxlength` would cut a pasted text without a word, so the node checks it. */
 function LessonText() {
-  return html`<${TextField} label="Lesson" name="text" rows=${3} required
+  return html`<${TextField} label="Lesson" name="text" rows=${3} required maxlength=${MAX_TEXT}
     hint="One rule of up to ${MAX_TEXT} characters. The agent reads it in every later conversation." />`;
 }
 
