@@ -30,6 +30,7 @@ units:
       - {name: Dev, schedules: [{name: digest, cron: "0 0 1 1 *", text: Write the digest}]}
       - {name: Builder}
       - {name: Spare}
+      - {name: Idle}
 """
 
 _NUMBERS = itertools.count(1)
@@ -165,6 +166,9 @@ FORMS = {
     "pause": Form(
         "seat.js", at("/seats/spare"), ("Pause",), "Why (optional)", ("Pause",),
         lambda node, route: node.call("seat.show", handle="spare"), once=True),
+    "hold": Form(
+        "seat.js", at("/seats/idle"), ("Hold",), "Reason", ("Hold",),
+        lambda node, route: node.call("seat.show", handle="idle")[0]["holds"]),
     "new item": Form(
         "new-item.js", at("/work"), ("New item",), "Title", ("File it",),
         lambda node, route: read(node, "work.ls")["items"]),
@@ -188,6 +192,9 @@ FORMS = {
         ("Send back",), of_item("comments"), once=True),
     "request": Form(
         "requests.js", asking_run, ("Answer",), "Your answer", ("Answer",), run_answer, once=True),
+    "approvals": Form(
+        "approvals.js", lambda node: asking_run(node).replace("/", "/approvals"), ("Answer",),
+        "Your answer", ("Answer",), run_answer, once=True),
     "new page": Form(
         "page-editor.js", at("/pages?tab=new"), (), "Title", ("Save",),
         lambda node, route: [one["title"] for one in read(node, "page.ls")["pages"]]),
@@ -205,6 +212,9 @@ FORMS = {
     "new table": Form(
         "table-forms.js", at("/data"), ("New table",), "Name of the table", ("Create",), stores,
         also=filling("Column 1", "note")),
+    "columns": Form(
+        "table-forms.js", table, ("Add columns",), "Column 1", ("Add",),
+        lambda node, route: read(node, "data.get", store=last(route))["columns"]),
     "import": Form(
         "table-forms.js", at("/data"), ("Import",), "Name of the table", ("Review", "Import"),
         lambda node, route: [rows(node, one) for one in stores(node, route)], also=a_file),

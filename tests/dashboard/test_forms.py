@@ -125,10 +125,7 @@ def test_the_table_has_each_file_with_a_field_and_no_other_code_makes_a_form_or_
     typed = re.compile(r"<\$\{(TextField|Input|Composer|Editor|Words)\}")
     pages = [path for path in scripts() if "pages" in path.parts]
     listed = {form.file for form in forms.FORMS.values()}
-    # The page Approvals has the form of requests.js.
-    assert {path.name for path in pages if typed.search(path.read_text())} - listed == {
-        "approvals.js"
-    }
+    assert {path.name for path in pages if typed.search(path.read_text())} <= listed
     assert [path.name for path in scripts() if "<form" in path.read_text()] == ["form.js"]
     for path in pages:
         for line in path.read_text().splitlines():

@@ -81,7 +81,7 @@ class Day:
     def say(self, agent, text):
         if agent:
             self.open("Chat")
-            self.main.get_by_label("Agent").select_option(agent)
+            pick(self.main, "Agent", agent)
         self.main.get_by_placeholder(f"Write to {agent.title()}").fill(text)
         self.page.keyboard.press("Enter")
 

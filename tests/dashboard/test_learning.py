@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.dashboard import site
-from tests.dashboard.test_work_pages import button, link, shows
+from tests.dashboard.test_work_pages import button, link, pick, shows
 from tests.doubles import Answer, Vendor
 from tests.end_to_end.harness import until
 
@@ -61,7 +61,7 @@ def test_a_person_reviews_teaches_and_undoes(open_tab, axe):
         button(page.get_by_role("dialog"), "Reword").click()
         shows(main, "Refund up to $50")
         button(main, "Teach").click()
-        page.get_by_role("combobox", name="Agent").select_option("backend")
+        pick(page.get_by_role("dialog"), "Agent", "backend")
         page.get_by_role("textbox", name="Lesson").fill("Round half to even.")
         button(page.get_by_role("dialog"), "Teach").click()
         shows(main, "Round half to even.")

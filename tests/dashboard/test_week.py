@@ -118,6 +118,7 @@ def test_the_inbox_settles_each_row_in_place_and_notifies(open_tab, week):
 
     button(main, "Set key").click()
     dialog.get_by_label("Key").fill(week_company.GOOD_KEY)
+    assert week_company.GOOD_KEY not in tab.page.evaluate("JSON.stringify(localStorage)")
     button(dialog, "Set key").click()
     until(lambda: tab.page.title().startswith("(1) Inbox"), 90, why="only the refund waits")
     items = {n: read(week, "work.show", key=f"LUM-{n}") for n in (2, 4, 6, 8)}

@@ -1,6 +1,8 @@
 // The fields of a `Form`. Each has a `name`, under which the form's draft keeps its value.
 
 import { createContext, html, useContext, useEffect, useLayoutEffect, useRef, useState } from "../lib.js";
+import { Icon } from "./icons.js";
+import { Picker } from "./picker.js";
 import { Prose } from "./text.js";
 
 export const FormContext = createContext(null);
@@ -75,6 +77,21 @@ export function SelectField({ label, name, hint, options, first = null }) {
       onChange=${(event) => set(name, event.target.value)}>
       ${pairs.map(([known, text]) => html`<option key=${known} value=${known}>${text}</option>`)}
     </select>`}
+  <//>`;
+}
+
+/** A `SelectField` for seats, which are found by typing. `options` are [handle, name]. */
+export function SeatField({ label, name, hint, options, first = null }) {
+  const { values, set } = useForm();
+  const value = values[name] ?? first ?? options[0]?.[0] ?? "";
+  const shown = new Map(options).get(value) ?? value;
+  const choices = options.map(([handle, text]) => ({ value: handle, text }));
+  return html`<${Field} label=${label} name=${name} hint=${hint}>
+    ${(tied) => html`<input type="hidden" name=${name} value=${value} />
+      <${Picker} label=${label} aria-label="${label}: ${shown}" options=${choices} chosen=${[value]}
+        onPick=${(handle) => set(name, handle)} ...${tied}>
+        <span class="cut">${shown}</span><${Icon} name="chevron-down" />
+      <//>`}
   <//>`;
 }
 

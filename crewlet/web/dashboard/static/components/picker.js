@@ -66,7 +66,8 @@ function Popover({ anchor, onClose, children }) {
       anchor.focus({ preventScroll: true });
     };
   }, []);
-  return html`<div class="picker" popover="auto" ref=${box}
+  // Within a label, a click would also reach the button, and open the list again.
+  return html`<div class="picker" popover="auto" ref=${box} onClick=${(event) => event.preventDefault()}
     ontoggle=${(event) => event.newState === "closed" && onClose()}>${children}</div>`;
 }
 

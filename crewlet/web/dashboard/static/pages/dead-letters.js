@@ -2,11 +2,12 @@
 
 import { request, useGet, useOperator } from "../api.js";
 import { Card, Confirm, Dialog, Empty, Failure, Filters, Json, Loaded } from "../components.js";
-import { Page, Prose, SeatLink, SelectFilter, Table, TextFilter, Time } from "../components.js";
+import { Page, Prose, SeatLink, PickFilter, Table, TextFilter, Time } from "../components.js";
 import { notify } from "../components.js";
 import { counted, number } from "../format.js";
 import { groupBy, html, useEffect, useState } from "../lib.js";
 import { coverage } from "../live.js";
+import { nameOf } from "../roster.js";
 import { href, setQuery } from "../router.js";
 
 const LISTED = 1000;
@@ -82,11 +83,11 @@ function Mailbox({ letter }) {
 }
 
 /** A column of checkboxes. Each row stands for the letters that `lettersOf` returns. */
-function choiceColumn({ chosen, choose }, lettersOf, nameOf) {
+function choiceColumn({ chosen, choose }, lettersOf, labelOf) {
   function cell(row) {
     const ids = lettersOf(row).map((letter) => letter.id);
     const count = ids.filter((id) => chosen.has(id)).length;
-    return html`<input type="checkbox" aria-label="Select ${nameOf(row)}"
+    return html`<input type="checkbox" aria-label="Select ${labelOf(row)}"
       checked=${count === ids.length} indeterminate=${count > 0 && count < ids.length}
       onChange=${(event) => choose(ids, event.target.checked)} />`;
   }
@@ -156,8 +157,9 @@ function Listing({ all, query, open }) {
       <button type="button" disabled=${!ids.length}
         onClick=${() => open({ View: Drop, ids })}>Drop</button>`;
   const seats = [...new Set(all.map((letter) => letter.handle))].filter(Boolean).sort();
+  const option = (handle) => ({ value: handle, text: nameOf(handle) });
   return html`<${Filters}>
-      <${SelectFilter} name="seat" label="Seat" options=${seats} />
+      <${PickFilter} name="seat" label="Seat" options=${seats.map(option)} />
       <${TextFilter} name="text" label="Reason, type or event id" />
     <//>
     ${all.length === LISTED &&

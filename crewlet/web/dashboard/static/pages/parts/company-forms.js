@@ -1,6 +1,7 @@
 // The forms that change the company file. An input is named by its key, and only changes are sent.
 
-import { CheckField, IconButton, SelectField, TextField, useForm } from "../../components.js";
+import { CheckField, IconButton, SeatField, SelectField, TextField } from "../../components.js";
+import { useForm } from "../../components.js";
 import { html, useState } from "../../lib.js";
 import { same } from "../../merge.js";
 import { href, navigate } from "../../router.js";
@@ -112,7 +113,7 @@ function Place({ chart, seat, manager = null }) {
   const others = seatOptions(chart.seats.filter((one) => one.handle !== seat?.handle));
   return html`<div class="pairs">
     <${SelectField} name="unit" label="Unit" options=${unitOptions(chart)} />
-    <${SelectField} name="manager" label="Reports to" options=${[[NO_MANAGER, none], ...others]}
+    <${SeatField} name="manager" label="Reports to" options=${[[NO_MANAGER, none], ...others]}
       first=${manager?.handle} />
   </div>`;
 }
@@ -279,7 +280,7 @@ export function UnitForm({ chart, unit, onClose }) {
     onClose=${onClose}>
     <div class="pairs">
       <${Text} form=${form} name="name" label="Name" required />
-      <${SelectField} name="lead" label="Lead"
+      <${SeatField} name="lead" label="Lead"
         options=${[["", "No lead"], ...seatOptions(chart.seats)]} />
     </div>
     ${!unit && html`<${SelectField} name="in" label="Part of" options=${unitOptions(chart)} />`}

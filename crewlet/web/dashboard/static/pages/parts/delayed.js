@@ -11,8 +11,8 @@ const REFRESH = { every: 10 };
 const SHOWN = 10;
 
 function Task({ task: { handle, id, text, sender, due_at: due, expires_at: expires } }) {
-  const sent = () => sentNote(`The task is in the inbox of ${nameOf(handle)}`, [handle]);
-  const cancelled = ([{ state }]) => (state === "cancelled" ? "The task is cancelled" : "The task has begun, and is told to stop");
+  const sent = ([{ note }]) => note || sentNote(`The task is in the inbox of ${nameOf(handle)}`, [handle]);
+  const cancelled = ([{ note }]) => note || "The task is cancelled";
   return html`<li class="row">
     <div class="grow">
       <p dir="auto">${text}</p>

@@ -2,7 +2,7 @@
 
 import { get, useGet, useOperator } from "../../api.js";
 import { ActButton, Badge, Card, Dialog, Empty, Loaded, Name, Person } from "../../components.js";
-import { Rows, Section, SelectField, TextField, Time } from "../../components.js";
+import { Rows, Section, SeatField, TextField, Time } from "../../components.js";
 import { counted } from "../../format.js";
 import { html, useState } from "../../lib.js";
 import { href } from "../../router.js";
@@ -146,7 +146,7 @@ export function LessonList({ title, rows, seat = false, actions = null }) {
 export function Teach({ handle = "", agents = [], primary = false }) {
   return html`<${ActButton} verb="lesson.add" args=${(values) => ({ handle, ...values })}
     label="Teach" confirm="Teach a lesson" primary=${primary} done=${() => "The lesson is active"}>
-    ${!handle && html`<${SelectField} label="Agent" name="handle" options=${agents} />`}
+    ${!handle && html`<${SeatField} label="Agent" name="handle" options=${agents} />`}
     <${LessonText} />
   <//>`;
 }
