@@ -87,7 +87,7 @@ def test_a_filter_of_a_table_exports_the_same_rows_in_the_page_and_the_command(n
 def test_links_reach_odd_titles_and_a_version_is_restored(node, open_tab):
     titles = ("Issue #12", "This | that", "List [old]")
     for title in titles:
-        write(node, "page.new", space="eng", title=title, body="## Head ##\none  \ntwo")
+        write(node, "page.new", space="eng", title=title, body="## Head ##\none  \ntwo\n1. First")
     body = " ".join(f"[[{title}]]" for title in titles)
     index = write(node, "page.new", space="eng", title="Index", body=body)["id"]
     tab = open_tab(node, viewport=PHONE)
@@ -95,6 +95,7 @@ def test_links_reach_odd_titles_and_a_version_is_restored(node, open_tab):
         tab.go(f"/pages/{index}").locator("article a").nth(at).click()
         text = titled(tab, title).locator("article")
         assert (text.locator("h2").inner_text(), text.locator("br").count()) == ("Head", 1)
+        assert text.locator("ol").evaluate("(list) => list.start") == 1
 
     write(node, "page.set", page="eng/Issue #12", title="Solved")
     write(node, "page.set", page=index, title="Contents", body="Nothing")

@@ -15,6 +15,7 @@ const BOXES = { "[ ] ": "☐ ", "[x] ": "☑ " };
 
 const parser = new MarkdownIt({ html: false, linkify: true });
 parser.validateLink = () => true; // `link` decides, and shows the others as they were written
+parser.normalizeLink = (url) => url;
 parser.inline.ruler.before("link", "page_link", (state, silent) => {
   PAGE_LINK.lastIndex = state.pos;
   const found = PAGE_LINK.exec(state.src);
@@ -107,7 +108,7 @@ function element(node, context) {
     case "paragraph_open":
       return inside({ dir: "auto" });
     case "ordered_list_open":
-      return inside({ start: token.attrGet("start") });
+      return inside({ start: token.attrGet("start") ?? 1 });
     case "list_item_open":
       tick(node);
       return inside();
