@@ -79,7 +79,7 @@ def test_a_failed_task_shows_its_text_and_does_not_return_after_reassign(node, t
     def reassign():
         button(main, "Reassign").click()
         main.get_by_role("option", name="Dev").click()
-        shows(main, "Nothing waits for you")
+        main.get_by_text("It broke").wait_for(state="detached")
 
     reassign()
     write(node, "work.new", title="Sort the beans", assignee="broken")

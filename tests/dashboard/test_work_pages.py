@@ -324,7 +324,7 @@ def test_an_operator_files_changes_and_answers(open_tab, scratch):
     pick(dialog, "Labels", "no,commas" * 20)
     button(dialog, "File it").click()
     shows(dialog.get_by_role("alert"), "label")
-    pick(dialog, "Labels", "no,commas")
+    pick(dialog, "Labels", "no,commas" * 20)  # a click removes it
     pick(dialog, "Assignee", "Developer")
     with tab.page.expect_request(re.compile(r"/work/ENG-\d+\?.*min_position=CREWLET_TRACKER")):
         button(dialog, "File it").click()

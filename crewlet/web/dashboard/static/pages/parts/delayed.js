@@ -21,12 +21,14 @@ function Task({ task: { handle, id, text, sender, due_at: due, expires_at: expir
         ${sender && ` · from ${nameOf(sender)}`} · <bdi>${id}</bdi>
       </p>
     </div>
-    <${ActButton} verb="task.reschedule" args=${{ handle, id, delay_s: 0 }} label="Run now"
-      name="Run now: ${id}" done=${sent} />
-    <${ActButton} verb="task.cancel" args=${{ handle, id }} label="Cancel task" danger
-      name="Cancel task ${id}" confirm="Cancel this task?" done=${cancelled}>
-      <p dir="auto">${text}</p>
-    <//>
+    <span class="actions">
+      <${ActButton} verb="task.reschedule" args=${{ handle, id, delay_s: 0 }} label="Run now"
+        name="Run now: ${id}" done=${sent} />
+      <${ActButton} verb="task.cancel" args=${{ handle, id }} label="Cancel task" danger
+        name="Cancel task ${id}" confirm="Cancel this task?" done=${cancelled}>
+        <p dir="auto">${text}</p>
+      <//>
+    </span>
   </li>`;
 }
 
