@@ -94,7 +94,7 @@ def test_a_budget_is_changed_on_the_page_spend(open_tab, morning):
     tab = open_tab(morning)
     button(tab.go("/spend"), "Edit the budget: company, day").click()
     dialog = tab.page.get_by_role("dialog")
-    dialog.locator("[name='0.budget.day']").fill("9")
+    dialog.get_by_label("Per day").fill("9")
     tab.shot("morning-budget")
     dialog.locator(".primary").click()
     button(dialog, "Apply").click()
