@@ -7,6 +7,7 @@ import shlex
 
 import pytest
 
+from crewlet.broker.queue.decode import read
 from crewlet.cli.commands import run_line
 from tests.cli.conftest import COMMAND
 from tests.cli.operated import operated
@@ -98,7 +99,8 @@ def test_a_wrong_seat_or_id_is_named(run, turns):
 
 
 @pytest.mark.real
-def test_a_task_that_shares_its_turn_is_not_cancelled(run, turns):
+def test_a_task_that_shares_its_turn_is_not_cancelled(run, turns, monkeypatch):
+    monkeypatch.setattr("crewlet.node.seat_factory.read_tasks_apart", read)  # as for a model
     run("seat pause dev")
     for id in "ab":
         run(f"send dev slow --id {id} --conversation c")

@@ -9,6 +9,7 @@ from crewlet import Node
 from crewlet.broker.coordination.store import LEDGER, TASKS
 from crewlet.company import parse_company
 from crewlet.errors import NodeRefused, StoreUnavailable, TaskFailed
+from crewlet.node.seat_factory import SeatFactory
 from crewlet.node.tasks.cancels import CANCELS, SeatCancels
 from crewlet.node.tasks.ending import TaskEnder
 from crewlet.node.timer_rows import TIMERS, TimerRows
@@ -207,6 +208,7 @@ def test_status_stores_nothing_and_only_an_expiring_task_writes_at_its_start():
 
 
 def test_a_shared_turn_that_begins_during_a_cancel_is_left_whole(monkeypatch):
+    monkeypatch.setattr(SeatFactory, "has_model", lambda *_: True)  # only a model gets a batch
     store = SeatCancels.store
 
     async def test(fleet):

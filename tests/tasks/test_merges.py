@@ -19,11 +19,14 @@ from tests.checks.shop import running
 
 pytestmark = [pytest.mark.real, pytest.mark.long]
 
+HELD = AUTO | {"read": ["."]}
+"""Its check looks for the file `hold`."""
+
 
 @pytest.mark.parametrize("waits_for", ["its check", "a colleague"])
 @pytest.mark.certifies(2104)
 def test_the_work_of_a_cancelled_task_needs_a_yes(relay, waits_for):
-    with running(SEATS) as shop:
+    with running(SEATS | {"dev": HELD}) as shop:
         client = Client(shop.data)
         question = ask("qa", relay.job()) if waits_for == "a colleague" else []
         job = relay.job(push("unwanted"), FINISH, question)
@@ -72,7 +75,7 @@ def test_a_colleagues_work_for_a_cancelled_task_needs_a_yes(
         work = relay.job(push(name), FINISH if merge == "auto" else [])
         return relay.job(ask(through, work if through == "dev" else relay.job(ask("dev", work))))
 
-    with running(SEATS | {"dev": AUTO | {"merge": merge}}) as shop:
+    with running(SEATS | {"dev": HELD | {"merge": merge}}) as shop:
         client = Client(shop.data)
         where = {"conversation": conversation} if conversation else {}
         with shop.holding():

@@ -85,7 +85,6 @@ def play(tmp_path, monkeypatch, test, factor=DAY_S, **options):
         desk = Desk(tmp_path, **options)
         monkeypatch.setattr(clock, "FACTOR", factor)
         speed_up(monkeypatch, desk.clock)
-        monkeypatch.setattr(sweep, "LOOK_S", 0.2)
         async with desk.node:
             await test(desk)
 
@@ -245,6 +244,7 @@ def test_a_start_removes_the_cancelled_timers_that_a_killed_broker_brings_back(
     ids = [f"{number}" for number in range(4)]
 
     async def test(desk):
+        monkeypatch.setattr(sweep, "LOOK_S", DAY_S)  # a sweep would remove them too
         broker = desk.node.broker
         store = broker.store
 
