@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from actors.system import run_virtual
 from crewlet.events import types
 from crewlet.storage.history.arguments import ById, TurnsArgs
+from crewlet.storage.history.coverage import Member
 from crewlet.storage.record.writer import KILLED
 from tests.history.fleets import SECOND, Fleet
 
@@ -33,5 +34,32 @@ def test_only_a_start_before_its_own_nodes_kill_is_interrupted(reason, outcome):
         fleet.scripted["n1"] = None
         await fleet.history.turns(TurnsArgs())
         assert fleet.history.recent_reads() == (3, 1)
+
+    run_virtual(main)
+
+
+@pytest.mark.parametrize(
+    ("left_ago_s", "is_silent", "outcome"),
+    [
+        (5, True, "interrupted"),
+        (900, True, "interrupted"),
+        (5, False, "running"),
+        (0, True, "running"),
+    ],
+    ids=["dead", "dead for long", "renews its session", "slow"],
+)
+def test_the_turn_of_a_silent_node_is_interrupted_once_its_session_has_ended(
+    left_ago_s, is_silent, outcome
+):
+    async def main():
+        fleet = Fleet(2)
+        event = fleet.event("start", 1000, types.AGENT_TURN_STARTED, turn_id="cut")
+        fleet.stores["n0"].add(replace(event, node="n1"))  # as the custodian of a leaf
+        if left_ago_s:
+            fleet.members[1] = Member("n1", fleet.now - left_ago_s * SECOND)
+        if is_silent:
+            fleet.scripted["n1"] = None
+        assert [row.outcome for row in (await fleet.history.turns(TurnsArgs())).rows] == [outcome]
+        assert (await fleet.history.turn(ById("cut"))).summary.outcome == outcome
 
     run_virtual(main)

@@ -94,11 +94,15 @@ class Scatter:
         return coverage_of(self._members, replies, max(since, self.floor), until)
 
     def restarts(self) -> dict[str, int]:
-        """Return when each node last started after a kill, in microseconds; else 0."""
+        """Return for each node a time, in microseconds, before which no turn of it still runs.
+
+        That is its last start after a kill or, if it is silent, the end of its session."""
         kills = (writer.KILLED, custody_handover.KILLED)
-        return {
+        left = {one.id: one.left for one in self._members if one.left is not None}
+        return left | {
             id: max((micros(gap.until) for gap in reply.gaps if gap.reason in kills), default=0)
             for id, reply in self.replies.items()
+            if reply.code != "no_answer"
         }
 
     def missing(self, coverage: Coverage) -> tuple[Missing, ...]:
