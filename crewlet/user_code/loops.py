@@ -13,6 +13,7 @@ import inspect
 import itertools
 import os
 import threading
+import weakref
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
@@ -43,7 +44,17 @@ class _Loop:
         """Orders the loops by when a function last ran them; 0 if none has."""
         self._marker = self.loop.call_soon(self._note_run)
         self._running = threading.RLock()
+        self._openers: dict[weakref.ref[asyncio.BaseTransport], LoopBorrower] = {}
         self.loop.run_until_complete = self._run_when_free  # type: ignore[method-assign]
+
+    @property
+    def keepers(self) -> set[LoopBorrower]:
+        """Those who have opened a connection on this loop that is still open."""
+        return {
+            opener
+            for ref, opener in self._openers.items()
+            if (transport := ref()) is not None and not transport.is_closing()
+        }
 
     def _run_when_free(self, future: Any) -> Any:
         """A function may have stored this loop, and run it while it is lent to another one."""
@@ -57,11 +68,14 @@ class _Loop:
     def _note_run(self) -> None:
         self.last_run = next(_runs)
 
-    def reset(self) -> bool:
+    def reset(self, borrower: LoopBorrower) -> bool:
         """Make the loop idle, and return whether that worked. The call's result counts anyway."""
         if not self._running.acquire(blocking=False):
             return False
         try:
+            transports = getattr(self.loop, "_transports", {})  # asyncio has no public list
+            refs = [weakref.ref(one) for one in transports.values()]
+            self._openers = {ref: self._openers.get(ref, borrower) for ref in refs}
             return self._reset()
         finally:
             self._running.release()
@@ -99,18 +113,18 @@ class _Pool:
         self.idle: list[_Loop] = []
         self._lock = threading.Lock()
 
-    def take(self, *, only_unused: bool) -> _Loop:
-        """Prefer the loop that ran last, because it has the open connections."""
+    def take(self, fits: Callable[[_Loop], bool]) -> _Loop | None:
+        """Prefer the loop that ran last, because a shared client has its connections there."""
         with self._lock:
             free = [one for one in self.idle if not (one.loop.is_running() or one.loop.is_closed())]
-            if fitting := [one for one in free if not (only_unused and one.last_run)]:
+            if fitting := [one for one in free if fits(one)]:
                 lent = max(fitting, key=lambda one: one.last_run)
                 self.idle.remove(lent)
                 return lent
-        return _Loop()
+        return None
 
-    def give_back(self, lent: _Loop) -> None:
-        if lent.reset():
+    def give_back(self, lent: _Loop, borrower: LoopBorrower) -> None:
+        if lent.reset(borrower):
             with self._lock:
                 self.idle.append(lent)
                 while len(self.idle) > MAX_IDLE:
@@ -122,7 +136,7 @@ _pools: Final[defaultdict[int, _Pool]] = defaultdict(_Pool)
 
 
 class LoopBorrower:
-    """Takes the loops for one function, and learns whether it runs them.
+    """Takes the loops for one function and seat, and learns whether it runs them.
 
     One that does not gets a spare loop, so that its long calls keep no connections from others.
     """
@@ -130,6 +144,15 @@ class LoopBorrower:
     def __init__(self) -> None:
         self._was_called = False
         self._runs_loop = False
+        self._last: _Loop | None = None
+
+    def _take(self, pool: _Pool) -> _Loop | None:
+        if self._was_called and not self._runs_loop:
+            return pool.take(lambda one: not one.last_run)
+        if self._last is None or self not in self._last.keepers:
+            return pool.take(lambda one: True)
+        # If its own loop is busy, it must not displace another borrower in turn.
+        return pool.take(lambda one: self in one.keepers) or pool.take(lambda one: not one.keepers)
 
     def with_loop(self, function: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap the function for one call in a new thread. A loop that it makes is left alone.
@@ -137,7 +160,7 @@ class LoopBorrower:
         The loop is taken now: during a system call in the thread, a virtual clock would jump."""
         pool = _pools[os.getpid()]
         try:
-            lent = pool.take(only_unused=self._was_called and not self._runs_loop)
+            lent = self._take(pool) or _Loop()
         except OSError:  # too many open files; the function may need none
             return function
 
@@ -150,7 +173,8 @@ class LoopBorrower:
                 if lent.last_run != run_before:
                     self._runs_loop = True
                 self._was_called = True
-                pool.give_back(lent)
+                self._last = lent
+                pool.give_back(lent, self)
 
         return call
 

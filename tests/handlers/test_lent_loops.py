@@ -34,8 +34,8 @@ def run_sync(awaitable):
     return thread_loop().run_until_complete(awaitable)
 
 
-def play(handler):
-    outcome = outcome_of(asyncio.run(handler(a_turn())))
+def play(handler, seat="dev"):
+    outcome = outcome_of(asyncio.run(handler(a_turn(seat=seat))))
     assert isinstance(outcome, Ack), outcome
     return outcome.answer
 
@@ -58,6 +58,64 @@ def test_two_handlers_share_a_kept_connection_and_leave_no_files():
             files.append(psutil.Process().num_fds())
         play(wrap(lambda turn: run_sync(client.aclose())))
     assert min(files[10:]) <= files[0]
+
+
+def overlap(handler, first, second, inside):
+    """The handler must call what `inside` has, so that the second turn runs within the first."""
+    with ThreadPoolExecutor(1) as pool:
+        inside.append(lambda: pool.submit(play, handler, second).result())
+        play(handler, first)
+
+
+@pytest.mark.certifies(1721)
+def test_seats_whose_turns_overlap_keep_the_loops_of_their_own_connections():
+    clients = {seat: httpx.AsyncClient(trust_env=False, verify=False) for seat in "ab"}
+    inside = []
+
+    def ask(turn):
+        if inside:
+            inside.pop()()
+        return run_sync(clients[turn.seat.handle].get(f"{vendor.url}/v1/models")).status_code
+
+    with Vendor("").serving() as vendor:
+        handler = wrap(ask)
+        for first, second in ["ab", "ba", "ba", "ab"]:
+            overlap(handler, first, second, inside)
+            play(handler, second)
+        assert vendor.connections == 2
+        for seat in clients:
+            clients[seat].get = lambda url, seat=seat: closed(clients[seat])
+            play(handler, seat)
+
+
+async def closed(client):
+    await client.aclose()
+    return httpx.Response(200)
+
+
+@pytest.mark.certifies(1721)
+def test_seats_that_share_a_client_return_to_one_loop_after_an_overlap():
+    client = httpx.AsyncClient(trust_env=False, verify=False)
+    inside, loops = [], []
+
+    async def get():
+        with suppress(RuntimeError):  # the connection was of the other loop
+            return await client.get(f"{vendor.url}/v1/models")
+        return await get()
+
+    def ask(turn):
+        if inside:
+            inside.pop()()
+        loops.append(thread_loop())
+        run_sync(get())
+
+    with Vendor("").serving() as vendor:
+        overlap(handler := wrap(ask), "a", "b", inside)
+        for seat in "baba":
+            play(handler, seat)
+        play(wrap(lambda turn: run_sync(client.aclose())))
+    assert loops[0] is not loops[1]
+    assert loops[-1] is loops[-2]
 
 
 @pytest.mark.certifies(1721)
