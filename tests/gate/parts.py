@@ -128,7 +128,7 @@ PARTS = (
         ),
     ),
     Part("soak", minutes=2, lane=2, commands=("python -m tests.chaos.agent_soak --turns 1500",)),
-    Part("weeks", minutes=3, lane=2, commands=("python -m tests.weeks --seed $SEED",)),
+    Part("weeks", minutes=8, lane=2, commands=("python -m tests.weeks --seed $SEED",)),
     Part(
         "chaos",
         minutes=5,

@@ -1,1 +1,1 @@
-"""Forty days of a node on a real server, in about three minutes. See tests/README.md."""
+"""A hundred days of a node on a real server, in about eight minutes. See tests/README.md."""

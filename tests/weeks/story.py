@@ -1,4 +1,4 @@
-"""Plays the forty days in steps of twelve hours, and checks the node after each."""
+"""Plays the hundred days in steps of twelve hours, and checks the node after each."""
 
 from __future__ import annotations
 
@@ -8,17 +8,20 @@ import signal
 import time
 from collections import Counter
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
 from random import Random
 
 from crewlet import Node
-from crewlet.broker.coordination.store import TASKS
-from crewlet.company import parse_company
+from crewlet.broker.coordination.store import LEDGER, TASKS
+from crewlet.company import NodeIdentity, NodeSettings, parse_company
 from crewlet.errors import StoreUnavailable
 from crewlet.events.ids import named_id
 from crewlet.node.tasks.cancels import CANCELS
 from crewlet.node.timer_rows import TIMERS
+from crewlet.turns.cancelled import CANCELLED
+from crewlet.turns.ledger import begun_key, ledger_key
+from tests.weeks import leftovers
 from tests.weeks.books import Books, End, Task
 from tests.weeks.clock import SteppedClock, days
 
@@ -27,18 +30,24 @@ name: Weeks
 roles:
   - name: desk
   - name: shelf
-  - name: daily
-    schedules: [{name: morning, cron: 0 9 * * *, text: the schedule}]
+  - name: vault
+  - name: clerk
+  - name: office
+    schedules:
+      - {name: daily, cron: 0 9 * * *, text: daily}
+      - {name: monthly, cron: 0 9 25 * *, text: monthly}
+  - name: annex
 """
-SEATS = ("desk", "shelf")
+SEATS = ("desk", "shelf", "vault", "annex")
 
 START = datetime(2027, 3, 1, 21, 1, tzinfo=UTC)
 STEP = days(0.5)
-"""So each second step lands a minute after the time of the schedule."""
+"""So each second step lands a minute after the time of the schedules."""
 
-DAYS = 40
+DAYS = 100
 
 PLOT = {
+    1: "interrupt",
     2: "pause",
     4.5: "restart",
     9: "restart",
@@ -51,8 +60,19 @@ PLOT = {
     31: "resume",
     32: "kill",
     35.5: "restart",
-    39: "restart",
+    39: "remove_seat",
+    50: "lose_scheduler",
+    60: "regain_scheduler",
+    66: "kill",
+    68: "restart",
+    75: "return_seat",
+    80: "finish_leftovers",
+    92: "restart",
+    DAYS: "open_vault",
 }
+
+MONTHLY = [date(2027, 3, 31), date(2027, 4, 30), date(2027, 5, 25)]
+"""The node is off at the first time, and has no scheduler at the second."""
 
 HOUR = timedelta(hours=1)
 
@@ -61,7 +81,9 @@ EXPIRIES = (None, None, None, HOUR / 2, days(2) + 2 * HOUR, days(12) + 2 * HOUR)
 """No task falls due or expires within half an hour of a step, so each has one right end."""
 
 SENDS = 6
-CANCEL_CHANCE = 0.06
+CANCEL_CHANCE = {"desk": 0.06, "shelf": 0.06, "vault": 0.005, "annex": 0.02}
+"""In each step. Tasks of the last two seats must also wait for months."""
+
 WITHIN_S = 60.0
 
 ROWS_WITHIN_S = 15.0
@@ -80,6 +102,7 @@ class Story:
     def __init__(self, data: Path, clock: SteppedClock, seed: int) -> None:
         self.books = Books()
         self.seen: Counter[str] = Counter()
+        self._leftovers = leftovers.Leftovers()
         self._data = data
         self._clock = clock
         self._chance = Random(seed)
@@ -90,6 +113,7 @@ class Story:
     async def play(self) -> None:
         await self.start()
         try:
+            await self._pause("vault")
             for step in range(1, int(days(DAYS) / STEP) + 1):
                 await self._clock.step_to(START + step * STEP)
                 self._day = step * STEP / days(1)
@@ -101,6 +125,8 @@ class Story:
             await self.stop()
         assert not self.books.wrongs
         assert set(self.books.fires.values()) == {1}
+        assert [day for name, day in self.books.fires if name == "monthly"] == MONTHLY
+        self._leftovers.check_end()
 
     async def _half_day(self) -> None:
         if self._node is not None:
@@ -113,13 +139,25 @@ class Story:
         if self._node is not None:
             await self._settle()
             await self._check_list()
-            await self._check_rows()
+            await self._leftovers.check(self._node)
+            if self.books.unscheduled_since is None:
+                await self._check_rows()
 
     # -- the plot -----------------------------------------------------------------------
 
     async def start(self) -> None:
-        company = parse_company(COMPANY)
-        node = Node(company, turn=self._turn, data=self._data, clock=self._clock, web=False)
+        text = COMPANY.replace("- name: annex", "") if self.books.removed else COMPANY
+        roles = ("data", "ingress", "seats") if self.books.unscheduled_since else ()
+        node = Node(
+            parse_company(text),
+            turn=self._turn,
+            settings=NodeSettings(node=NodeIdentity(roles=roles)),
+            data=self._data,
+            clock=self._clock,
+            web=False,
+            apply=True,
+        )
+        node.features.append(self._leftovers.feature)
         await node.start()
         self._node = node
         self._was_killed = False
@@ -134,17 +172,52 @@ class Story:
         await self.start()
 
     async def pause(self) -> None:
-        await self._node.pauses.pause("shelf", "ada")
-        self.books.paused.add("shelf")
+        await self._pause("shelf")
+
+    async def _pause(self, seat: str) -> None:
+        await self._node.pauses.pause(seat, "ada")
+        self.books.paused.add(seat)
         await self.restart()  # the seat is then held for certain, before its next task is due
 
-    async def resume(self) -> None:
-        self.books.paused.clear()
-        await self._node.pauses.resume("shelf", "ada")
+    async def resume(self, seat: str = "shelf") -> None:
+        self.books.paused.remove(seat)
+        await self._node.pauses.resume(seat, "ada")
+
+    async def open_vault(self) -> None:
+        await self.resume("vault")
+
+    async def interrupt(self) -> None:
+        await self._leftovers.leave(self._node)
+        await self.restart()
+
+    async def finish_leftovers(self) -> None:
+        await self._leftovers.finish(self._node)
+
+    async def remove_seat(self) -> None:
+        """It gets tasks for each end first, whatever the seed."""
+        for number, expiry in enumerate(EXPIRIES * 3):
+            await self._send("annex", f"last-{number}", days(1) + HOUR, expiry)
+        await self.stop()
+        self.books.removed.add("annex")
+        await self.start()
+
+    async def return_seat(self) -> None:
+        self.books.removed.clear()
+        await self.restart()
+
+    async def lose_scheduler(self) -> None:
+        self.books.unscheduled_since = self._clock.now()
+        await self.restart()
+
+    async def regain_scheduler(self) -> None:
+        """The second start comes while the late tasks are being released."""
+        self.books.unscheduled_since = None
+        await self.restart()
+        await self.restart()
 
     async def kill(self) -> None:
         """Straight after cancels of old timers, whose removal the server may not have stored."""
-        for task in self._cancellable()[:4]:
+        for task in self.books.delayed(self._clock.now())[:4]:
             await self._cancel(task)
         broker = self._node.broker
         pid = broker.server_pid
@@ -160,31 +233,37 @@ class Story:
 
     # -- the callers and the handler ----------------------------------------------------
 
-    async def _turn(self, turn) -> str:
+    async def _turn(self, turn):
+        if turn.seat.handle == leftovers.SEAT:
+            return await self._leftovers.turn(turn)
         now = self._clock.now()
         for event in turn.events:
-            if turn.seat.handle == "daily":
-                self.books.fires[now.date()] += 1
+            if turn.seat.handle == "office":
+                self.books.fires[event.body, now.date()] += 1
             else:
                 self.books.note_run(event.body, now)
         return "ok"
 
     async def _send_some(self) -> None:
         now = self._clock.now()
-        free = self.books.free_ids(now)
+        seats = [seat for seat in SEATS if seat not in self.books.removed]
+        free = [(seat, id) for seat, id in self.books.free_ids(now) if seat in seats]
         again = self._chance.sample(free, min(len(free), SENDS // 2))
         self.seen["id used again"] += len(again)
         for seat, id in again:
-            await self._send(seat, id)
+            await self._send_any(seat, id)
         for _ in range(SENDS - len(again)):
-            await self._send(self._chance.choice(SEATS), f"id-{len(self.books.tasks)}")
+            await self._send_any(self._chance.choice(seats), f"id-{len(self.books.tasks)}")
         last = next(reversed(self.books.tasks.values()))
         await self._node.send(last.seat, f"{last.text} once more", id=last.id)
 
-    async def _send(self, seat: str, id: str) -> None:
-        delay, expiry = self._chance.choice(DELAYS), self._chance.choice(EXPIRIES)
+    async def _send_any(self, seat: str, id: str) -> None:
+        await self._send(seat, id, self._chance.choice(DELAYS), self._chance.choice(EXPIRIES))
+
+    async def _send(self, seat: str, id: str, delay: timedelta, expiry: timedelta | None) -> None:
         due_at = self._clock.now() + delay
-        task = Task(seat, id, f"task {len(self.books.tasks)}", due_at, expiry and due_at + expiry)
+        text = f"task {len(self.books.tasks)}"
+        task = Task(seat, id, text, bool(delay), due_at, expiry and due_at + expiry)
         self.books.tasks[task.text] = task
         expires_s = expiry and expiry.total_seconds()
         await self._node.send(
@@ -192,14 +271,13 @@ class Story:
         )
 
     def _cancellable(self) -> list[Task]:
-        """The open tasks that cannot begin now, and whose ids are still kept. Oldest first."""
+        """The open tasks that cannot begin now. Oldest first."""
         now = self._clock.now()
-        waiting = (task for task in self.books.open() if self.books.end_due(task, now) is None)
-        return [task for task in waiting if now - days(1) < task.due_at]
+        return [task for task in self.books.open() if self.books.end_due(task, now) is None]
 
     async def _cancel_some(self) -> None:
         for task in self._cancellable():
-            if self._chance.random() < CANCEL_CHANCE:
+            if self._chance.random() < CANCEL_CHANCE[task.seat]:
                 await self._cancel(task)
 
     async def _cancel(self, task: Task) -> None:
@@ -212,6 +290,9 @@ class Story:
         self.seen[end] += 1
         self.seen[f"{end} on a paused seat"] += task.seat in self.books.paused
         self.seen[f"{end} a week late"] += task.due_at + days(7) < self._clock.now()
+        self.seen[f"{end} a month late"] += task.due_at + days(31) < self._clock.now()
+        self.seen[f"{end} on a removed seat"] += task.seat in self.books.removed
+        self.seen[f"{end} without a scheduler"] += self.books.unscheduled_since is not None
 
     # -- checks -------------------------------------------------------------------------
 
@@ -224,9 +305,10 @@ class Story:
         self.books.note_left(now)
 
         async def has_fired() -> bool:
-            return self.books.fires[now.date()] > 0
+            names = ("daily", "monthly") if now.date() in MONTHLY else ("daily",)
+            return all(self.books.fires[name, now.date()] for name in names)
 
-        if now.hour == 9:
+        if self.books.unscheduled_since is None:
             await self._until(has_fired, "the schedule did not fire")
 
     async def _await_end(self, task: Task, end: End) -> None:
@@ -242,7 +324,7 @@ class Story:
     async def _check_list(self) -> None:
         """After a kill of the broker, a deleted timer may be listed until the next start."""
         now = self._clock.now()
-        wanted = {(task.seat, task.id) for task in self.books.open() if now < task.due_at}
+        wanted = {(task.seat, task.id) for task in self.books.delayed(now)}
 
         async def wrong() -> set[tuple[str, str]]:
             listed = {(row.handle, row.id) for row in await self._node.delayed()}
@@ -252,18 +334,26 @@ class Story:
 
     async def _check_rows(self) -> None:
         """Tombstones count as rows."""
+        now = self._clock.now()
+        kept = _keys_of(self.books.kept_ids(now))
+        allowed = dict.fromkeys((TIMERS, TASKS, CANCELS, LEDGER), kept)
+        allowed[CANCELLED] = _keys_of(self.books.kept_ids(now, days(31)))
         store = self._node.broker.store
-        kept = {named_id(seat, id) for seat, id in self.books.kept_ids(self._clock.now())}
+        ids = {(task.seat, task.id) for task in self.books.tasks.values()}
+        ours = _keys_of(ids)
+        # Only its owner deletes a seat's cancels, so a removed one keeps its last few.
+        allowed[CANCELS] = kept | _keys_of({one for one in ids if one[0] in self.books.removed})
 
         async def outdated() -> set[str]:
             return {
                 f"{bucket.name}.{key}"
-                for bucket in (TIMERS, TASKS, CANCELS)
+                for bucket, keys in allowed.items()
                 for key in await store.names(bucket, "")
-                if key.rpartition(".")[2] not in kept
+                if (last := key.rpartition(".")[2]) in ours and last not in keys
             }
 
-        await self._until_none(outdated, "tasks that ended over eight days ago have the rows")
+        await self._until_none(outdated, "tasks that ended long ago have the rows")
+        assert len(await store.names(LEDGER, "office.")) <= 12, "fires keep their rows"
 
     async def _until_none(self, find, what: str) -> None:
         async def is_empty() -> bool:
@@ -285,3 +375,10 @@ class Story:
                     return
             assert time.monotonic() < deadline, what
             await asyncio.sleep(0.05)
+
+
+def _keys_of(tasks: set[tuple[str, str]]) -> set[str]:
+    """The last parts of the keys that these seats and ids have in the store."""
+    events = [(seat, named_id(seat, id)) for seat, id in tasks]
+    keys = [ledger_key(seat, one) for seat, id in events for one in (id, begun_key(id))]
+    return {id for _, id in events} | {key.rpartition(".")[2] for key in keys}
