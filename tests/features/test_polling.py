@@ -5,19 +5,18 @@ from contextlib import asynccontextmanager
 
 import httpx
 import pytest
-from msgspec.structs import replace
 
 from actors.system import run_virtual
 from actors.system.clock import LoopClock
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import check_text, parse_company
 from crewlet.features.outbound import api
-from crewlet.features.polling import poller
-from crewlet.features.polling.feature import VendorPoller
 from crewlet.node import Node
 from tests.doubles.github_issues import TOKEN, GitHub, user
 
 pytestmark = pytest.mark.slow
+
+DAY_S = 86_400
 
 ROLES = """
 name: Acme
@@ -42,13 +41,14 @@ class Scene:
         self.heard += [(turn.seat.handle, event) for event in turn.events]
 
     @asynccontextmanager
-    async def up(self):
-        company = parse_company(COMPANY, env={"T": TOKEN})
+    async def up(self, text=COMPANY):
+        company = parse_company(text, env={"T": TOKEN})
         how = {
             "broker": self.broker.client("node-0"),
             "clock": self.clock,
             "web": False,
             "admin": False,
+            "apply": True,
         }
         async with Node(company, turn=self.turn, **how) as node:
             await asyncio.sleep(30)
@@ -143,26 +143,49 @@ def test_a_rate_limit_is_obeyed_and_loses_nothing(monkeypatch):
     played(monkeypatch, story)
 
 
-def test_a_cursor_that_expires_while_polls_fail_repeats_nothing(monkeypatch):
-    """A month lasts half an hour. After a real one, the ledger would not know the repeat."""
-    published = []
-
-    async def publish(self, one):
-        published.append(one.payload["issue"]["title"])
-
-    monkeypatch.setattr(poller, "POLLS", replace(poller.POLLS, age_s=1800.0))
-    monkeypatch.setattr(VendorPoller, "_publish", publish)
-
+@pytest.mark.certifies(2711)
+def test_what_happened_in_a_pause_of_months_arrives_once(monkeypatch):
     async def story(scene, github):
         async with scene.up():
             github.open("ann", "Before")
-            await asyncio.sleep(120)
-            github.instead = httpx.Response(401, json={"message": "Bad credentials"})
-            await asyncio.sleep(2000)
-            github.open("ann", "Meanwhile")
-            github.instead = None
-            await asyncio.sleep(200)
-            assert published == ["Before", "Meanwhile"]
+            assert len(await scene.news(120)) == 1
+        await asyncio.sleep(DAY_S)
+        issue = github.open("ann", "Meanwhile")
+        await asyncio.sleep(100 * DAY_S)
+        async with scene.up():
+            assert await scene.news() == [("triage", "issues.opened", issue, "ann")]
+
+    played(monkeypatch, story)
+
+
+@pytest.mark.certifies(2711)
+def test_beside_a_webhook_a_pause_of_months_repeats_nothing_from_before_it(monkeypatch):
+    company = COMPANY.replace("token:", 'secret: "${T}", token:')
+
+    async def story(scene, github):
+        async with scene.up(company):
+            await scene.news()
+            github.open("ann", "By its webhook")
+            assert await scene.news(120) == []
+        await asyncio.sleep(60)
+        issue = github.open("ann", "Meanwhile")
+        await asyncio.sleep(100 * DAY_S)
+        async with scene.up(company):
+            assert await scene.news() == [("triage", "issues.opened", issue, "ann")]
+
+    played(monkeypatch, story)
+
+
+@pytest.mark.certifies(2711)
+def test_a_repository_that_is_polled_again_starts_from_the_present(monkeypatch):
+    async def story(scene, github):
+        for company in (COMPANY, ROLES):
+            async with scene.up(company):
+                pass
+        github.open("ann", "Meanwhile")
+        await asyncio.sleep(60)
+        async with scene.up():
+            assert await scene.news() == []
 
     played(monkeypatch, story)
 

@@ -10,6 +10,7 @@ from crewlet.broker.upgrade import Step, Upgrade
 from crewlet.features.forge.links import LINKS, WITHHELD, Link
 from crewlet.features.forge.posts import Wordings, wordings_of
 from crewlet.features.polling.deliveries import AT_ONCE_S, Delivery
+from crewlet.features.polling.upgrade import POLLS
 
 if TYPE_CHECKING:
     from crewlet.features.polling.poller import Thread
@@ -17,11 +18,9 @@ if TYPE_CHECKING:
 
 async def _keep_links(upgrade: Upgrade) -> None:
     """Write each row again, without its year. The cursor in `polls` is the newer of the two."""
-    from crewlet.features.polling.poller import POLLS
-
     store = upgrade.store
     entries = await store.list(LINKS)
-    if not entries:  # a read of `polls` would create its stream
+    if not entries:
         return
     rows = {one.key: one.value for one in entries if not one.key.startswith(WITHHELD)}
     # The key does not tell the forge's cursors from those of `integrations`, so all are copied.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from datetime import datetime, timedelta
+from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -21,6 +21,7 @@ from crewlet.events.bodies import NotificationSkipped, RawWebhook
 from crewlet.events.ids import derived_id
 from crewlet.features.feature import Host, Parts, Singleton
 from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.polling.cursors import forget_unpolled
 from crewlet.sources.body import RECEIVED
 from crewlet.sources.skip_reasons import SOURCE_DISCONNECTED
 
@@ -40,7 +41,7 @@ async def setup(host: Host) -> Parts:
     pollers = [VendorPoller(host, vendor) for vendor in POLLED]
     return Parts(
         singletons=tuple(Singleton(f"{p.vendor}-poller", p.run, when=p.settings) for p in pollers),
-        follow=tuple(poller.follow for poller in pollers),
+        follow=(partial(forget_unpolled, host.store), *(poller.follow for poller in pollers)),
     )
 
 
@@ -81,7 +82,6 @@ class VendorPoller:
     async def _poll(self, settings: PolledIntegration) -> float:
         """Return the seconds for which the vendor asks to be left alone."""
         from crewlet.features.outbound.api import VendorApi, open_client
-        from crewlet.features.polling.poller import POLLS
         from crewlet.features.polling.received import Received
 
         host = self._host
@@ -90,14 +90,12 @@ class VendorPoller:
         received = Received(host, self.vendor) if settings.secret else None
         for repo in settings.poll:
             began = host.clock.now()
-            # A cursor that has expired while this node ran may have covered the time before.
-            start = max(self._start, began - timedelta(seconds=POLLS.age_s or 0))
             last = self._caught_up.pop(repo, None)
             has_gap = last is None or (began - last).total_seconds() > settings.every_s + GAP_S
             try:
                 async with open_client(url) as http:
                     api = VendorApi(self.vendor, url, login, http, host.clock)
-                    failed = await self._read(api, repo, start, received, has_gap=has_gap)
+                    failed = await self._read(api, repo, received, has_gap=has_gap)
             except PostFailed as failure:
                 fix = f"; check `integrations.{self.vendor}`" if failure.kind != "outage" else ""
                 self._report(repo, f"{failure}{fix}")
@@ -114,13 +112,7 @@ class VendorPoller:
         return 0.0
 
     async def _read(
-        self,
-        api: VendorApi,
-        repo: str,
-        start: datetime,
-        received: Received | None,
-        *,
-        has_gap: bool,
+        self, api: VendorApi, repo: str, received: Received | None, *, has_gap: bool
     ) -> str:
         """Return which threads cannot be read, or ''. A repository's past wakes no seat."""
         from crewlet.features.polling.failures import ThreadFailures
@@ -129,7 +121,7 @@ class VendorPoller:
         poller = RepositoryPoller(api, repo, self._host.store, self._host.clock)
         failures = ThreadFailures(api, repo)
         if (cursor := await poller.cursor()) is None:
-            await poller.begin(start)
+            await poller.begin(self._start)
         elif received is None or has_gap or cursor.behind:
             await poller.poll(cursor, partial(self._publish_missed, received, api), failures)
         else:
@@ -139,8 +131,9 @@ class VendorPoller:
     async def _publish_missed(
         self, received: Received | None, api: VendorApi, thread: Thread
     ) -> None:
+        skew_s = api.skew.total_seconds()
         for one in filter(thread.is_news, thread.history):
-            if received is None or not await received.has(one, api.skew.total_seconds()):
+            if received is None or not await received.has(one, skew_s, thread.cursor.since):
                 await self._publish(one)
             thread.mark_done(one)
 

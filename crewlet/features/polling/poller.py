@@ -6,7 +6,6 @@ none, and a repeated one is dropped like a webhook's redelivery.
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -20,14 +19,12 @@ from actors.ports import Clock
 from crewlet.broker.coordination.store import Bucket, Conflict, Store
 from crewlet.features.outbound import lists
 from crewlet.features.outbound.api import VendorApi
+from crewlet.features.polling.cursors import CURSORS, cursor_key
 from crewlet.features.polling.deliveries import Delivery, seconds
 from crewlet.features.polling.failures import ThreadFailures
 from crewlet.features.polling.history import Histories, read_issue
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
-
-POLLS: Final = Bucket("polls", age_s=30 * 24 * 3600.0)
-"""A poll for webhooks that has not run for this long starts as at its first time."""
 
 OVERLAP_S: Final = 300.0
 """Each poll looks back this far, because the vendor may list a change late."""
@@ -95,9 +92,8 @@ class RepositoryPoller:
         self._store = store
         self._clock = clock
         self._histories = Histories(api, repo, all_words=all_words)
-        whole_name = f"{api.url} {repo.casefold()} {name}".rstrip()
-        self._key = hashlib.sha256(whole_name.encode()).hexdigest()[:24]
-        self._row = (bucket, f"cursor.{self._key}") if bucket else (POLLS, self._key)
+        self._key = cursor_key(api.url, repo, name)
+        self._row = (bucket, f"cursor.{self._key}") if bucket else (CURSORS, self._key)
         self._repository: Payload = {}
 
     async def cursor(self) -> Cursor | None:

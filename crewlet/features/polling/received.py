@@ -20,11 +20,13 @@ from crewlet.broker.retained import Retaining
 from crewlet.events import types
 from crewlet.features.feature import Host
 from crewlet.features.polling.deliveries import Delivery, seconds
+from crewlet.features.polling.poller import OVERLAP_S
 from crewlet.sources import fields, github_rules, registry
 from crewlet.sources.body import Unreadable, field_of, is_form
 from crewlet.sources.fields import Payload
 from crewlet.sources.github import GitHub
 from crewlet.storage.history.arguments import EventsArgs
+from crewlet.storage.record.rows import KEEP_DAYS
 
 ARRIVES_S: Final = 10.0
 """The time for which a new change is left to its webhook."""
@@ -37,6 +39,8 @@ LATE_S: Final = 60.0
 """How far a webhook's time may be from its change. A vendor states its time in whole seconds."""
 
 MOST: Final = 2000
+
+RECORDED_S: Final = KEEP_DAYS * 86_400.0
 
 
 class Act(NamedTuple):
@@ -57,11 +61,15 @@ class Received:
         self._without_body: list[tuple[str, float]] = []
         self._covered = (0.0, 0.0)
 
-    async def has(self, change: Delivery, skew_s: float) -> bool:
-        """`skew_s` is how far the vendor's clock is ahead. Raises BrokerError."""
+    async def has(self, change: Delivery, skew_s: float, since: float) -> bool:
+        """Raises BrokerError.
+
+        `skew_s` is how far the vendor's clock is ahead, and `since` where the poll begins."""
         at = change.at - skew_s
+        now = self._host.clock.now().timestamp()
+        if at < now - RECORDED_S and change.at <= since + OVERLAP_S:
+            return True  # the node still ran then, and the record of that webhook has expired
         if not self._covered[0] <= at <= self._covered[1]:
-            now = self._host.clock.now().timestamp()
             await asyncio.sleep(min(ARRIVES_S, max(ROUTED_S, at + ARRIVES_S - now)))
             await self._read(at)
         kind = f"{change.event}.{change.payload['action']}"

@@ -19,7 +19,8 @@ if "up" in sys.orig_argv:
     pull_rules.SHOWN_WITHIN = timedelta(seconds=float(os.environ.get("FORGE_SHOWN_S", "300")))
 
     if month_s := float(os.environ.get("FORGE_MONTH_S", "0")):
-        poller.POLLS = poller.Bucket(poller.POLLS.name, age_s=month_s)
+        if hasattr(poller, "POLLS"):  # the node is of an earlier release
+            poller.POLLS = poller.Bucket(poller.POLLS.name, age_s=month_s)
         poller.OVERLAP_S = month_s / 10
         with suppress(ImportError):  # the node is of an earlier release
             from crewlet.features.forge import ages
