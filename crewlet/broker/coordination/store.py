@@ -66,7 +66,7 @@ LEASES: Final = Bucket("leases", log=OWNERSHIP)
 """Node sessions, and the seat and singleton leases held under them (docs/internals/adr/0009)."""
 
 LEDGER: Final = Bucket("ledger", log=OWNERSHIP)
-"""The completion ledger. A sweep erases its rows (docs/internals/adr/0040). It shares the log of
+"""The completion ledger. A sweep erases its rows (docs/internals/adr/0041). It shares the log of
 the leases, so the server can refuse a completion from a node that has lost the seat."""
 
 CONVERSATIONS: Final = Bucket("conversations", age_s=30 * 24 * 3600.0, log=OWNERSHIP)

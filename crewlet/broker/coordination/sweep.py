@@ -1,7 +1,7 @@
 """Erases the old rows of a bucket whose rows have no TTL, but for those that are still needed.
 
 The broker can erase all rows up to a revision with one request. So the few rows that must stay are
-first written again, which gives them a later revision (docs/internals/adr/0040).
+first written again, which gives them a later revision (docs/internals/adr/0041).
 """
 
 from __future__ import annotations
