@@ -4,8 +4,7 @@
 
 The agent keeps its model, instructions and tools. It gains the seat's tools, role and conversation,
 its requests are reserved in the seat's budgets, and a turn that is run again goes on from the
-logged round. With `stream=True` the agent streams its requests, and its text goes into the turn's
-draft. Each function imports its library, and raises ConfigError if that is missing.
+logged round. Each function imports its library, and raises ConfigError if that is missing.
 """
 
 from __future__ import annotations
@@ -24,9 +23,10 @@ __all__ = ["langgraph", "openai_agents", "pydantic_ai"]
 def pydantic_ai(
     agent: Any, *, deps: Callable[[Turn], Any] | None = None, stream: bool = False, **options: Any
 ) -> Callable[[Turn], Awaitable[Outcome]]:
-    """Return a handler that runs a `pydantic_ai.Agent`.
+    """Return a handler that runs `agent`, a `pydantic_ai.Agent`.
 
     `deps` makes a run's dependencies from the turn. `options` are passed to `agent.run`.
+    With `stream`, the model's text goes into the turn's draft.
     """
     with _needing("pydantic-ai"):
         from crewlet.adapters.for_pydantic_ai import PydanticAi
@@ -40,6 +40,7 @@ def langgraph(
 
     `build(tools)` returns the compiled graph for a turn. A graph that needs none of the seat's
     tools may be passed itself. `config` is the run's; its `configurable` gains `turn`.
+    With `stream`, the model's text goes into the turn's draft.
     """
     with _needing("langgraph"):
         from crewlet.adapters.for_langgraph import LangGraph
@@ -53,9 +54,10 @@ def openai_agents(
     stream: bool = False,
     **options: Any,
 ) -> Callable[[Turn], Awaitable[Outcome]]:
-    """Return a handler that runs an `agents.Agent`.
+    """Return a handler that runs `agent`, an `agents.Agent`.
 
     `context` makes a run's context from the turn. `options` are passed to `Runner.run`.
+    With `stream`, the model's text goes into the turn's draft.
     """
     with _needing("openai-agents"):
         from crewlet.adapters.for_openai_agents import OpenAiAgents

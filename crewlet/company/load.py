@@ -65,7 +65,9 @@ def read_company(
 
 
 def load_company(path: Path, *, env: Mapping[str, str] | None = None) -> Company:
-    """Load a company file. If it has problems, raise a ConfigError that lists them all."""
+    """Load the company file at `path`. If it has problems, raise a ConfigError that lists them all.
+
+    `env` has the variables that the file names, in place of the environment and `.env`."""
     return read_company(Path(path), Report(str(path)), env).accepted()
 
 
