@@ -24,7 +24,7 @@ def files_an_item(team, request):
 @pytest.mark.certifies(2755)
 def test_a_chain_of_filed_items_asks_a_person_and_goes_on_after_a_yes():
     async def test(team):
-        await team.new(title="Pass it on", assignee="dev", wait_s=60)
+        await team.new(body="Pass it on", assignee="dev", wait_s=60)
         for filed in (4, 7):
             (run,) = await team.first.ask("run.ls")
             assert team.filed == filed
