@@ -40,7 +40,7 @@ async def _assert_one_failure(scene: Scene, why: str) -> None:
     assert closed.summary == "system closed A2A channel" and closed.actor == "system"
 
 
-@pytest.mark.certifies(219, 220)
+@pytest.mark.certifies(219, 220, 2757)
 @pytest.mark.field("C26")
 def test_a_question_that_becomes_a_dead_letter_wakes_the_asker_once() -> None:
     async def fails(_: Turn) -> Any:
@@ -162,11 +162,11 @@ def test_a_channel_that_is_quiet_for_an_hour_is_closed_by_the_fleet() -> None:
         (end,) = await _ends(scene)
         assert HOUR_S <= end.duration_s <= HOUR_S + 900.0
         await scene.first.ask("seat.resume", handle="ops")
-        await scene.until(lambda: len(scene.of("ops")) == 1)
         await asyncio.sleep(60.0)
         await _assert_one_failure(scene, "ops has not answered for an hour")
-        last = (await scene.recorded(types.AGENT_TURN_COMPLETED))[-1]
-        assert "its answer was not taken" in last.value("reason", str, "")
+        assert scene.of("ops") == []
+        (skipped,) = await scene.recorded(types.TURN_TRIGGER_SKIPPED)
+        assert "has expired" in skipped.value("reason", str, "")
 
     scene.play(play, "n1", "n2")
 

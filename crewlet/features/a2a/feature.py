@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -14,12 +15,14 @@ from crewlet.features.a2a.awaited import AwaitedRequest, awaited_requests
 from crewlet.features.a2a.channel import Channel
 from crewlet.features.a2a.closing import ChannelCloser
 from crewlet.features.a2a.events import request_id
+from crewlet.features.a2a.expired import drop_expired
 from crewlet.features.a2a.maintenance import ChannelMaintenance
 from crewlet.features.a2a.replies import ReplyOutbox
 from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.feature import Host, Parts, Singleton
 from crewlet.features.operation import SHOWN, Rows, Verbs, agent_of
 from crewlet.features.paging import Paged
+from crewlet.turns.hooks import TurnHooks
 from crewlet.turns.inquiry import reply_id
 
 
@@ -42,6 +45,7 @@ async def setup(host: Host) -> Parts:
     a2a = A2AService(host)
     return Parts(
         verbs=VERBS.bound(host),
+        hooks=TurnHooks(guards=(partial(drop_expired, host),)),
         outboxes=(a2a.answering,),
         singletons=(Singleton("channels", a2a.sweep.run),),
         open_ids=(a2a.open_ids,),
