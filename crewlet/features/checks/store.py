@@ -76,6 +76,12 @@ class LandingStore:
             rows.append(row if row and item_id in _ids(row) else copy)
         return sorted(rows, key=lambda row: row.changed_at, reverse=True)
 
+    async def help_for(self, key: str) -> list[Landing]:
+        """The rows of the work that colleagues were asked for on an item."""
+        entries = await self._store.list(LANDINGS, _help_prefix(key))
+        rows = [await self.get(entry.key.rpartition(".")[2]) for entry in entries]
+        return [row for row in rows if row is not None]
+
     async def merged_since(self, since: datetime, until: datetime) -> list[Landing]:
         """The merges of that time, oldest first. `changed_at` is the time of each."""
         since = max(since, until - KEPT)
@@ -113,6 +119,8 @@ class LandingStore:
             await self._store.put(LANDINGS, f"open.{new.seat}.{new.id}", b"{}")
         await self._copy_for_items(old, new)
         await self._list_unmerged(old, new)
+        if new.helps and (old is None or (old.helps, old.state) != (new.helps, new.state)):
+            await self._store.put(_WITHOUT_ITEM, _help_prefix(new.helps) + new.id, b"{}")
         key = f"branch.{new.id}"
         value = stored.encode(new)
         may_expire = _may_expire(new)
@@ -185,6 +193,10 @@ def _ids(row: Landing) -> set[str]:
 
 def _item_prefix(item_id: str) -> str:
     return f"item.{digest_of(item_id.encode())}."
+
+
+def _help_prefix(key: str) -> str:
+    return f"help.{digest_of(key.encode())}."
 
 
 def _day_prefix(moment: datetime) -> str:
