@@ -78,23 +78,20 @@ class AdminClient:
         self, verb: str, args: Mapping[str, object] | None = None, *, within_s: float = math.inf
     ) -> list[Any]:
         """`call` for asynchronous code: return all rows. It needs no thread."""
-        request = self._request(verb, args)
-        with self._connect() as connection:  # a Unix socket connects or fails at once
-            connection.setblocking(False)
-            reply = await _exchange(connection, request, within_s)
-            *lines, _unterminated = reply.split(b"\n")
-            return [json.loads(row) for row in _rows(connection, iter(lines))]
+        async with contextlib.aclosing(self.afollow(verb, args or {}, within_s=within_s)) as rows:
+            return [row async for row in rows]
 
     async def afollow(
         self, verb: str, args: Mapping[str, object], *, within_s: float = math.inf
     ) -> AsyncGenerator[Any, None]:
         """`call` for asynchronous code: yield the rows as they arrive."""
         request = frames.encode_request(verb, args)
-        with self._connect() as connection:
+        with self.connect() as connection:
             connection.setblocking(False)
+            pid = peer.pid_of(connection)
             async with contextlib.aclosing(_alines(connection, request, within_s)) as lines:
                 async for line in lines:
-                    if (row := next(_rows(connection, iter([line])), None)) is None:
+                    if (row := next(checked_rows(pid, iter([line])), None)) is None:
                         return
                     yield json.loads(row)
         raise NoAnswer(_DIED)
@@ -114,18 +111,16 @@ class AdminClient:
         writes the rows: if its reader closes it, the call raises ReaderGone, even while no rows
         arrive.
         """
-        request = self._request(verb, args)
+        request = frames.encode_request(verb, args or {})
         deadline = time.monotonic() + within_s
-        with self._connect() as connection:
+        with self.connect() as connection:
             # A node that refuses the call may close early. Its last line gives the reason.
             with contextlib.suppress(ConnectionError):
                 _send(connection, request, deadline)
             connection.setblocking(False)
             wait_s = None if endless else SILENCE_S
-            yield from _rows(connection, _lines(connection, wait_s, output, deadline))
-
-    def _request(self, verb: str, args: Mapping[str, object] | None) -> bytes:
-        return frames.encode_request(verb, args or {})
+            lines = _lines(connection, wait_s, output, deadline)
+            yield from checked_rows(peer.pid_of(connection), lines)
 
     def _paths(self) -> Iterator[Path]:
         """The usual path comes first, because the others need the folder's links resolved."""
@@ -133,7 +128,8 @@ class AdminClient:
             yield self._usual_path
         yield from socket_candidates(self._data_dir)
 
-    def _connect(self) -> socket.socket:
+    def connect(self) -> socket.socket:
+        """Open a connection, at once or not at all. Raises as `call` does."""
         for path in self._paths():
             connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
             try:
@@ -175,39 +171,15 @@ def _send(connection: socket.socket, request: bytes, deadline: float) -> None:
             _check_silence(connection, silent_s, SILENCE_S)
 
 
-async def _exchange(connection: socket.socket, request: bytes, within_s: float) -> bytes:
-    """Send the request, and read the whole reply."""
-    import asyncio  # the command line would start slower
-
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + within_s
-    reply = bytearray()
-    try:
-        async with asyncio.timeout(min(SILENCE_S, within_s)) as silence:
-            with contextlib.suppress(ConnectionError):  # as in `call_raw`
-                await loop.sock_sendall(connection, request)
-            with contextlib.suppress(ConnectionError):
-                while data := await loop.sock_recv(connection, 1 << 16):
-                    reply += data
-                    if len(reply) > frames.MAX_FRAME_BYTES:
-                        raise NoAnswer(f"a reply of more than {frames.MAX_FRAME_BYTES} bytes")
-                    if frames.is_complete(reply):  # a fork of the node may keep the socket open
-                        break
-                    silence.reschedule(min(loop.time() + SILENCE_S, deadline))
-    except TimeoutError:
-        _check_silence(connection, math.inf, min(SILENCE_S, within_s))
-    return bytes(reply)
-
-
 async def _alines(
     connection: socket.socket, request: bytes, within_s: float
 ) -> AsyncGenerator[bytes, None]:
     """Send the request, and yield the lines of the reply until the connection closes."""
-    import asyncio
+    import asyncio  # the command line would start slower
 
     loop = asyncio.get_running_loop()
     deadline = loop.time() + within_s
-    pending = b""
+    pending = bytearray()
     try:
         with contextlib.suppress(ConnectionError):  # as in `call_raw`
             async with asyncio.timeout(min(SILENCE_S, within_s)):
@@ -217,9 +189,11 @@ async def _alines(
                 data = await loop.sock_recv(connection, 1 << 18)
             if not data:
                 return
-            *complete, pending = (pending + data).split(b"\n")
-            for line in complete:
-                yield line
+            pending += data
+            if b"\n" in data:
+                *complete, pending = pending.split(b"\n")
+                for line in complete:
+                    yield bytes(line)
         raise NoAnswer(f"a line of more than {frames.MAX_FRAME_BYTES} bytes")
     except ConnectionError:
         return
@@ -227,14 +201,15 @@ async def _alines(
         _check_silence(connection, math.inf, min(SILENCE_S, within_s))
 
 
-def _rows(connection: socket.socket, lines: Iterator[bytes]) -> Iterator[bytes]:
+def checked_rows(pid: int, lines: Iterator[bytes]) -> Iterator[bytes]:
+    """Yield the rows of a reply from the process `pid`. Raises CallFailed or NoAnswer."""
     for line in lines:
         try:
             frame = frames.decode_frame(line)
         except ValueError as error:
             raise NoAnswer(str(error)) from None
         if frame.error is not UNSET:
-            raise CallFailed(explained(frame.error, peer.pid_of(connection)))
+            raise CallFailed(explained(frame.error, pid))
         if frame.end is not UNSET:
             return
         if frame.row is not UNSET:
@@ -293,12 +268,15 @@ def _next_wait_s(connection: socket.socket, deadline: float) -> float:
 
 
 def _check_silence(connection: socket.socket, silent_s: float, wait_s: float | None) -> None:
-    """Raise NoAnswer at once if the node's process is stopped, otherwise after `wait_s`."""
-    pid = peer.pid_of(connection)
+    if reason := silence(peer.pid_of(connection), silent_s, wait_s):
+        raise NoAnswer(reason)
+
+
+def silence(pid: int, silent_s: float, wait_s: float | None) -> str:
+    """Say why a wait ends: at once if the node's process is stopped, otherwise after `wait_s`."""
     if peer.is_stopped(pid):
         hint = f"`kill -CONT {pid}` resumes it, and it may then run this command"
-        raise NoAnswer(f"its process {pid} is stopped: {hint}")
+        return f"its process {pid} is stopped: {hint}"
     if wait_s is not None and silent_s >= wait_s:
-        raise NoAnswer(
-            f"its process {pid} did not answer for {wait_s:.0f} s: the command may have run"
-        )
+        return f"its process {pid} did not answer for {wait_s:.0f} s: the command may have run"
+    return ""

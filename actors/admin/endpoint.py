@@ -3,213 +3,26 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import socket
-import traceback
-from collections.abc import AsyncGenerator, Callable, Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from actors.admin import unix_socket as binding
 from actors.admin import unix_socket as peer
-from actors.admin.protocol import (
-    MAX_REQUEST_BYTES,
-    AnyVerb,
-    Caller,
-    End,
-    Failure,
-    Refused,
-    Request,
-    decode_request,
-    end_line,
-    error_line,
-)
-from actors.admin.protocol import row_line as encode_row
+from actors.admin.connection import Connection, Service, log
+from actors.admin.protocol import MAX_REQUEST_BYTES, AnyVerb, Failure
 from actors.admin.unix_socket import AlreadyServed, socket_path
-from actors.admin.upgrade import refusal_of_client
-from actors.protocol_version import PROTOCOL
 
 __all__ = ["AlreadyServed", "Endpoint"]
 
-REQUEST_S: Final = 30.0
-"""How long a client may take to send its request."""
-
-FAREWELL_S: Final = 1.0
-"""How long the endpoint tries to send the last line to a client that is not reading."""
-
 MAX_CONNECTIONS: Final = 512
-"""Each caller that waits for an answer holds one. Further clients get the error `busy`."""
+"""Further clients get the error `busy`. Calls that may wait for long leave an eighth of these
+free, so that they cannot lock out an operator's commands."""
 
 FINISH_S: Final = 2.0
 """How long `stop` waits for verbs that end by themselves."""
-
-BATCH_BYTES: Final = 64 * 1024
-"""Lines that are ready together are sent in one write, until they have this size."""
-
-
-def _log() -> Any:
-    import structlog  # a client imports this package too, and would start slower
-
-    return structlog.get_logger("actors.admin")
-
-
-class Connection:
-    """Serves one request. If the client disconnects, the verb's generator is closed."""
-
-    def __init__(
-        self,
-        reader: asyncio.StreamReader,
-        writer: asyncio.StreamWriter,
-        verbs: Mapping[str, AnyVerb],
-        explain: Callable[[Exception], Failure | None],
-        caller: Caller,
-    ) -> None:
-        self._reader = reader
-        self._writer = writer
-        self._verbs = verbs
-        self._explain = explain
-        self._caller = caller
-        self._work: asyncio.Task[object] | None = None
-        self._unsent = bytearray()
-        self._may_end = True  # no request yet, so closing loses nothing
-        self._final_line: bytes | None = None
-
-    async def serve(self) -> None:
-        """Read one request and answer it. Errors of the client or the verb are not raised."""
-        work = self._work = asyncio.current_task()
-        assert work is not None
-        try:
-            last_line = await self._answer()
-        except asyncio.CancelledError:
-            if self._final_line is not None:
-                work.uncancel()
-            elif work.cancelling():  # otherwise the verb has raised it
-                raise
-            last_line = self._final_line or b""
-        except ConnectionError:
-            last_line = b""
-        except Exception as error:
-            last_line = error_line(self._failure("", error))
-        finally:
-            self._work = None
-        await self._close(last_line)
-
-    async def refuse(self, failure: Failure) -> None:
-        """Send a failure without reading a request."""
-        await self._close(error_line(failure))
-
-    def end_follower(self) -> None:
-        """End a following verb, or an idle connection, cleanly because the node is stopping."""
-        if self._may_end:
-            self._interrupt(end_line(End(reason="stopping")))
-
-    def end_late(self) -> None:
-        """Fail a verb that is still running after the node's wait for it has ended."""
-        self._interrupt(
-            error_line(Failure("stopping", "the node stopped before this was done", exit=1))
-        )
-
-    def _interrupt(self, final_line: bytes) -> None:
-        if self._work is not None and self._final_line is None:
-            self._final_line = final_line
-            self._work.cancel()
-
-    async def _answer(self) -> bytes:
-        """Read the request, send the rows and return the last line to send."""
-        try:
-            request = await self._request()
-            if request.protocol != PROTOCOL:
-                return error_line(refusal_of_client(request.protocol))
-            verb = self._verbs.get(request.verb)
-            if verb is None:
-                known = ", ".join(sorted(self._verbs))
-                raise Refused("unknown_verb", f"no verb {request.verb!r} here; there are: {known}")
-            self._may_end = verb.follows
-            rows = verb.start(request.args, self._caller)
-        except Refused as refused:
-            return error_line(refused.failure)
-        return await self._send_while_connected(request.verb, rows)
-
-    async def _request(self) -> Request:
-        try:
-            async with asyncio.timeout(REQUEST_S):
-                line = await self._reader.readline()
-            if not line.endswith(b"\n"):
-                raise ConnectionResetError("the caller left before its request was complete")
-            return decode_request(line)
-        except TimeoutError:
-            raise Refused("no_request", f"no request within {REQUEST_S:.0f} s", exit=2) from None
-        except ValueError as error:  # from decode_request, or readline if the line is too long
-            raise Refused("bad_request", str(error), exit=2) from None
-
-    async def _send_while_connected(self, verb: str, rows: AsyncGenerator[object, None]) -> bytes:
-        """Send the rows until the verb ends or the client disconnects.
-
-        A client sends nothing after its request, so anything read from it counts as a disconnect.
-        """
-        watching = asyncio.create_task(self._end_at_disconnect())
-        try:
-            return await self._send(verb, rows)
-        finally:
-            watching.cancel()
-
-    async def _end_at_disconnect(self) -> None:
-        with contextlib.suppress(OSError):
-            await self._reader.read(1)
-        self._interrupt(b"")
-
-    async def _send(self, verb: str, rows: AsyncGenerator[object, None]) -> bytes:
-        try:
-            async with contextlib.aclosing(rows):
-                async for row in rows:
-                    self._write(encode_row(row))
-                    await self._writer.drain()
-        except ConnectionError:
-            raise
-        except Exception as error:
-            return error_line(self._failure(verb, error))
-        return end_line(End())
-
-    def _write(self, line: bytes) -> None:
-        if self._writer.is_closing():
-            raise ConnectionResetError
-        if not self._unsent:
-            asyncio.get_running_loop().call_soon(self._flush)
-        self._unsent += line
-        if len(self._unsent) >= BATCH_BYTES:
-            self._flush()
-
-    def _flush(self) -> None:
-        lines, self._unsent = self._unsent, bytearray()
-        if lines and not self._writer.is_closing():  # uvloop would raise RuntimeError
-            self._writer.write(lines)
-
-    def _failure(self, verb: str, error: BaseException) -> Failure:
-        if isinstance(error, Refused):
-            return error.failure
-        if isinstance(error, Exception) and (known := self._explain(error)) is not None:
-            return known
-        # The exception text may quote arguments, so only its type and location are logged.
-        last = traceback.extract_tb(error.__traceback__)[-1:]
-        place = f"{last[0].filename}:{last[0].lineno}" if last else ""
-        _log().error("admin_verb_failed", verb=verb, error=type(error).__name__, place=place)
-        return Failure("internal", f"{type(error).__name__}: {error}")
-
-    async def _close(self, last_line: bytes) -> None:
-        """Send the last line and close. Abort the connection if the client does not read."""
-        try:
-            self._write(last_line)
-            self._flush()
-            if not self._writer.transport.get_write_buffer_size():
-                self._writer.close()
-                return
-            async with asyncio.timeout(FAREWELL_S):
-                await self._writer.drain()
-                self._writer.close()
-                await self._writer.wait_closed()
-        except (TimeoutError, ConnectionError):
-            self._writer.transport.abort()
 
 
 class Endpoint:
@@ -227,8 +40,7 @@ class Endpoint:
         explain: Callable[[Exception], Failure | None] = lambda error: None,
     ) -> None:
         self._data_dir = data_dir
-        self._verbs = dict(verbs)
-        self._explain = explain
+        self._service = Service(dict(verbs), explain, self._has_room_to_wait)
         self._server: asyncio.Server | None = None
         self._path: Path | None = None
         self._identity: tuple[int, int] | None = None
@@ -258,7 +70,7 @@ class Endpoint:
         server.close()
         self._remove()
         for connection in self._running.values():
-            connection.end_follower()
+            connection.end_followers()
         if self._running:
             await asyncio.wait(tuple(self._running), timeout=FINISH_S)
         for connection in self._running.values():
@@ -278,7 +90,7 @@ class Endpoint:
         assert task is not None
         client = writer.get_extra_info("socket")
         caller = binding.caller(_peer_uid(client), _peer_pid(client))
-        connection = Connection(reader, writer, self._verbs, self._explain, caller)
+        connection = Connection(reader, writer, self._service, caller)
         self._running[task] = connection
         try:
             if (refusal := self._refusal(caller.uid)) is not None:
@@ -292,11 +104,17 @@ class Endpoint:
         if self._server is None:
             return Failure("stopping", "the node is stopping", exit=3)
         if uid not in (os.getuid(), 0):
-            _log().warning("admin_refused_user", uid=uid)
+            log().warning("admin_refused_user", uid=uid)
             return Failure("forbidden", "this socket serves the node's own user", exit=3)
         if len(self._running) > MAX_CONNECTIONS:
             return Failure("busy", f"{MAX_CONNECTIONS} callers are connected already", exit=1)
         return None
+
+    def _has_room_to_wait(self) -> bool:
+        """Whether a new connection may stay for long. An idle one gives up its place for it."""
+        if len(self._running) <= MAX_CONNECTIONS - MAX_CONNECTIONS // 8:
+            return True
+        return any(connection.end_if_idle() for connection in self._running.values())
 
 
 def _peer_uid(connection: socket.socket) -> int:

@@ -17,22 +17,29 @@ MAX_REQUEST_BYTES: Final = 9 * 1024 * 1024
 MAX_FRAME_BYTES: Final = 64 * 1024 * 1024
 """The longest reply line that a client accepts. An escaped dead letter of 8 MiB fits."""
 
+LEAVE: Final = ""
+"""In the place of a verb: the client no longer waits for the call with this number."""
+
 _encoder: Final = msgspec.json.Encoder()
 
 A = TypeVar("A", bound=Struct)
 
 
 class Request(Struct, frozen=True, forbid_unknown_fields=True):
-    """The one line that a client sends. `args` stays undecoded until the verb is known."""
+    """A line that a client sends. `args` stays undecoded until the verb is known.
+
+    Without a `number` it is the only one of its connection. Numbered requests share a connection,
+    and each line of a reply begins with its request's number and a space."""
 
     verb: str
     protocol: int = 0
     args: Raw = field(default_factory=lambda: Raw(b"{}"))
+    number: int = 0
 
 
 class End(Struct, frozen=True):
     """The last line of a successful reply. `reason` is `stopping` if the node stopped during a
-    following verb, and empty otherwise."""
+    following verb, `idle` if it needs the place of a connection without calls, and else empty."""
 
     code: int = 0
     reason: str = ""
@@ -63,9 +70,10 @@ _request: Final = msgspec.json.Decoder(Request)
 _frame: Final = msgspec.json.Decoder(Frame)
 
 
-def encode_request(verb: str, args: object) -> bytes:
+def encode_request(verb: str, args: object, number: int = 0) -> bytes:
     """Encode a request line. Raises ValueError if it exceeds MAX_REQUEST_BYTES."""
-    line = _encoder.encode({"protocol": PROTOCOL, "verb": verb, "args": args}) + b"\n"
+    request = {"protocol": PROTOCOL, "verb": verb, "args": args}
+    line = _encoder.encode(request | {"number": number} if number else request) + b"\n"
     if len(line) > MAX_REQUEST_BYTES:
         raise ValueError(f"the request has {len(line)} bytes, a node takes {MAX_REQUEST_BYTES}")
     return line
@@ -93,12 +101,9 @@ def error_line(failure: Failure) -> bytes:
     return _encoder.encode({"error": failure}) + b"\n"
 
 
-def is_complete(reply: bytearray) -> bool:
-    """Whether the reply has its `end_line` or `error_line`."""
-    if not reply.endswith(b"\n"):
-        return False
-    last_line_at = reply.rfind(b"\n", 0, -1) + 1
-    return reply.startswith((b'{"end":', b'{"error":'), last_line_at)
+def is_last(line: bytes) -> bool:
+    """Whether this is an `end_line` or an `error_line`."""
+    return line.startswith((b'{"end":', b'{"error":'))
 
 
 def decode_frame(line: bytes) -> Frame:
@@ -127,7 +132,9 @@ class Caller(Struct, frozen=True):
 
     The application fills the other fields: the login of a `person`, the `seat` that the call acts
     as, and for a call that did not come through a socket its `role`, its `transport`, the name of
-    its `token` and the `epoch` in which that was issued."""
+    its `token` and the `epoch` in which that was issued.
+
+    `connection` is the same for the calls that share one, and 0 for any other call."""
 
     uid: int
     user: str
@@ -140,6 +147,7 @@ class Caller(Struct, frozen=True):
     transport: str = ""
     token: str = ""
     epoch: int = 0
+    connection: int = 0
 
 
 @dataclass(frozen=True)

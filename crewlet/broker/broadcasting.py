@@ -11,6 +11,10 @@ from actors.delivery import Mailbox
 class Broadcasting(Protocol):
     """A broker on which a node can skip a message that only its own group would read."""
 
+    @property
+    def reconnects(self) -> int:
+        """Rises with each return of the connection. Subscribers have missed what came before."""
+
     async def is_only_mailbox(self, mailbox: Mailbox) -> bool:
         """Whether the mailbox exists and no other group has one on its topic. False if unknown."""
 

@@ -8,8 +8,9 @@ from typing import Any
 
 import msgspec
 
-from crewlet.client.call import GRACE_S, Ask, Steps, Target, Tries, check_named
+from crewlet.client.query import check_named
 from crewlet.client.transport import Cause, Miss
+from crewlet.client.tries import GRACE_S, Ask, Steps, Target, Tries
 from crewlet.errors import CrewletError, TaskTimeout
 from crewlet.task_arguments import checked_cursor, seconds
 from crewlet.task_status import Piece

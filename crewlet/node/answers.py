@@ -2,15 +2,18 @@
 
 The listener may miss an event, for example while the connection is down. So a caller that has heard
 nothing for REREAD_S, or that comes after the send, also reads what is stored.
+
+The seat's owner publishes a task's events itself, and hears them all while it stays connected. A
+caller there stops reading, and rests until the node has lost its connection or the seat.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from datetime import datetime
-from typing import Final
+from typing import Final, TypeAlias
 
 from actors.ports import BrokerError, Receipt
 from crewlet import topics
@@ -37,11 +40,18 @@ FIRST_READ_S: Final = 1.0
 """When the rows of a newly stored named task are first read. They have an earlier end only if an
 earlier send was cut between its two writes."""
 
+REST_S: Final = 600.0
+"""When a resting caller reads all the same, in case its task has ended without an event."""
+
 MAX_EXPECTED: Final = 128
+
+Hearing: TypeAlias = tuple[int, int] | None
+"""The epoch of this node's lease on a seat, and the number of its reconnects. While they stay the
+same, the node has missed no event of that seat. None if it is not the seat's connected owner."""
 
 
 class Waiter:
-    """One caller's wait for one task. None among its `rows` means that the node has stopped."""
+    """One caller's wait for one task. None among its `rows` wakes it to read, or to stop."""
 
     def __init__(self, event_id: str, reads: int) -> None:
         self.event_id = event_id
@@ -59,6 +69,8 @@ class Waiter:
         """It listened before the task was stored."""
         self.worked: Worked | None = None
         """The ledger's row of a named task, if this node has written or read it."""
+        self.hearing: Hearing = None
+        """That of its last read. None if the next round must read, whatever the node hears."""
 
     def is_before_task(self, event: Event) -> bool:
         """Whether the event is about an earlier task with the same id."""
@@ -75,8 +87,14 @@ class Waiter:
 class Answers:
     """It subscribes at the first wait, so a node without one pays nothing."""
 
-    def __init__(self, core: NodeCore, ledger: Ledger) -> None:
+    def __init__(
+        self, core: NodeCore, ledger: Ledger, own_epoch: Callable[[str], int | None]
+    ) -> None:
+        """`own_epoch` returns the epoch of this node's lease on a seat, if it has one."""
         self._core = core
+        self._own_epoch = own_epoch
+        self._resting: dict[Waiter, None] = {}
+        self._next_look: asyncio.TimerHandle | None = None
         self._ledger = ledger
         self._tasks = TaskRows(core.broker.store, core.clock)
         self._inquiries = InquiryStore(core.broker.store)
@@ -92,6 +110,8 @@ class Answers:
 
     async def listen(self) -> None:
         """Subscribe once. If the broker is down, a later call does it."""
+        if len(self._subscriptions) == len(WATCHED):
+            return
         async with self._subscribing:
             with suppress(BrokerError):
                 for kind in WATCHED[len(self._subscriptions) :]:
@@ -101,6 +121,8 @@ class Answers:
     async def stop(self) -> None:
         """End all waits."""
         self._stopped = True
+        if self._next_look is not None:
+            self._next_look.cancel()
         for waiters in self._waiters.values():
             for waiter in waiters:
                 waiter.rows.put_nowait(None)
@@ -109,12 +131,20 @@ class Answers:
 
     def expect(self, event_id: str) -> Waiter | None:
         """Collect the events of a task that is about to be sent, for a caller that may wait."""
-        if len(self._subscriptions) < len(WATCHED) or event_id in self._expected:
+        if len(self._subscriptions) < len(WATCHED) or event_id in self._waiters:
             return None
         waiter = self._expected[event_id] = self._add(event_id)
         if len(self._expected) > MAX_EXPECTED:
             self._remove(self._expected.pop(next(iter(self._expected))))
         return waiter
+
+    @asynccontextmanager
+    async def before_send(self, event_id: str) -> AsyncIterator[Waiter]:
+        """The waiter of a caller that is about to send the task itself."""
+        await self.listen()
+        self.expect(event_id)
+        with self.waiter(event_id) as waiter:
+            yield waiter
 
     @contextmanager
     def waiter(self, event_id: str) -> Iterator[Waiter]:
@@ -137,7 +167,8 @@ class Answers:
         if (named or waiter.is_late) and not is_read_put_off:
             await self._catch_up(waiter, timeout_s, with_events=not named)
         while not (self._stopped and waiter.rows.empty()):
-            pause_s = FIRST_READ_S if is_read_put_off else REREAD_S
+            rests = waiter in self._resting
+            pause_s = FIRST_READ_S if is_read_put_off else REST_S if rests else REREAD_S
             try:
                 async with asyncio.timeout(min(pause_s, deadline - now())):
                     row = await waiter.rows.get()
@@ -145,15 +176,17 @@ class Answers:
                 if now() >= deadline and not is_read_put_off:
                     yield waiter.tracker.timeout()
                     return
-                await self._catch_up(waiter, deadline - now(), with_events=not is_read_put_off)
+                row = None
+            if row is None:
+                if not self._stopped:
+                    await self._catch_up(waiter, deadline - now(), with_events=not is_read_put_off)
                 is_read_put_off = False
                 continue
-            if row is not None and row.final and named:
-                row = await self._confirmed(waiter, row)
-            if row is not None:
-                yield row
-                if row.final:
-                    return
+            if row.final and named and (row := await self._confirmed(waiter, row)) is None:
+                continue
+            yield row
+            if row.final:
+                return
 
     # -- events -----------------------------------------------------------------------
 
@@ -168,6 +201,7 @@ class Answers:
             self._waiters.setdefault(id, []).append(waiter)
 
     def _remove(self, waiter: Waiter) -> None:
+        self._resting.pop(waiter, None)
         for id in waiter.ids:
             self._waiters[id].remove(waiter)
             if not self._waiters[id]:
@@ -184,19 +218,62 @@ class Answers:
     def _hear_result(self, row: Worked) -> None:
         for waiter in self._waiters.get(row.event_id, ()):
             waiter.worked = row
+            waiter.hearing = None  # its event may fail
+
+    # -- resting ----------------------------------------------------------------------
+
+    def _hearing(self, waiter: Waiter) -> Hearing:
+        reconnects = self._core.queue.reconnects()
+        # The end of an inquiry may come from a colleague's node.
+        if waiter.task is None or waiter.tracker.asking_seat or reconnects is None:
+            return None
+        epoch = self._own_epoch(waiter.task.handle)
+        return None if epoch is None else (epoch, reconnects)
+
+    def _has_heard_all(self, waiter: Waiter) -> bool:
+        return waiter.hearing is not None and waiter.hearing == self._hearing(waiter)
+
+    def _rest(self, waiter: Waiter) -> None:
+        self._resting[waiter] = None
+        if self._next_look is None and not self._stopped:
+            self._next_look = asyncio.get_running_loop().call_later(REREAD_S, self._look)
+
+    def _look(self) -> None:
+        """One timer for all resting callers wakes those that may have missed an event."""
+        self._next_look = None
+        resting, self._resting = self._resting, {}
+        for waiter in resting:
+            if self._has_heard_all(waiter):
+                self._rest(waiter)
+            else:
+                waiter.rows.put_nowait(None)
 
     # -- what is stored ---------------------------------------------------------------
 
     async def _catch_up(self, waiter: Waiter, left_s: float, *, with_events: bool) -> None:
-        with suppress(BrokerError, StoreUnavailable, TimeoutError):  # the next round tries again
+        """Read what the waiter may have missed. It rests if it has missed nothing since its last
+        read, and now has the stored events too, which tell it of earlier progress."""
+        named = is_named(waiter.event_id)
+        was_resting = waiter in self._resting
+        self._resting.pop(waiter, None)
+        is_current = self._has_heard_all(waiter) and not was_resting
+        try:
             async with asyncio.timeout(max(READ_S, left_s)):
-                await self.listen()
-                if is_named(waiter.event_id):
+                if not is_current:
+                    await self.listen()
+                    waiter.hearing = self._hearing(waiter)
+                if named and not is_current:
                     await self._read_rows(waiter)
                 if with_events:
                     await self._read_events(waiter)
-                if (seat := waiter.tracker.asking_seat) and not is_named(waiter.event_id):
+                if (seat := waiter.tracker.asking_seat) and not named:
                     await self._read_inquiry(waiter, seat)
+        except (BrokerError, StoreUnavailable, TimeoutError):  # the next round tries again
+            waiter.hearing = None
+        if len(self._subscriptions) < len(WATCHED):
+            waiter.hearing = None
+        if is_current and with_events and self._has_heard_all(waiter):
+            self._rest(waiter)
 
     async def _read_events(self, waiter: Waiter) -> None:
         """Give the newest stored events to all waiters, unless another waiter has just done so."""
@@ -214,6 +291,7 @@ class Answers:
         if (task := await self._tasks.get(waiter.event_id)) is None:
             return
         waiter.task = task
+        waiter.hearing = self._hearing(waiter)
         worked = await self._ledger.with_result(task.handle, waiter.event_id)
         if row := final_row(task, worked):
             waiter.worked = worked
@@ -242,6 +320,7 @@ class Answers:
         known = None if task is None else final_row(task, waiter.worked)
         if known is not None and known.outcome == "ack":  # a failure may have been replayed since
             return known
+        waiter.hearing = None
         try:
             if task is None or heard.outcome == "dead_letter":
                 task = await self._tasks.get(waiter.event_id)

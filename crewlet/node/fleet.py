@@ -224,6 +224,11 @@ class FleetService:
         """Return the id of the seat's node; None if the seat has no known owner."""
         return self._cache.holder(SEAT + handle, self._now()) or None
 
+    def own_epoch(self, handle: str) -> int | None:
+        """Return the epoch of this node's lease on the seat; None if it is not the owner."""
+        lease = self._cache.row(SEAT + handle)
+        return lease.epoch if lease and self.owner_of(handle) == self._core.node_id else None
+
     def runner_of(self, singleton: str) -> str | None:
         """Return the id of the singleton's node; None if it has no known one."""
         return self._cache.holder(WORKER + singleton, self._now()) or None

@@ -8,8 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from crewlet.client.call import GRACE_S, Call, Pause, Query, Target, Task
+from crewlet.client.call import Call, Task
+from crewlet.client.query import Query
 from crewlet.client.transport import Cause, Miss, miss_of
+from crewlet.client.tries import GRACE_S, Pause, Target
 from crewlet.errors import CrewletError, NodeRefused, PublishUnknown, StorageFull, TaskFailed
 
 STORED = [{"event_id": "e", "repeated": False}]
@@ -28,9 +30,9 @@ REVOKED = miss_of("unauthorized", "no valid login", temporary=False)
 class Nodes:
     """Each node gives its replies in order, and repeats the last. None is the good reply."""
 
-    def __init__(self, **replies):
+    def __init__(self, *, sockets=False, **replies):
         self.replies = {name: list(script) for name, script in replies.items()}
-        self.targets = [Target(SimpleNamespace(name=name)) for name in replies]
+        self.targets = [Target(SimpleNamespace(name=name, is_socket=sockets)) for name in replies]
         self.now = 0.0
         self.asked = []
         self.times = []
@@ -126,6 +128,30 @@ def test_a_node_that_hears_of_no_answer_does_not_keep_the_call():
     nodes = Nodes(a=[None, WAITING], b=[None])
     assert nodes.call() == "done"
     assert nodes.asked == ["a send", "a answer", "b answer"]
+
+
+@pytest.mark.certifies(2900)
+def test_a_quick_answer_on_a_socket_takes_one_round_trip():
+    nodes = Nodes(sockets=True, a=[[*STORED, STORED[0] | {"progress": ANSWER[0]}]])
+    assert nodes.call() == "done"
+    assert nodes.asked == ["a request"]
+
+
+@pytest.mark.certifies(1632)
+@pytest.mark.parametrize("later", [[], [STORED[0] | {"progress": WAITING[0]}]])
+def test_a_task_that_a_socket_has_confirmed_is_only_waited_for(later):
+    nodes = Nodes(sockets=True, a=[[*STORED, *later], None])
+    assert nodes.call() == "done"
+    assert nodes.asked == ["a request", "a answer"]
+
+
+@pytest.mark.parametrize(("names", "asks"), [("a", 2), ("ab", 60)])
+def test_only_a_call_with_another_node_asks_anew_after_20_s(names, asks):
+    scripts = {name: [WAITING] for name in names} | {"a": [STORED, WAITING]}
+    nodes = Nodes(sockets=True, **scripts)
+    with pytest.raises(TimeoutError):
+        nodes.call(limit_s=1200)
+    assert len(nodes.asked) == 1 + asks
 
 
 def test_a_timeout_names_the_last_progress():

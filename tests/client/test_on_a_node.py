@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psutil
 import pytest
 
+from actors.admin.endpoint import MAX_CONNECTIONS
 from crewlet import AsyncClient, Client
 from crewlet.client.call import MAX_TASK_BYTES
 from crewlet.errors import NodeRefused, PublishUnknown, TaskFailed
@@ -23,6 +24,7 @@ pytestmark = pytest.mark.real
 
 FORKING = """
 import asyncio, multiprocessing, os, sys
+from actors.admin.endpoint import MAX_CONNECTIONS
 from crewlet import AsyncClient, Client
 
 client = Client(sys.argv[1], token=os.environ["TOKEN"])
@@ -192,6 +194,19 @@ def test_more_calls_than_the_socket_serves_get_all_their_answers(served):
         return await asyncio.gather(*(client.request("dev", text) for text in texts))
 
     assert asyncio.run(main()) == [text.upper() for text in texts]
+
+
+@pytest.mark.long
+@pytest.mark.certifies(2900, 2901)
+def test_more_waiting_callers_than_connections_leave_the_commands_working(tmp_path):
+    callers = MAX_CONNECTIONS + 1
+    with ThreadPoolExecutor(callers) as pool, serving(tmp_path) as served:
+        served.node.call("seat.pause", handle="dev")
+        client = Client(served.socket)
+        calls = [pool.submit(client.request, "dev", f"t{n}") for n in range(callers)]
+        until(lambda: served.node.call("seat.show", handle="dev")[0]["waiting"] == callers)
+        served.node.call("seat.resume", handle="dev")
+        assert [call.result() for call in calls] == [f"T{n}" for n in range(callers)]
 
 
 def test_a_frozen_node_does_not_hold_a_call(client, address, served, id):

@@ -7,8 +7,9 @@ import pytest
 
 from actors.ports import NotLive
 from crewlet.client import call
-from crewlet.client.call import Call, Pause, Sent, Task
+from crewlet.client.call import Call, Sent, Task
 from crewlet.client.transport import Cause, Miss
+from crewlet.client.tries import GRACE_S, Pause
 from crewlet.company import parse_company
 from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable, TaskTimeout
 from crewlet.events import encode
@@ -145,7 +146,7 @@ def test_a_task_that_is_confirmed_late_is_still_asked_for_its_answer():
     next(steps)
     nodes.now = 2
     ask = steps.send(REPEATED)
-    assert (ask.args["timeout_s"], ask.within_s) == (0, call.GRACE_S)
+    assert (ask.args["timeout_s"], ask.within_s) == (0, GRACE_S)
 
 
 def test_no_task_is_confirmed_that_no_agent_will_get(monkeypatch):

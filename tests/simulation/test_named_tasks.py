@@ -44,7 +44,7 @@ class RepeatingSite(CompanySite):
             sending=nullcontext(),
             timers=TimerRows(self._outside.store),
         )
-        self.answers = Answers(self.core, Ledger(self._outside.store))
+        self.answers = Answers(self.core, Ledger(self._outside.store), lambda handle: None)
         self.callers = []
         self.completed = set()
         self.first_answers = {}

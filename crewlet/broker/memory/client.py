@@ -250,6 +250,10 @@ class MemoryClient:
             self._leased.on_published(topic, message, previous)
         return receipt
 
+    @property
+    def reconnects(self) -> int:
+        return self._broker.returns
+
     async def is_only_mailbox(self, mailbox: Mailbox) -> bool:
         """Whether the mailbox exists and no other group has one on its topic."""
         return self.connected and self._broker.groups(mailbox.topic) == [mailbox.group]

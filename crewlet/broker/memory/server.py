@@ -68,6 +68,8 @@ class MemoryServer:
         self._mailboxes: dict[str, dict[str, MemoryMailbox]] = {}
         self._dead_letters: dict[str, DeadLetter] = {}
         self._down = False
+        self.returns = 0
+        """How often it has come up again."""
 
     @property
     def down(self) -> bool:
@@ -79,6 +81,7 @@ class MemoryServer:
     def down(self, down: bool) -> None:
         if self._down and not down:
             self.logs.interrupt()
+            self.returns += 1
         self._down = down
         if down:
             self.questions.cut()

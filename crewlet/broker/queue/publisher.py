@@ -217,6 +217,14 @@ class Publisher:
             raise Unavailable("cannot subscribe while the broker is disconnected; try again")
         return subscription
 
+    def reconnects(self) -> int | None:
+        """While this stays the same, subscribers here miss no event that this node publishes.
+
+        None while the broker is disconnected, or if it does not tell."""
+        if self._broadcasting is None or not self._broker.connected:
+            return None
+        return self._broadcasting.reconnects
+
     def _tell(self, topic: str, event: Event) -> None:
         _call_all(self._listeners, topic, event)
 

@@ -18,10 +18,12 @@ from actors.syscalls import shares_pid_namespace
 from crewlet.agents.processes.owners import has_process, turn_of
 from crewlet.agents.workspaces.sandbox import MARK
 from crewlet.company import Company
+from crewlet.company.derived import once_per_revision
 
 TURN_VARIABLE: Final = "CREWLET_TURN_ID"
 
 
+@once_per_revision
 def has_insiders_tools(company: Company) -> bool:
     """Whether a turn could gain tools with `send`, because a task counts as an insider's event."""
     servers = (server for seat in company.seats for server in seat.tools)

@@ -1,0 +1,89 @@
+"""Decides a call that reads or changes stored tasks. `Client` explains the arguments."""
+
+from __future__ import annotations
+
+import reprlib
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, TypeVar
+
+from msgspec import structs
+
+from crewlet import topics
+from crewlet.client.transport import Cause, Miss, Verb
+from crewlet.client.tries import Steps, Target, Tries
+from crewlet.errors import NodeRefused
+from crewlet.task_arguments import check_delay, check_handle, check_id, check_page
+from crewlet.task_status import DelayedTask, TaskStatus
+
+T = TypeVar("T")
+
+
+class Query(Tries):
+    """One call that reads or changes stored tasks. Each is safe to repeat."""
+
+    def __init__(
+        self, targets: Sequence[Target], limit_s: float, now: Callable[[], float] = time.monotonic
+    ) -> None:
+        super().__init__(targets, "", limit_s, now)
+        self._refusals: dict[Target, str] = {}
+        """Each node's reason, if it has refused its latest try for now."""
+
+    def about_task(self, verb: Verb, handle: str, id: str) -> Steps[TaskStatus]:
+        """Call `verb` for the task `id` of the seat `handle`, and return the task's status."""
+        check_named(handle, id)
+        self._id = id
+        args = {"handle": handle, "id": id}
+        if verb in ("task.cancel", "task.retry") and not self._knows_a_node():
+            # A node's wait for the seat's owner is longer than FIRST_REPLY_S.
+            yield from self._rows("task.show", args, list[TaskStatus])
+        return (yield from self._rows(verb, args, list[TaskStatus]))[0]
+
+    def reschedule(self, handle: str, id: str, delay_s: float) -> Steps[TaskStatus]:
+        check_named(handle, id)
+        check_delay(delay_s)
+        self._id = id
+        args = {"handle": handle, "id": id, "delay_s": float(delay_s)}
+        return (yield from self._rows("task.reschedule", args, list[TaskStatus]))[0]
+
+    def tasks(
+        self, handle: str, state: str | None, limit: int, after: str
+    ) -> Steps[list[TaskStatus]]:
+        check_handle(handle)
+        check_page(state, limit, after)
+        args = {"handle": handle, "state": state or "", "limit": int(limit), "after": after}
+        return (yield from self._rows("task.ls", args, list[TaskStatus]))
+
+    def delayed(self, handle: str) -> Steps[list[DelayedTask]]:
+        check_handle(handle)
+        return (yield from self._rows("task.delayed", {"handle": handle}, list[DelayedTask]))
+
+    def _missed(self, target: Target, miss: Miss) -> None:
+        """A node may take seconds to refuse, so a last try that is cut short says nothing new."""
+        refusal = self._refusals.pop(target, "")
+        if miss.cause is Cause.FAILING:
+            self._refusals[target] = miss.reason
+        elif miss.cause is Cause.SILENT and refusal and self._left_s() <= 0:
+            miss = structs.replace(miss, reason=f"{refusal}; the time ended during a further try")
+        super()._missed(target, miss)
+
+    def _rows(self, verb: Verb, args: Mapping[str, Any], shape: type[list[T]]) -> Steps[list[T]]:
+        self._refusals.clear()
+        while target := (yield from self._next_target()):
+            rows = yield from self._ask(target, verb, args, self._try_s(), shape)
+            if rows is not None:
+                return rows
+            if self._left_s() <= 0:
+                break
+        if not self._knows_a_node():
+            raise self._with_id(self._unreachable())
+        text = f"no node confirmed the call within {self._allowed_s():g} s ({self._troubles()})"
+        raise self._with_id(NodeRefused(f"{text}; it is safe to repeat"))
+
+
+def check_named(handle: str, id: str) -> None:
+    """Raise NodeRefused unless these can name a task."""
+    check_handle(handle)
+    if not topics.is_handle(handle):  # it would change the path of a URL
+        raise NodeRefused(f"{reprlib.repr(handle)} is not the handle of a seat")
+    check_id(id)

@@ -1,0 +1,25 @@
+"""Keeps what follows from a company alone, so that no call or turn walks all its seats."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import wraps
+from typing import TypeVar, cast
+
+from crewlet.company.model import Company
+
+T = TypeVar("T")
+
+
+def once_per_revision(derive: Callable[[Company], T]) -> Callable[[Company], T]:
+    """Keep the result on the company, as `cached_property` does. A revision is a new company."""
+    name = f"{derive.__module__}.{derive.__qualname__}"
+
+    @wraps(derive)
+    def kept(company: Company) -> T:
+        known = vars(company)
+        if name not in known:
+            known[name] = derive(company)
+        return cast(T, known[name])
+
+    return kept
