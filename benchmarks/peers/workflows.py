@@ -39,6 +39,8 @@ PEERS: Final[Mapping[str, Peer]] = {
     "crewlet, request": Peer("embedded_node:requests", "crewlet"),
     "crewlet, request with id": Peer("embedded_node:named_requests", "crewlet"),
     "crewlet, AsyncClient on the socket": Peer("socket_client:requests", "crewlet"),
+    "crewlet, AsyncClient, company of init": Peer("socket_client:after_init", "crewlet"),
+    "crewlet, Client from threads": Peer("socket_client:threads", "crewlet"),
     "dbos, sqlite": Peer("dbos_app:on_sqlite", "dbos"),
     "dbos, postgres": Peer("dbos_app:on_postgres", "dbos", ("initdb", "postgres")),
     "dbos, postgres, webhook": Peer("dbos_webhook:on_postgres", "dbos", ("initdb", "postgres")),
