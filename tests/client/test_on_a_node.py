@@ -115,7 +115,7 @@ def test_a_client_of_the_last_release_is_served_over_http_only(tmp_path, served)
 
 
 def test_a_dict_and_a_uuid_are_sent_as_a_node_sends_them(client):
-    assert client.request("dev", {"paid": True}, sender=uuid.uuid4()) == "{'PAID': TRUE}"
+    assert client.request("dev", {"paid": True}, sender=uuid.uuid4()) == '{"PAID":TRUE}'
 
 
 @pytest.mark.certifies(1631)
