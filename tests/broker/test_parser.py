@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+from nats.aio.client import Client
 from nats.aio.subscription import Subscription
 
 from crewlet.broker.jetstream.nats_client import NatsClient
@@ -42,3 +44,20 @@ def test_an_invalid_header_line_is_skipped() -> None:
     block = b"NATS/1.0 \r\nnone\r\nA B: c\r\nX: one\r\n\xff: y\r\nX : \t two \xff\r\nY:\r\n\r\n"
     assert dict(read_headers(block)) == {"X": "two \ufffd", "Y": ""}
     assert read_headers(b"") == {} == read_headers(b"NATS/1.0\r\n\r\n")
+
+
+@pytest.mark.parametrize(
+    "block",
+    [
+        None,
+        b"NATS/1.0\r\n\r\n",
+        b"NATS/1.0 503\r\n\r\n",
+        b"NATS/1.0 404 No Messages\r\n\r\n",
+        b"NATS/1.0 409 Exceeded MaxRequestBatch of 10\r\nNats-Pending-Messages: 3\r\n\r\n",
+        b"NATS/1.0 100 Idle Heartbeat\r\nNats-Last-Consumer: 10\r\nNats-Last-Stream: 12\r\n\r\n",
+        b"NATS/1.0\r\nNats-Msg-Id: a:b \xc3\xbc\r\nNats-Time-Stamp: 2027-01-05T08:00:00Z\r\n\r\n",
+    ],
+)
+def test_headers_are_read_as_nats_py_reads_them(block: bytes | None) -> None:
+    ours, theirs = (asyncio.run(kind()._process_headers(block)) for kind in (NatsClient, Client))
+    assert ours == theirs
