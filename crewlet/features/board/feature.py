@@ -17,6 +17,7 @@ from crewlet.agents.services import agents_of
 from crewlet.agents.workspaces.pull_requests import ITEM_NAME
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.broker.queue.decode import event_of
+from crewlet.company import Company
 from crewlet.errors import CrewletError
 from crewlet.features.board.answering import Answering
 from crewlet.features.domains.seats import is_agent_or_program
@@ -37,18 +38,18 @@ SWEEP_S: Final = 3.0
 
 async def setup_turns(host: Host) -> Parts:
     """Govern running turns."""
-    return Parts(hooks=TurnHooks(wrap=(partial(_watch, host),)))
+    return Parts(hooks=TurnHooks(wrap=(partial(_watch, host),)).only_for(_governs))
 
 
 async def setup(host: Host) -> Parts:
     """Govern waiting messages, and requests that wait for a person."""
-    hooks = TurnHooks(guards=(partial(_skip_needless, host),))
+    hooks = TurnHooks(guards=(partial(_skip_needless, host),)).only_for(_governs)
     return Parts(hooks=hooks, running=(partial(_sweeping, host),), provides=(Answering(host),))
 
 
-def _governs(host: Host, handle: str, runs_model: bool = True) -> bool:
+def _governs(company: Company, handle: str, runs_model: bool = True) -> bool:
     """Other handlers get every event, and decide for themselves."""
-    return bool(host.company().projects) and is_agent_or_program(host.company(), handle, runs_model)
+    return bool(company.projects) and is_agent_or_program(company, handle, runs_model)
 
 
 async def _watch(host: Host, call: Call, turn: Turn) -> Outcome | Stopped:
@@ -56,7 +57,7 @@ async def _watch(host: Host, call: Call, turn: Turn) -> Outcome | Stopped:
     context = node_context(turn)
     if item is None or context is None:
         return await call(turn)
-    if not _governs(host, turn.seat.handle, context.runs_model):
+    if not _governs(host.company(), turn.seat.handle, context.runs_model):
         return await call(turn)
     from crewlet.features.board.parts import wait_for_reasons
     from crewlet.features.board.watch import Watch
@@ -88,7 +89,7 @@ async def _item_of_branch(turn: Turn) -> str:
 
 async def _skip_needless(host: Host, work: PendingTurn) -> Defer | None:
     # Only its turn can end the program of an adopted run.
-    if work.adopted_turn or not _governs(host, work.seat.handle, work.runs_model):
+    if work.adopted_turn or not _governs(host.company(), work.seat.handle, work.runs_model):
         return None
     item = charge_of([whatever_of(event_of(message)) for message in work.messages]).work_item
     if item is None or item.backend != TRACKER:
@@ -124,7 +125,8 @@ async def _sweep_often(host: Host) -> None:
 async def _sweep(host: Host, run: Run) -> None:
     if run.request is None or host.fleet.owner_of(run.handle) != host.node_id:
         return
-    if run.request.tool == MERGE or not _governs(host, run.handle):  # the lander ends those
+    # The lander ends the requests for a merge.
+    if run.request.tool == MERGE or not _governs(host.company(), run.handle):
         return
     from crewlet.features.board.board import Board
 

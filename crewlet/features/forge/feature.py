@@ -12,6 +12,7 @@ from actors.consumer.leased_mailbox import is_leased
 from actors.delivery import Defer, FreeDefer
 from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError
+from crewlet.company import Company
 from crewlet.company.sections.forge import FORGES
 from crewlet.errors import CrewletError
 from crewlet.events import Event, types
@@ -40,18 +41,23 @@ async def setup(host: Host) -> Parts:
     forges = Forges(host)
     fix = "remove the cause; the node then reads what it has missed"
     alarm = host.use(NodeAlarms).lasting("forge_failing", "issues are not followed", fix)
+    guard = TurnHooks(guards=(partial(_guard, forges),)).only_for(_is_on_forge)
     return Parts(
         singletons=(Singleton("forge", partial(_poll_often, forges, alarm), when=seats_by_place),),
         companions=(Companion("follower", partial(_follow, forges), partial(_has_forge, host)),),
         provides=(LinkedThreads(forges),),
         follow=(forges.follow,),
         listeners=(partial(_hear, forges),),
-        hooks=TurnHooks(guards=(partial(_guard, forges),), wrap=(partial(_limit_tools, forges),)),
+        hooks=guard + TurnHooks(wrap=(partial(_limit_tools, forges),)),
     )
 
 
+def _is_on_forge(company: Company, handle: str) -> bool:
+    return address_for(company, handle) is not None
+
+
 def _has_forge(host: Host, handle: str) -> bool:
-    return address_for(host.company(), handle) is not None
+    return _is_on_forge(host.company(), handle)
 
 
 async def _follow(forges: Forges, handle: str, lease: SeatLease) -> None:

@@ -25,13 +25,14 @@ async def setup(host: Host) -> Parts:
     episodes = Episodes(host)
     subject = verbs.Subject(host, lessons)
     opening.parts.append(in_turn.part)
+    hooks = TurnHooks(prepare=(in_turn.learn_from_people,))
     return Parts(
         verbs=verbs.VERBS.bound(subject) | stats.VERBS.bound(host),
         tools=(in_turn, episodes),
         reflectors=(Reflection(host, lessons, episodes, auxiliary),),
         running=(partial(reminding, host, lessons, host.use(Notifier)),),
         briefing=(opening.told,),
-        hooks=TurnHooks(prepare=(in_turn.learn_from_people,)),
+        hooks=hooks.only_for(lambda company, handle: handle in company.remembering),
         todo=(partial(verbs.waiting, subject),),
         holdings=(partial(_holdings, lessons),),
         retire=(partial(erase_memory, host.store),),

@@ -6,6 +6,7 @@ from functools import partial
 
 from crewlet.agents.posting import posts_answer, posts_result
 from crewlet.agents.services import agents_of
+from crewlet.company import Company
 from crewlet.errors import StoreUnavailable
 from crewlet.features.feature import Host, Parts
 from crewlet.features.outbound.earlier_posts import earlier_posts
@@ -24,16 +25,21 @@ async def setup(host: Host) -> Parts:
         return host.find(Items)  # type: ignore[type-abstract]
 
     poster = Poster(host.company, host.clock, find_items=find_items)
-    wrap = (partial(with_line_comments, poster), partial(post_answer, poster))
+    hooks = TurnHooks(wrap=(partial(with_line_comments, poster),))
+    hooks += TurnHooks(wrap=(partial(post_answer, poster),)).only_for(_may_post)
     unanswered = Unanswered(host, poster)
     return Parts(
-        hooks=TurnHooks(wrap=wrap, ended=(unanswered.after_turn,)),
+        hooks=hooks + TurnHooks(ended=(unanswered.after_turn,)),
         listeners=(unanswered.hear,),
         running=(unanswered.running,),
         provides=(poster,),
         reveal=poster.reveal,
         threads=(partial(earlier_posts, host, poster),),
     )
+
+
+def _may_post(company: Company, handle: str) -> bool:
+    return company.posts_answers(handle) or company.has_model(handle)
 
 
 async def post_answer(poster: Poster, call: Call, turn: Turn) -> Outcome | Stopped:
