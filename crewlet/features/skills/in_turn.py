@@ -20,7 +20,7 @@ from crewlet.features.skills.folder import SKILL_MD
 from crewlet.features.skills.shelf import Library, Skill
 from crewlet.features.skills.skill_file import SkillFile
 from crewlet.features.skills.tool_rules import Rule, ToolRules, matches
-from crewlet.sources.quoting import ATTACHED_PART
+from crewlet.inbound.quotes import own_and_quoted
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import LogRefusal
 from crewlet.turns.contract.tool import ToolResult
@@ -46,8 +46,10 @@ HEADING: Final = "Your skills. If one fits your task, read it with `skill_load` 
 
 
 def _asks_for(turn: Turn, name: str) -> bool:
+    """Only the sender's own words count, and no bot's post, which may repeat any text."""
     command = re.compile(rf"(?<![\w/.])/{re.escape(name)}(?![\w/-])")
-    return any(command.search(ATTACHED_PART.sub("", event.body)) for event in turn.events)
+    typed = (event.body for event in turn.events if event.metadata.get("bot") is not True)
+    return any(command.search(own_and_quoted(text)[0]) for text in typed)
 
 
 def _catalogue(files: Sequence[SkillFile]) -> Iterator[str]:
