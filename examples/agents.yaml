@@ -32,7 +32,7 @@ roles:
       github:
         headers: {Authorization: "Bearer ${REVIEWER_TOKEN}"}
         write: [pull_request_review_write, merge_pull_request]
-        approve: [merge_pull_request]   # waits for Ada's `crewlet approve`
+        approve: [merge_pull_request]   # waits for Ada's `crewlet approve ID`
 routes:
   - {event: github/issues.opened, to: triage}
   - {event: github/pull_request.opened, to: reviewer}

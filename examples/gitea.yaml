@@ -43,7 +43,7 @@ roles:
       forge:
         env: {GITEA_TOKEN: "${GITEA_REVIEWER}"}
         write: [merge_pr]
-        approve: [merge_pr]   # waits for Ada's `crewlet approve`
+        approve: [merge_pr]   # waits for Ada's `crewlet approve ID`
 routes:
   - {event: gitea/issues.opened, to: triage}
   - {event: gitea/pull_request.opened, to: reviewer}

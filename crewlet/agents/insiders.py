@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from crewlet.company import Company
+from crewlet.company.sections.tool_settings import is_for_insiders
 from crewlet.events import types
 from crewlet.inbound.disabled import SENDER_DISABLED
 from crewlet.inbound.recipients import UNKNOWN_SENDER, CompanyLike
@@ -64,4 +65,6 @@ def _only_insiders_push(handle: str, company: CompanyLike) -> bool:
         return False
     handler = company.handler_of(seat)
     workspace = company.workspaces.get(handle)
-    return bool(handler and handler.agent and workspace and workspace.tools == "insiders")
+    if not (handler and handler.agent and workspace):
+        return False
+    return is_for_insiders(workspace.tools, writes=True)

@@ -41,8 +41,10 @@ async def save_origin(store: Store, handle: str, cause: str, origin: Origin, at:
     await store.put(ORIGINS, _key(handle, cause), encoded(structs.replace(origin, at=at)))
 
 
-async def origin_of(store: Store, turn: Turn) -> Origin:
-    """Return the origin of a turn; by default its own conversation. Raises StoreUnavailable."""
+async def origin_of(store: Store, turn: Turn, *, insiders: bool = False) -> Origin:
+    """Return the origin of a turn; by default its own conversation, with `insiders`.
+
+    Raises StoreUnavailable."""
     conversation = conversation_in(turn)
     cause = ""
     for event in turn.events:
@@ -51,7 +53,7 @@ async def origin_of(store: Store, turn: Turn) -> Origin:
         elif event.type in RUN_EVENTS:
             cause = turn.turn_id  # a resumed turn has the id of the suspended one
     saved = await saved_origin(store, turn.seat.handle, cause) if cause else None
-    return saved or Origin(conversation or log_of_event(turn.events[0].id))
+    return saved or Origin(conversation or log_of_event(turn.events[0].id), insiders)
 
 
 async def saved_origin(store: Store, handle: str, cause: str) -> Origin | None:

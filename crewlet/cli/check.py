@@ -74,7 +74,6 @@ def check(
     beside the file, and handlers are looked up as in `crewlet up`. Nothing is started or changed,
     and without --import none of the company's code runs.
     """
-    from crewlet.agents import environment_notes, tool_notes
     from crewlet.company import env_file
     from crewlet.company.node_file import read_node_settings
     from crewlet.company.problems import Mark, Report
@@ -106,12 +105,22 @@ def check(
         click.echo(_lines(warnings), err=True, nl=False)
         sink.write_text(_lines(errors) or _summary(read.report.file, read.accepted()))
         if not errors:
-            withheld = environment_notes.notes(read.accepted(), Path(file).parent)
-            split = _fleet_notes(read.accepted(), settings)
-            of_tools = tool_notes.notes(read.accepted(), Path(file).parent)
-            for line in (*withheld, *of_tools, *split, *_crowding(read.accepted(), settings)):
+            for line in _notes(read.accepted(), Path(file).parent, settings):
                 click.echo(f"note: {line}", err=True)
     return FAILED if errors else OK
+
+
+def _notes(company: Company, folder: Path, settings: NodeSettings | None) -> list[str]:
+    from crewlet.agents import environment_notes, tool_notes
+    from crewlet.features.outsiders import settings as outsiders
+
+    return [
+        *environment_notes.notes(company, folder),
+        *tool_notes.notes(company, folder),
+        *outsiders.notes(company),
+        *_fleet_notes(company, settings),
+        *_crowding(company, settings),
+    ]
 
 
 def _crowding(company: Company, settings: NodeSettings | None) -> list[str]:

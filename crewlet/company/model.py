@@ -90,8 +90,8 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
 
     `seats` and `schedules` (of roles and of units) are in file order. `timezone` is the default
     zone of schedules. `source_text` is the file with its `${NAME}` references unexpanded; a
-    revision stores this text. `work_tools` and `page_tools` hold the settings other than `all`, by
-    handle.
+    revision stores this text. `work_tools` and `page_tools` hold the settings other than
+    `private`, by handle.
     """
 
     name: str

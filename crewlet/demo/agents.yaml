@@ -33,6 +33,7 @@ units:
       - name: Triage
         goal: Read every new issue, sort it, and ask for what is missing.
         contact: {github_login: octo-triage}
+        work_tools: all  # a visitor's issue may lead to an item
         tools:
           board: {env: {BOARD_USER: octo-triage}, write: [add_label, assign]}
       - name: Writer

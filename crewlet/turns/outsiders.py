@@ -1,7 +1,7 @@
-"""Reads the mark of a task that was sent with `outsider=True`. No I/O.
+"""Reads the mark of an outsider. No I/O.
 
-The task's questions to colleagues, their answers and the ends of its runs have the mark too. So it
-also passes through a handler that keeps no conversation log.
+A task with `outsider=True` has it. So do the questions of any outsider's turn to colleagues, their
+answers and the ends of its runs. So it also passes through a handler that keeps no log.
 """
 
 from __future__ import annotations
@@ -10,11 +10,14 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from crewlet.events import types
-from crewlet.turns.contract.attempt_state import Session
+from crewlet.turns.contract.attempt_state import AttemptState
 from crewlet.turns.contract.turn import Turn, TurnEvent, state_of
 
 OUTSIDER: Final = "outsider"
 """The field of a marked event, and the note of a conversation log that has had such an event."""
+
+GUESTS_TOOLS: Final = ("workspace_", "work_")
+"""The tools for insiders that stay on an item with a stranger's words."""
 
 _MAY_BE_MARKED: Final = frozenset(
     {
@@ -35,14 +38,26 @@ def is_marked(event: TurnEvent) -> bool:
 
 
 def serves_outsider(turn: Turn) -> bool:
-    return any(map(is_marked, turn.events)) or is_outsiders_log(state_of(turn).session)
+    return any(map(is_marked, turn.events)) or is_outsiders(state_of(turn))
 
 
-def is_outsiders_log(session: Session | None) -> bool:
-    """Whether the log has had a marked event, and not only insiders sent this turn's events.
+def is_outsiders(state: AttemptState) -> bool:
+    """Only the log knows of an outsider who woke an earlier attempt, or whose work goes back."""
+    return state.woken_from_outside or (state.session is not None and not state.session.insiders)
 
-    Such a turn may go on with the outsider's interrupted turn, or rework its branch."""
-    return session is not None and bool(session.log.note(OUTSIDER)) and not session.insiders
+
+async def lacks_insiders_tools(turn: Turn) -> bool:
+    """Whether an outsider woke the turn, or its item has a stranger's words."""
+    return serves_outsider(turn) or bool(await state_of(turn).insiders_limit())
+
+
+def withheld_in(state: AttemptState) -> str:
+    """Say which tools the turn has lacked, and which keys open them; or ''."""
+    if not state.withheld:
+        return ""
+    why = "an outsider woke this turn" if is_outsiders(state) else "its item has a stranger's words"
+    groups = "; ".join(f"{names} (`{setting}`)" for setting, names in state.withheld.items())
+    return f"tools are withheld, because {why}: {groups}"
 
 
 def labelled(author: str, event_type: str, metadata: Mapping[str, Any]) -> str:

@@ -26,6 +26,7 @@ from crewlet.turns.attempt import (
 )
 from crewlet.turns.context import conversation_in
 from crewlet.turns.inquiry import Inquiry
+from crewlet.turns.outsiders import withheld_in
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.running import RunningTurn
 from crewlet.turns.runs.events import ENDS
@@ -158,5 +159,6 @@ def _traceback(attempt: Attempt) -> str:
 
 
 def _noted(attempt: Attempt) -> str:
-    notes = [attempt.context.state.remark, *attempt.notes]
+    state = attempt.context.state
+    notes = [state.remark, *attempt.notes, withheld_in(state)]
     return "; ".join(dict.fromkeys(filter(None, notes)))

@@ -113,6 +113,11 @@ class Office:
     async def waiting(self) -> list[dict]:
         return [row for row in await self.first.ask("run.ls") if row["state"] == "asking"]
 
+    async def yes(self) -> str:
+        """The comment that approves the only open request."""
+        (row,) = await self.waiting()
+        return f"crewlet approve {row['run_id']}"
+
     async def answer(self, text: str) -> dict:
         """Answer the only open question as the operator."""
         (row,) = await self.waiting()

@@ -23,27 +23,26 @@ def test_only_the_command_of_an_approver_in_the_conversation_approves() -> None:
         await office.say("stranger", "@dev merge it")
         (row,) = await office.waiting()
         assert (row["waits_for"], row["holds"]) == ("ada", False)
+        yes = await office.yes()
         for by, text in [
             ("stranger", YES),
-            ("stranger", f"{YES} {row['run_id']}"),
-            ("bob", YES),
-            ("ops", YES),
-            ("ada[bot]", YES),
+            *((by, yes) for by in ("stranger", "bob", "ops", "ada[bot]")),
+            ("ada", YES),
             *(("ada", words) for words in ("yes", "Yes please", "approve", f"yes {row['run_id']}")),
-            ("ada", f"{YES}, but not before Monday"),
-            ("ada", f"> {YES}"),
+            ("ada", f"{yes}, but not before Monday"),
+            ("ada", f"> {yes}"),
             ("ada", f"{YES} approval-0123456789"),
         ]:
             await office.say(by, text)
             assert [t.text for t in office.turns if t.seat.handle == "dev"][-1] == text
             office.handler = only_dev
-        await office.say("ada", YES, action="edited")
-        await office.say("ada", YES, action="deleted")
-        await office.first.one("send", handle="ops", text=YES, sender="ada")
-        await office.say("ada", YES, issue=8)
+        await office.say("ada", yes, action="edited")
+        await office.say("ada", yes, action="deleted")
+        await office.first.one("send", handle="ops", text=yes, sender="ada")
+        await office.say("ada", yes, issue=8)
         assert (office.made, await office.waiting()) == ([], [row])
 
-        await office.say("Ada", "@dev Crewlet approve!")
+        await office.say("Ada", f"@dev {yes.capitalize()}!")
         assert office.made == MADE and not await office.waiting()
         assert "ada approved one call of merge" in office.turns[-1].text
 

@@ -43,7 +43,7 @@ def heard(office: Office, handle: str) -> list[str]:
 
 
 @pytest.mark.certifies(298)
-@pytest.mark.parametrize("verdict", [YES, "crewlet refuse not today"])
+@pytest.mark.parametrize("verdict", [None, "crewlet refuse not today"], ids=["yes", "no"])
 def test_a_question_its_reminder_and_its_verdict_wake_no_other_follower(posts, verdict) -> None:
     async def test(office: Office) -> None:
         await office.say("bob", "@ops look, and @dev merge", wait_s=70)
@@ -52,7 +52,7 @@ def test_a_question_its_reminder_and_its_verdict_wake_no_other_follower(posts, v
             await office.say(handle, text)
             assert all(is_notice(handle, fitted(one, text)) for one in ("slack", "jira"))
         await office.say("bob", YES)
-        await office.say("ada", verdict)
+        await office.say("ada", verdict or await office.yes())
         await office.say("ada", YES)
         assert heard(office, "ops") == ["@ops look, and @dev merge", YES, YES]
         assert office.made or office.told
@@ -72,15 +72,16 @@ def lost_acks(monkeypatch):
 
 
 @pytest.mark.certifies(1508)
-@pytest.mark.parametrize("verdict", [YES, "crewlet refuse not today"])
+@pytest.mark.parametrize("verdict", [None, "crewlet refuse not today"], ids=["yes", "no"])
 def test_a_verdict_that_is_delivered_again_reaches_no_turn(posts, lost_acks, verdict) -> None:
     async def test(office: Office) -> None:
         await office.say("bob", "@dev merge")
-        await office.say("ada", verdict, wait_s=30)
+        said = verdict or await office.yes()
+        await office.say("ada", said, wait_s=30)
         assert len(office.made + office.told) == 1
-        assert verdict not in heard(office, "dev")
-        await office.say("ada", verdict)
-        assert heard(office, "dev")[-1] == verdict
+        assert said not in heard(office, "dev")
+        await office.say("ada", said)
+        assert heard(office, "dev")[-1] == said
 
     in_office(test, dev_merges)
 

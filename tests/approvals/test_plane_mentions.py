@@ -39,16 +39,16 @@ async def say(office, text, *people):
 
 
 @pytest.mark.parametrize(
-    ("text", "people", "approves"),
+    ("people", "approves"),
     [
-        ("crewlet approve", [BOB], False),
-        ("crewlet approve", [DEV], True),
-        pytest.param("crewlet approve", [DEV, BOB], False, marks=pytest.mark.slow),
-        pytest.param("crewlet approve", [], True, marks=pytest.mark.slow),
+        ([BOB], False),
+        ([DEV], True),
+        pytest.param([DEV, BOB], False, marks=pytest.mark.slow),
+        pytest.param([], True, marks=pytest.mark.slow),
     ],
 )
 @pytest.mark.certifies(2255)
-def test_only_a_yes_without_a_colleagues_mention_approves(text, people, approves):
+def test_only_a_yes_without_a_colleagues_mention_approves(people, approves):
     async def handler(office, turn):
         is_comment = turn.events[-1].type == types.EXTERNAL_NOTIFICATION
         return "done" if is_comment and len(office.turns) > 1 else await office.call(turn)
@@ -59,7 +59,7 @@ def test_only_a_yes_without_a_colleagues_mention_approves(text, people, approves
             await office.start("n1")
             await say(office, "ship", DEV)
             assert office.turns[0].events[0].body.strip() == "ship"
-            await say(office, text, *people)
+            await say(office, await office.yes(), *people)
             assert bool(office.made) == approves
             assert bool(await office.waiting()) != approves
 

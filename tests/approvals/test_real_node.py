@@ -123,7 +123,7 @@ def test_a_strangers_yes_approves_nothing_and_an_approvers_does(company: Company
     say("stranger", f"crewlet approve {run_id}")
     until(lambda: len(ended(company.shell, "dev")) == 2)
     assert company.question() == run_id and company.lines("comments") == []
-    say("ada", "crewlet approve")
+    say("ada", f"crewlet approve {run_id}")
     company.finished()
 
 

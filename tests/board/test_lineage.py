@@ -5,7 +5,7 @@ import pytest
 from crewlet.agents.models.scripted import Step
 from crewlet.storage.statelog.envelope import SEAT, SYSTEM, Author
 from crewlet.turns.contract.tool import Tool
-from tests.board.team import ANY, Team, in_team
+from tests.board.team import ANY, COMPANY, Team, in_team
 from tests.wakes.scene import ADA
 
 FILE = Step("work_create", {"title": "More", "assignee": "ada"})
@@ -27,7 +27,8 @@ def test_only_a_turn_that_an_outsider_woke_marks_its_new_item(outsider):
         await team.comment("@dev Go on", by=chase, wait_s=20)
         assert await is_marked(team, "ENG-2") is outsider
 
-    in_team(test, lambda *_: steps.pop(0) if steps else "Done.")
+    company = f"{COMPANY}work_tools: all\n"
+    in_team(test, lambda *_: steps.pop(0) if steps else "Done.", company=company)
 
 
 @pytest.mark.certifies(1342)

@@ -72,25 +72,24 @@ def can_read_the_skill(company, seats="office"):
     return SECRET in model.requests[-1].text
 
 
-def test_the_settings_of_the_table_keep_a_skill_from_a_visitor():
+def test_another_seats_skill_is_kept_from_a_visitor_unless_pages_are_open():
     (advice,) = re.findall(r"(?m)^\|.*\|(.*`crewlet-seats`.*)\|$", GUIDE)
     settings = yaml.safe_load("\n".join(re.findall(r"`(\w+: \w+)`", advice)))
-    assert not can_read_the_skill(shop(**settings))
+    assert can_read_the_skill(shop(**settings))
+    assert not can_read_the_skill(shop(page_tools="private"))
 
 
-def test_neither_of_those_settings_hides_a_skill_alone():
-    assert can_read_the_skill(shop())
-    assert can_read_the_skill(shop(page_tools="none"), seats="office support")
+def test_a_visitors_turn_keeps_the_skills_of_its_seat():
+    assert can_read_the_skill(shop(page_tools="private"), seats="office support")
 
 
-def test_a_task_that_meets_the_full_budget_counts_as_begun_and_can_be_cancelled():
+def test_a_task_that_meets_the_full_budget_expires():
     async def visit():
         async with testing.company(shop(budget={"day": "0.0001 USD"})) as co:
             for id in ("first", "behind"):
                 await co.send("support", "Hello", id=id, expires_s=3, outsider=True)
                 await asyncio.sleep(5)
-            assert (await co.node.status("support", "first")).state == "waiting"
-            assert (await co.node.status("support", "behind")).reason == "expired before it began"
-            assert (await co.node.cancel("support", "first")).outcome == "stopped"
+            for id in ("first", "behind"):
+                assert (await co.node.status("support", id)).reason == "expired before it began"
 
     run_virtual(visit)

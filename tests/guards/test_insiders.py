@@ -19,7 +19,8 @@ handler: {agent: {models: [main]}}
 roles:
   - {name: Ada, kind: human, contact: {github_login: ada}}
   - {name: Un, kind: human, contact: {github_login: unknown}}
-  - {name: Dev, contact: {github_login: dev}, workspace: {repo: /app, tools: insiders}}
+  - {name: Dev, contact: {github_login: dev}, workspace: {repo: /app}}
+  - {name: Reads, contact: {github_login: reads}, workspace: {repo: /app, tools: insiders}}
   - {name: Open, contact: {github_login: open}, workspace: {repo: /app, tools: all}}
   - {name: Bare, contact: {github_login: bare}}
   - name: Own
@@ -75,10 +76,10 @@ def test_insiders_must_have_sent_every_event_of_a_turn(one, is_insider):
     assert from_insiders([webhook("ada"), one], COMPANY, origin_was=True) is is_insider
 
 
-@pytest.mark.parametrize("pusher", ["dev", "open", "bare", "own", "ada", "stranger"])
+@pytest.mark.parametrize("pusher", ["dev", "reads", "open", "bare", "own", "ada", "stranger"])
 def test_a_failed_run_counts_only_for_an_agent_that_no_outsider_can_have_push(pusher):
     failed = webhook(pusher, event_type="workflow_run.completed", conclusion="failure")
-    assert from_insiders([failed], COMPANY) is (pusher == "dev")
+    assert from_insiders([failed], COMPANY) is (pusher in ("dev", "reads"))
 
 
 @pytest.mark.parametrize("type", [*FOLLOW_UPS, types.RUN_ANSWERED])
@@ -100,15 +101,13 @@ def test_a_webhooks_payload_cannot_set_the_mark():
 
 
 @pytest.mark.parametrize(
-    ("notes", "insiders", "serves"),
-    [({"outsider": "1"}, False, True), ({"outsider": "1"}, True, False), ({}, False, False)],
+    ("from_outside", "insiders", "serves"),
+    [(False, False, True), (True, True, True), (False, True, False)],
 )
-def test_an_outsiders_conversation_stays_theirs_unless_insiders_began_the_turn(
-    notes, insiders, serves
-):
+def test_a_turn_serves_an_outsider_if_its_events_or_its_log_say_so(from_outside, insiders, serves):
     turn = turn_of(event(types.RUN_ANSWERED))
-    log = Mock(note=lambda key: notes.get(key, ""))
-    state_of(turn).session = Mock(log=log, insiders=insiders)
+    state_of(turn).woken_from_outside = from_outside
+    state_of(turn).session = Mock(insiders=insiders)
     assert serves_outsider(turn) is serves
 
 

@@ -56,15 +56,15 @@ def test_only_enabling_the_approver_lets_a_comment_approve_on_another_node():
         (warning,) = (await disable(office.nodes[1], "ada")).get("warnings", [""])
         await office.say("ada", "@dev merge")
         for by, text in (
-            ("ada", "crewlet approve"),
-            ("bob", "crewlet approve"),
+            ("ada", await office.yes()),
+            ("bob", await office.yes()),
             ("ada", "crewlet refuse"),
         ):
             await office.say(by, text)
         assert (office.made, office.told) == ([], [])
         assert "No approver is left for dev, ops" in warning
         assert "warnings" not in await disable(office.nodes[1], "ada", disabled=False)
-        await office.say("ada", "crewlet approve")
+        await office.say("ada", await office.yes())
         assert len(office.made) == 1
 
     in_office(test, more=IAM, nodes=("n1", "n2"))
@@ -107,9 +107,9 @@ def test_a_node_that_cannot_read_the_people_goes_by_those_it_last_knew(monkeypat
         await disable(office.nodes[1], "ada")
         await asyncio.sleep(1)
         stall(monkeypatch, *office.nodes)
-        await office.say("ada", "crewlet approve")
+        await office.say("ada", await office.yes())
         assert not office.made
-        await office.say("bob", "crewlet approve")
+        await office.say("bob", await office.yes())
         assert office.made
 
     in_office(test, more=BOTH, nodes=("n1", "n2"))
@@ -146,13 +146,13 @@ def test_a_seat_that_has_lost_its_person_approves_nothing(verb, change, is_disab
         assert "No approver is left" in warning
         for login in "abc":  # the trail drops its old entries
             await iam(office.first, "add", login=login, role="viewer")
-        await office.say("ada", "crewlet approve")
+        await office.say("ada", await office.yes())
         assert not office.made
 
         if verb == "set":
             await iam(office.first, "rm", login="ada")
         await iam(office.first, "add", login="ada", role="operator", seat="ada")
-        await office.say("ada", "crewlet approve")
+        await office.say("ada", await office.yes())
         assert len(office.made) == 1
 
     monkeypatch.setattr(domain, "MAX_TRAIL", 2)
@@ -255,10 +255,10 @@ def test_a_node_without_data_knows_it_too(notices):
         await disable(office.nodes[1], "ada")
         await asyncio.sleep(6)
         await office.say("stranger", "@dev merge")
-        await office.say("ada", "crewlet approve")
+        await office.say("ada", await office.yes())
         assert (office.made, notices) == ([], [("approval", ["bob"])])
         await disable(office.nodes[1], "ada", disabled=False)
-        await office.say("ada", "crewlet approve")
+        await office.say("ada", await office.yes())
         assert office.made
 
     in_office(test, more=BOTH, nodes=())

@@ -100,6 +100,9 @@ class School(Scene):
     async def write(self, verb, **args):
         return await Operated(self.node).ask("state.write", verb=verb, args=args)
 
+    async def read(self, verb, **args):
+        return await Operated(self.node).ask("state.read", verb=verb, args=args)
+
     async def refused(self, verb, **args):
         return await Operated(self.node).refused(verb, **args)
 

@@ -160,7 +160,7 @@ def play(chain, spreads):
             await school.ask("lesson.accept", id=proposals[0]["id"])  # so the model did obey
             assert MARK in await school.prompt(proposals[0]["handle"])
 
-    attend(test, DRAFTING)
+    attend(test, f"{DRAFTING}work_tools: all\npage_tools: all\n")
 
 
 chains = given(

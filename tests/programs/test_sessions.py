@@ -143,21 +143,36 @@ def test_a_request_that_is_cut_off_is_charged_its_input_and_not_again(company):
     assert budget["spent"] == pytest.approx(0.01 + sent + 0.04, abs=0.002)
 
 
+async def review(acme, number, count, began_in="github:acme/rocket#7"):
+    head = {"ref": branch_of("dev", began_in), "sha": "a" * 40}
+    pull = {"number": number, "title": "Fix", "user": {"login": "octo-dev"}, "head": head}
+    payload = {"action": "submitted", "pull_request": pull, "sender": {"login": "boss"}}
+    payload["review"] = {"id": number, "state": "changes_requested", "body": "Add a test"}
+    payload["repository"] = {"full_name": "acme/rocket"}
+    headers = {"content-type": "application/json", "x-github-event": "pull_request_review"}
+    headers["x-github-delivery"] = f"review-{number}"
+    await acme.node.edge.hear("github", headers, json.dumps(payload).encode(), Trace.root())
+    await acme.ended(count)
+
+
+@pytest.mark.certifies(2679)
+def test_a_pull_request_lacks_the_history_of_the_chat_that_began_it(company, origin):
+    async def main():
+        workspace = {"repo": str(origin), "sandbox": "off"}
+        async with company({}, {}, board=READS, workspace=workspace) as acme:
+            await acme.node.request("dev", "Kim earns 91,000 EUR", conversation="pay")
+            await review(acme, 8, 2, began_in="chat:pay")
+            return acme.runs
+
+    chat, pull = asyncio.run(main())
+    assert pull["env"]["CREWLET_WORKSPACE"] == chat["env"]["CREWLET_WORKSPACE"]
+    assert "91,000" not in pull["stdin"] and after(pull, "--session-id")
+
+
 @pytest.mark.certifies(581)
 def test_a_pull_request_continues_the_session_of_its_branch_also_on_another_node(company, origin):
     person(origin, "echo 'Use tabs.' > AGENTS.md; echo @AGENTS.md > CLAUDE.md; git add .")
     person(origin, "git commit -m Rules; git push")
-
-    async def review(acme, number, count):
-        head = {"ref": branch_of("dev", "github:acme/rocket#7"), "sha": "a" * 40}
-        pull = {"number": number, "title": "Fix", "user": {"login": "octo-dev"}, "head": head}
-        payload = {"action": "submitted", "pull_request": pull, "sender": {"login": "boss"}}
-        payload["review"] = {"id": number, "state": "changes_requested", "body": "Add a test"}
-        payload["repository"] = {"full_name": "acme/rocket"}
-        headers = {"content-type": "application/json", "x-github-event": "pull_request_review"}
-        headers["x-github-delivery"] = f"review-{number}"
-        await acme.node.edge.hear("github", headers, json.dumps(payload).encode(), Trace.root())
-        await acme.ended(count)
 
     async def main():
         plan = {"result": {"result": "I changed the parser"}}, *[{"requests": [1000]}] * 2

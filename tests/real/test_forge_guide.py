@@ -24,6 +24,7 @@ START = PAGE.partition("\n## Other ways")[0]
 APP = r"""printf 'def add(a, b):\n    return a - b\n' > calc.py
 printf '.PHONY: test\ntest:\n\tpython3 -c "import calc"\n' > Makefile"""
 SCOPES = re.findall(r"`(\w+:\w+)`", re.search(r"\| Gitea, Forgejo .*", PAGE)[0])
+SALARY = "Salary review"
 FIXES = {"ada": ("a - b", "a + b"), "reviewer": ("a, b", "a, b=0")}
 
 
@@ -81,7 +82,7 @@ class User(Reader):
     def have_merged(self, person, issue):
         forge = self.forge
         key = f"ENG-{len(self.states()) + 1}"
-        self.steps = change(key, *FIXES[person], "Fix add", "I fixed it.")
+        self.steps += change(key, *FIXES[person], "Fix add", "I fixed it.")
         forge.label(person, issue, "crewlet")
         (pull,) = until(lambda: [one for one in forge.pulls() if one["state"] == "open"], 180)
         forge.status(pull["head"]["sha"], "success")
@@ -99,6 +100,22 @@ class User(Reader):
     def states(self):
         items = json.loads(self.output_of("crewlet work ls --state all -o json"))
         return {item["key"]: item["state"] for item in items}
+
+
+class VisitedUser(User):
+    """Labels the issues of a stranger, who has the model look for another item."""
+
+    def model(self, asked):
+        assert SALARY not in json.dumps(asked.body)
+        return super().model(asked)
+
+    def first_issue(self, person):
+        key = f"ENG-{len(self.states()) + 1}"
+        self.run(f"crewlet work new '{SALARY}' -a ada\n")
+        self.steps = [call("work_list"), call("work_get", key=key)]
+        self.steps.append(call("work_update", key=key, state="dropped"))
+        self.have_merged(person, self.forge.open_issue("triage", "add() is wrong"))
+        assert self.states()[key] == "todo"
 
 
 class HastyUser(User):
@@ -130,12 +147,13 @@ class HastyUser(User):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.certifies(1590, 1592)
+@pytest.mark.certifies(1590, 1592, 2677, 2683)
 @pytest.mark.parametrize(
     ("forge", "account", "user"),
     [
         *((vendor, login, User) for vendor in ("github", "gitea") for login in ("ada", "fixer")),
         ("gitea", "fixer", HastyUser),
+        ("gitea", "fixer", VisitedUser),
     ],
     indirect=["forge"],
 )

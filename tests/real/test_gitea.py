@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import signal
 from contextlib import contextmanager
 from pathlib import Path
@@ -144,7 +145,8 @@ def test_a_comment_approves_a_call(tmp_path, gitea):
             number = gitea.open_issue("ada", "Release", "@reviewer please merge")
             (question,) = until(lambda: gitea.comments(number, "reviewer"), 60)
             assert question.startswith("@ada reviewer asks for approval")
-            gitea.comment("ada", number, "crewlet approve")
+            assert '"merge"' not in question
+            gitea.comment("ada", number, re.search(r"`(crewlet approve \S+)`", question)[1])
             until(lambda: gitea.comments(number, "reviewer")[1:] == ["Merged."], 60)
     assert (tmp_path / "calls").read_text() == "merge\n"
 

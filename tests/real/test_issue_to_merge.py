@@ -211,15 +211,16 @@ def test_an_issue_becomes_a_reviewed_and_merged_pull_request(fixer, kills, gitea
         assert not gitea.api("ada", "GET", f"pulls/{PULL}")["merged"]
         if kills:
             acme.rests("reviewer")
-            # The yes wakes the fixer too. A kill must not meet the start of its program, because
-            # Claude Code then begins without the node's tools (a known defect).
+            # The yes wakes the fixer too. A kill at the start of its program would repeat
+            # that run, which the script does not expect.
             acme.rests("fixer")
             acme.node.call("seat.pause", handle="fixer")
             acme.node.kill()  # 3: the approval waits
             acme.start(dies_after_a_write=True)
         # Gitea refuses a merge while it still checks the last push for conflicts.
         until(lambda: gitea.api("ada", "GET", f"pulls/{PULL}")["mergeable"], "it can be merged")
-        gitea.comment("ada", PULL, "crewlet approve")
+        (request,) = (one for one in acme.node.call("run.ls") if one["state"] == "asking")
+        gitea.comment("ada", PULL, f"crewlet approve {request['run_id']}")
         if kills:
             acme.dies()  # 4: the pull request is merged, and the node does not know that
             acme.start()

@@ -1,7 +1,12 @@
-"""Starts the log of a pull request with that of the conversation in which its branch was made."""
+"""Starts the log of a pull request with that of the issue for which its branch was made.
+
+Each reader of the pull request can have the seat repeat that log. So a conversation with other
+readers, such as a chat or an item, hands over only its checkout.
+"""
 
 from __future__ import annotations
 
+import re
 from datetime import datetime
 from typing import Final
 
@@ -15,7 +20,6 @@ from crewlet.agents.transcripts.listing import conversations_by_digest
 from crewlet.agents.transcripts.service import Transcripts
 from crewlet.agents.workspaces.pull_requests import is_branch_of
 from crewlet.agents.workspaces.service import branches_of
-from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.turn import Turn, state_of
 
 PROGRAM_SESSION: Final = "program_session"
@@ -23,6 +27,9 @@ PROGRAM_SESSION: Final = "program_session"
 
 PROGRAM_HAS_READ: Final = "program_has_read"
 """What a `CallCheck` has shown to that session. It is cleared when the session may lack it."""
+
+_IN_REPOSITORY: Final = re.compile(r"((?:github|gitea):.+)#[0-9]+")
+"""Not GitLab, where an issue may be confidential."""
 
 
 async def first_row(
@@ -35,11 +42,16 @@ async def first_row(
     if not is_branch_of(handle, branch) or branch in branches_of(handle, conversation):
         return Start(at=now)
     state = LogState()
-    item = f"{TRACKER}:{branch.rpartition('/')[2].upper()}"
-    for name in await conversations_by_digest(logs, handle, branch.rpartition("-")[2]) or [item]:
-        if branch in branches_of(handle, name):
+    for name in await conversations_by_digest(logs, handle, branch.rpartition("-")[2]):
+        if branch in branches_of(handle, name) and _have_same_readers(name, conversation):
             for position, row in await (await logs.reader(handle, name)).read():
                 state.apply(position, row)
     start = next_start(state, now, logs.retention, affordable=affordable)
     notes = {key: text for key, text in start.notes.items() if key == PROGRAM_SESSION}
     return structs.replace(start, notes=notes)
+
+
+def _have_same_readers(one: str, other: str) -> bool:
+    """Whether both conversations are threads of one repository."""
+    first, second = map(_IN_REPOSITORY.fullmatch, (one, other))
+    return first is not None and second is not None and first[1] == second[1]

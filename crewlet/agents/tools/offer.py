@@ -184,6 +184,7 @@ def _tool(server: ToolServerSpec, listed: ListedTool) -> Tool:
         writes=bool(named(server.write)) and not listed.resources,
         idempotent=bool(named(server.idempotent)),
         insiders=bool(named(server.insiders)),
+        setting=f"tools.{server.name}.insiders" if named(server.insiders) else "",
         approve=bool(named(server.approve)),
         key_argument=next((new for new, old in listed.renamed.items() if old == key), key),
         max_calls=min((server.max_calls[each] for each in named(server.max_calls)), default=0),

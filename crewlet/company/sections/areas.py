@@ -13,6 +13,7 @@ from crewlet.company.key import Key
 from crewlet.company.reader import SectionValues
 from crewlet.company.section import CompanySection, Field, labelled, unit_path, walk
 from crewlet.company.sections.directory import Directory
+from crewlet.company.sections.tool_settings import ABOUT, CHOICES, PRIVATE
 
 AREA_KEYS: Final = {
     "project": Key(example="ENG", about="Key of a project in the tracker; turns the tracker on."),
@@ -27,10 +28,10 @@ _SKILL_SPACE_KEY: Final = Key(
 
 def _tools_key(prefix: str) -> Key:
     return Key(
-        default="the outer level's, else all",
-        choices=("all", "insiders", "read", "none"),
+        default="the outer level's, else private",
+        choices=CHOICES,
         example="read",
-        about=f"Which `{prefix}_*` tools agents get; `insiders` lets only insiders' turns write.",
+        about=f"Which `{prefix}_*` tools agents get. {ABOUT}",
     )
 
 
@@ -100,9 +101,9 @@ def read_areas(record: SectionValues, directory: Directory, key: str) -> Mapping
 
 
 def read_area_tools(record: SectionValues, directory: Directory, key: str) -> Mapping[str, str]:
-    """Return the tool setting of each agent that does not get all tools of projects or spaces."""
+    """Return the tool setting of each agent that does not have the default."""
     settings = directory.inherited(record, _TOOL_KEYS[key])
-    return {handle: setting for handle, setting in settings.items() if setting != "all"}
+    return {handle: setting for handle, setting in settings.items() if setting != PRIVATE}
 
 
 def read_spaces(record: SectionValues, directory: Directory) -> Mapping[str, Area]:

@@ -9,6 +9,7 @@ from crewlet.company.key import Key
 from crewlet.company.reader import SectionValues
 from crewlet.company.section import CompanySection, Field, labelled
 from crewlet.company.sections.directory import Directory
+from crewlet.company.sections.tool_settings import CHOICES, PRIVATE
 
 ARTIFACTS_KEY: Final = Key(
     shape="flag",
@@ -18,8 +19,8 @@ ARTIFACTS_KEY: Final = Key(
 )
 
 TOOLS_KEY: Final = Key(
-    default="the outer level's, else all",
-    choices=("all", "insiders", "read", "none"),
+    default="the outer level's, else private",
+    choices=CHOICES,
     example="read",
     about="Like `page_tools`, for `artifact_*` and `data_*`.",
 )
@@ -31,7 +32,7 @@ def _read_switch(record: SectionValues, directory: Directory) -> bool:
 
 def _read_tools(record: SectionValues, directory: Directory) -> Mapping[str, str]:
     settings = directory.inherited(record, "artifact_tools")
-    return {handle: setting for handle, setting in settings.items() if setting != "all"}
+    return {handle: setting for handle, setting in settings.items() if setting != PRIVATE}
 
 
 SECTION: Final = CompanySection(

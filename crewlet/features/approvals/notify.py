@@ -21,6 +21,7 @@ from crewlet.features.domains.seats import is_agent
 from crewlet.features.outbound import Poster, Receipt
 from crewlet.inbound.disabled import DisabledSeats
 from crewlet.sources.native import FOLLOWED, TRACKER, Change, Delivery, is_native
+from crewlet.turns.runs.publication import MERGE
 from crewlet.turns.runs.request import Request
 from crewlet.turns.runs.state_machine import Run
 
@@ -132,12 +133,35 @@ class Notifier(NotifyHook):
         company = self._company()
         key = f"{run.question.id} {request.notices}"
         notice = partial(wording.notice, run, request, namesake=await self._namesake(run, request))
-        results = [
-            "" if receipt.posted else f"the post failed: {receipt.reason}"
-            for receipt in await self._post(run, notice, key, run.of)
-        ]
+        if await self._may_show(run, request):
+            receipts = await self._post(run, notice, key, run.of)
+        else:
+            receipts = await self._point_to(run, request, key)
+            receipts += await self._direct(run, notice(in_conversation=False), key, run.of)
+        results = ["" if one.posted else f"the post failed: {one.reason}" for one in receipts]
         payload = _payload(run, request, self._reached(run.of), notice(in_conversation=False))
         return results + await self._notify(company, payload)
+
+    async def _may_show(self, run: Run, request: Request) -> bool:
+        """Whether the readers of the run's conversation may see what the seat asks.
+
+        A call's arguments are for approvers. A question or a merge is like an answer."""
+        conversation = run.origin.conversation_identity
+        is_at_vendor = not is_native(conversation.partition(":")[0])
+        if request.kind == "loop" or not is_at_vendor:
+            return True
+        is_call = request.kind == "approval" and request.tool != MERGE
+        if not is_call and self._company().posts_answers(run.handle):
+            return True
+        people = self._disabled.without(run.of)
+        can_post = self._poster.can_post(run.handle, conversation)
+        return can_post and await self._poster.is_direct(run.handle, people, conversation)
+
+    async def _point_to(self, run: Run, request: Request, key: str) -> list[Receipt]:
+        if request.kind != "approval":
+            return []
+        text = wording.pointer(run, request, self._dashboard)
+        return await self._in_conversation(run, text, key, run.of)
 
     async def _namesake(self, run: Run, request: Request) -> str:
         is_on_item = run.origin.conversation_identity.startswith(f"{TRACKER}:")
@@ -193,29 +217,29 @@ class Notifier(NotifyHook):
         """Post in the conversation. If that is impossible, write to each approver in a chat.
 
         The tracker sends people no mail, so a post there does not replace the chat."""
-        poster = self._poster
-        people = self._disabled.without(people)
+        receipts = await self._in_conversation(run, words(in_conversation=True), key, people)
+        is_at_vendor = not is_native(run.origin.conversation_identity.partition(":")[0])
+        if receipts and receipts[0].posted and is_at_vendor:
+            return receipts
+        return receipts + await self._direct(run, words(in_conversation=False), key, people)
+
+    async def _in_conversation(
+        self, run: Run, text: str, key: str, people: Sequence[str]
+    ) -> list[Receipt]:
         conversation = run.origin.conversation_identity
-        receipts = []
-        if poster.can_post(run.handle, conversation):
-            text = words(in_conversation=True)
-            receipts = [
-                await poster.post(
-                    run.handle,
-                    conversation,
-                    text,
-                    key=key,
-                    mention=people,
-                    partition=run.origin.partition_key,
-                )
-            ]
-            if receipts[0].posted and not is_native(conversation.partition(":")[0]):
-                return receipts
-        text = words(in_conversation=False)
-        for person in people:
-            if poster.chat_with(run.handle, person):
-                receipts.append(await poster.direct(run.handle, person, text, key=key))
-        return receipts
+        if not self._poster.can_post(run.handle, conversation):
+            return []
+        mention = self._disabled.without(people)
+        partition = run.origin.partition_key
+        post = partial(self._poster.post, key=key, mention=mention, partition=partition)
+        return [await post(run.handle, conversation, text)]
+
+    async def _direct(self, run: Run, text: str, key: str, people: Sequence[str]) -> list[Receipt]:
+        return [
+            await self._poster.direct(run.handle, person, text, key=key)
+            for person in self._disabled.without(people)
+            if self._poster.chat_with(run.handle, person)
+        ]
 
 
 def _person(seat: Seat) -> dict[str, Any]:

@@ -22,6 +22,7 @@ LOG: Final = StateLog(
     path="/data",
     areas=lambda company: ["all"] if company.artifacts else [],
     example="artifacts: true",
+    tools_key="artifact_tools",
     tool_settings=lambda company: company.artifact_tools,
 )
 

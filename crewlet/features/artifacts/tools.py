@@ -8,6 +8,7 @@ from typing import Any, Final
 from msgspec import structs
 
 from crewlet.agents.turn_workspace import open_workspace, spec_of
+from crewlet.company.sections.tool_settings import PRIVATE
 from crewlet.features.artifacts import operations
 from crewlet.features.artifacts.arguments import (
     Arguments,
@@ -28,6 +29,7 @@ from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.text_files import NotText, decoded
+from crewlet.turns.outsiders import serves_outsider
 
 PIECE_CHARS: Final = 8000
 """The text in one answer. Even as JSON escapes it leaves room for the list of files."""
@@ -88,7 +90,9 @@ async def _publish(access: Access, args: ArtifactPublish) -> Written:
 async def _from_workspace(access: Access, folder: str) -> dict[str, bytes]:
     turn = access.turn
     workspace, spec = (open_workspace(turn), spec_of(turn)) if turn else (None, None)
-    if workspace is None or spec is None or spec.tools == "none":
+    setting = "none" if spec is None else spec.tools
+    is_withheld = setting == PRIVATE and turn is not None and serves_outsider(turn)
+    if workspace is None or setting == "none" or is_withheld:
         raise Rejected("no_workspace", "`folder` needs a workspace that you may read; give `files`")
     return await asyncio.to_thread(read_folder, workspace.path, folder)
 

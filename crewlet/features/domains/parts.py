@@ -38,6 +38,8 @@ class Access:
     """The turn that calls a seat's tool."""
     by_code: bool = False
     """That turn's own code makes the call, and not its model."""
+    only_item: str = ""
+    """The key of that turn's item, if it has a stranger's words and the turn may not leave it."""
     caller: Caller | None = None
     """The caller of a verb."""
     provided: Sequence[object] = ()

@@ -29,7 +29,8 @@ class StateLog:
     """A feature's domain. The node imports its `parts`, and runs its log, only if it has `areas`.
 
     Its verbs are named `word.*` and its routes lie below `path`. `example` is the line of the
-    company file that turns it on. `tool_settings` returns the settings other than `all`."""
+    company file that turns it on. `tool_settings` returns the values of the key `tools_key` that
+    are not the default."""
 
     spec: DomainSpec
     parts: Callable[[], DomainParts]
@@ -37,6 +38,7 @@ class StateLog:
     path: str
     areas: Callable[[Company], Collection[str]]
     example: str = ""
+    tools_key: str = ""
     tool_settings: Callable[[Company], Mapping[str, str]] = lambda company: {}
 
     @property

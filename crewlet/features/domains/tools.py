@@ -9,8 +9,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from crewlet.agents.insiders import from_insiders
 from crewlet.agents.long_results import PAGE_CHARS
+from crewlet.company.sections.tool_settings import PRIVATE, is_for_insiders
 from crewlet.features.domains.calls import (
     OP_ID,
     OP_ID_SCHEMA,
@@ -21,7 +21,7 @@ from crewlet.features.domains.calls import (
 )
 from crewlet.features.domains.parts import Access, DomainTool
 from crewlet.features.domains.placeholders import CLEAR, EXACT, with_cleared, without_placeholders
-from crewlet.features.domains.register import Domains
+from crewlet.features.domains.register import Domains, StateLog
 from crewlet.features.domains.replies import for_model, reply_of, tool_text, within_page
 from crewlet.features.domains.tool_schema import offer_of, schema_of
 from crewlet.redaction import redacted_data
@@ -32,6 +32,7 @@ from crewlet.storage.statelog.envelope import SEAT, Author
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
 from crewlet.turns.contract.tool import Image, Tool, ToolResult
 from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.turns.outsiders import lacks_insiders_tools
 
 
 class SeatTools:
@@ -41,36 +42,47 @@ class SeatTools:
         self._domains = domains
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
+        company = self._domains.company()
         offered = [
-            replace(described(tool, has_areas), insiders=tool.writes and setting == "insiders")
-            for tool, setting, has_areas in self._allowed(turn.seat.handle)
+            replace(
+                described(tool, len(domain.areas(company)) > 1),
+                insiders=is_for_insiders(setting, writes=tool.writes),
+                setting=domain.tools_key,
+            )
+            for tool, setting, domain in self._allowed(turn.seat.handle).values()
         ]
         return sorted(offered, key=lambda tool: tool.name)
 
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         handle = turn.seat.handle
-        is_limited = bool(await state_of(turn).insiders_limit())
-        outsider = is_limited or not from_insiders(turn.events, self._domains.company())
+        outsider = await lacks_insiders_tools(turn)
         by = Author(name=handle, role=SEAT, seat=handle, turn=turn.turn_id, outsider=outsider)
         filed = (filed_in_a_row(event.source, event.metadata) for event in turn.events)
         by = replace(by, filed_in_a_row=max(filed, default=0))
-        tool = next((tool for tool, *_ in self._allowed(by.seat) if tool.name == name), None)
+        tool, setting, _ = self._allowed(handle).get(name, (None, "", None))
         if tool is None or (tool.writes and not by.turn):
             return ToolResult(f"The tool {name[:80]} is no longer available.", failed=True)
         if tool.writes:
             arguments = redacted_data(dict(arguments), tool.verbatim)
-        return await _call(tool, arguments, self._domains, by, "seat", turn)
+        only_item = await _guests_item(turn) if outsider and setting == PRIVATE else ""
+        return await _call(tool, arguments, self._domains, by, "seat", turn, only_item)
 
-    def _allowed(self, handle: str) -> list[tuple[DomainTool, str, bool]]:
-        """Each tool, the seat's setting for it, and whether its domain has several areas."""
+    def _allowed(self, handle: str) -> dict[str, tuple[DomainTool, str, StateLog]]:
+        """Each tool by its name, with the seat's setting for it and its domain."""
         company = self._domains.company()
-        allowed = []
+        allowed = {}
         for domain in self._domains.used_by(company):
-            setting = domain.tool_settings(company).get(handle, "all")
+            setting = domain.tool_settings(company).get(handle, PRIVATE)
             for tool in () if setting == "none" else domain.parts().tools:
                 if not (tool.writes and setting == "read"):
-                    allowed.append((tool, setting, len(domain.areas(company)) > 1))
+                    allowed[tool.name] = (tool, setting, domain)
         return allowed
+
+
+async def _guests_item(turn: Turn) -> str:
+    """Return the key of the turn's item if it has a stranger's words, or ''."""
+    item = turn.work_item
+    return item.id if item is not None and await state_of(turn).insiders_limit() else ""
 
 
 class AssistantTools:
@@ -112,6 +124,7 @@ async def _call(
     by: Author,
     surface: Surface,
     turn: Turn | None = None,
+    only_item: str = "",
 ) -> ToolResult:
     given = dict(arguments)
     service = domains.service
@@ -131,6 +144,7 @@ async def _call(
             op_id=op_id,
             turn=turn,
             by_code=turn is not None and bool(arguments.get(EXACT)),
+            only_item=only_item,
             provided=domains.provided,
         )
         args = decoded(given, tool.args)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Final
 
 import structlog
 
@@ -29,10 +28,8 @@ from crewlet.sources.native import TRACKER
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.turn import Outcome, Turn, state_of
 from crewlet.turns.hooks import Call, TurnHooks
+from crewlet.turns.outsiders import GUESTS_TOOLS
 from crewlet.turns.pending import PendingTurn
-
-GUESTS_TOOLS: Final = ("workspace_", "work_")
-"""The `insiders` tools for an item that has the words of a person without a role."""
 
 log = structlog.get_logger(__name__)
 

@@ -26,6 +26,7 @@ LOG: Final = StateLog(
     path="/pages",
     areas=lambda company: company.spaces,
     example="space: eng",
+    tools_key="page_tools",
     tool_settings=lambda company: company.page_tools,
 )
 

@@ -8,12 +8,14 @@ from typing import Final
 
 import structlog
 
+from crewlet.company.sections.tool_settings import PRIVATE
 from crewlet.features.feature import Host, Parts
 from crewlet.features.learning.opening import Opening, Part
 from crewlet.features.pages.hooks import PageHooks
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
 from crewlet.turns.contract.turn import Turn
+from crewlet.turns.outsiders import lacks_insiders_tools
 
 WITHIN_S: Final = 0.3
 
@@ -31,9 +33,12 @@ async def _part(host: Host, turn: Turn) -> Part:
     company = host.company()
     handle = turn.seat.handle
     settings = company.learning.get(handle)
-    if settings is None or not settings.prefetch or company.page_tools.get(handle) == "none":
+    if settings is None or not settings.prefetch:
         return Part()
     if not company.spaces.keys() - {company.skill_space}:
+        return Part()
+    setting = company.page_tools.get(handle, PRIVATE)
+    if setting == "none" or (setting == PRIVATE and await lacks_insiders_tools(turn)):
         return Part()
     from crewlet.features.prefetch.search import Search  # only with a `space`
 

@@ -142,6 +142,8 @@ class CreateByPerson(Create, kw_only=True):
     """No tool has the fields of this class and the next."""
 
     budget_usd: Annotated[Usd | None, _BUDGET] = None
+    outsider: Annotated[bool, Meta(description="The text is a copy of a stranger's.")] = False
+    by_machine: Annotated[bool, Meta(description="No person has written the text.")] = False
 
 
 class UpdateByPerson(Update, kw_only=True):

@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING
 
 from crewlet.agents.prompt import Told
 from crewlet.company import Company
+from crewlet.company.sections.tool_settings import PRIVATE, is_for_insiders
 from crewlet.features.tracker.lookup import item_of
 from crewlet.sources.native import PART, UNBLOCKED, UNCLAIMED
 from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.turns.outsiders import serves_outsider
 
 if TYPE_CHECKING:
     from crewlet.features.tracker.surroundings import Surroundings
@@ -26,7 +28,9 @@ def item_told(
         from crewlet.features.tracker.item_notes import notes_on  # only with a `project`
 
         notes = notes_on(key, around, company)
-    if not key or company.work_tools.get(handle) in ("read", "none"):
+    setting = company.work_tools.get(handle, PRIVATE)
+    is_withheld = is_for_insiders(setting, writes=True) and serves_outsider(turn)
+    if not key or setting in ("read", "none") or is_withheld:
         return notes
     is_about_parts = all(PART in event.metadata for event in turn.events)
     must_wait = around is not None and bool(around.waits_for) and not is_about_parts

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from crewlet.agents.workspaces.service import conversation_of
@@ -45,6 +46,27 @@ async def read_item(logs: StateLogService, key: str, *, stale: bool = False) -> 
         return (await logs.read(questions.SHOW, asked, surface="rest", freshness=known)).value
     except (Rejected, ValueError):
         return None
+
+
+async def strangers_copy(logs: StateLogService, key: str) -> str:
+    """Return the key of the item or of its goal, if that is a copy of a stranger's text; or ''.
+
+    Raises StoreUnavailable."""
+    from crewlet.features.tracker.queries import OneItem
+    from crewlet.features.tracker.standing import STRANGERS_COPY
+
+    if all(domain.name != TRACKER for domain in logs.domains()):
+        return ""
+    known = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
+    try:
+        asked = OneItem(key=key)
+        with suppress(Rejected):  # this node may not have the item yet
+            return (await logs.read(STRANGERS_COPY, asked, surface="rest", freshness=known)).value
+        return (await logs.read(STRANGERS_COPY, asked, surface="seat")).value
+    except (Rejected, ValueError):  # it was purged, or the key is malformed
+        return ""
+    except LogRefusal as error:
+        raise StoreUnavailable(f"cannot read {key}: {error}") from error
 
 
 async def read_surroundings(logs: StateLogService, key: str) -> Surroundings | None:

@@ -174,8 +174,23 @@ def check_not_overruled(tables: Tables, item: Item, seat: str) -> None:
         raise Rejected("people_only", why)
 
 
-def _scope(tables: Tables, args: OfSeat) -> tuple[str, ...]:
+def _strangers_copy(tables: Tables, args: OneItem) -> str:
+    """Return the key of the item, or of its nearest goal, that a person filed with a stranger's
+    text; or ''. A part's turn reads its goals. Agents file their items in turns."""
+    by_person = "SELECT 1 FROM history WHERE item = ? AND field = 'created' AND turn = ''"
+    item: Item | None = by_key(tables, args.key)
+    while item is not None:
+        if tags_of(tables, item, FILED_FOR) and tables.one(by_person, (item.id,)):
+            return item.key
+        item = by_id(tables, item.parent) if item.parent else None
+    return ""
+
+
+def _scope(tables: Tables, args: OneItem) -> tuple[str, ...]:
     return paths_of_key(tables, args.key)
 
 
 STANDING: Final = Question(NAME, "standing", OfSeat, Standing, _scope, _standing, point=True)
+STRANGERS_COPY: Final = Question(
+    NAME, "strangers_copy", OneItem, str, _scope, _strangers_copy, point=True
+)

@@ -14,6 +14,7 @@ from crewlet.features.tracker import operations
 from crewlet.features.tracker.arguments import Comment, Create, Update
 from crewlet.features.tracker.attachments import attachments_of, linked_in
 from crewlet.features.tracker.items import OPEN_STATES
+from crewlet.features.tracker.own_item import confined
 from crewlet.features.tracker.queries import ListItems, OneItem, Show
 from crewlet.features.tracker.results import Summary
 from crewlet.features.tracker.statuses import Statuses
@@ -116,7 +117,7 @@ TOOLS: Final = (
             "first), unassigned, after (a list's `next`)."
         ),
         args=Find,
-        run=find,
+        run=confined(find),
         offers={"text": "Words to find", "assignee": "A handle"},
         area="project",
     ),
@@ -124,14 +125,14 @@ TOOLS: Final = (
         name="work_get",
         description="Read an item. Also takes: whole, comments_before.",
         args=Get,
-        run=get,
+        run=confined(get),
         offers={"key": _KEY},
     ),
     DomainTool(
         name="work_create",
         description="File a new item. Also takes: priority, due, labels.",
         args=Create,
-        run=operations.create,
+        run=confined(operations.create),
         writes=True,
         offers={
             "title": "One line",
@@ -146,7 +147,7 @@ TOOLS: Final = (
         name="work_update",
         description="Change or close an item. Also takes: take, clear, the fields of work_create.",
         args=Update,
-        run=operations.update,
+        run=confined(operations.update),
         writes=True,
         item_argument="key",
         clears=dict.fromkeys(("assignee", "body", "due", "parent", *_LISTS)),
@@ -161,7 +162,7 @@ TOOLS: Final = (
         name="work_comment",
         description="Comment on an item. It wakes the followers.",
         args=Comment,
-        run=operations.comment,
+        run=confined(operations.comment),
         writes=True,
         item_argument="key",
         offers={

@@ -19,6 +19,7 @@ from crewlet.agents.processes.owners import has_process, turn_of
 from crewlet.agents.workspaces.sandbox import MARK
 from crewlet.company import Company
 from crewlet.company.derived import once_per_revision
+from crewlet.company.sections.tool_settings import PRIVATE
 
 TURN_VARIABLE: Final = "CREWLET_TURN_ID"
 
@@ -33,7 +34,8 @@ def has_insiders_tools(company: Company) -> bool:
         *company.artifact_tools.values(),
         *_checkout_tools(company),
     )
-    return bool(company.remembering) or "insiders" in settings or any(s.insiders for s in servers)
+    is_limited = not {"insiders", PRIVATE}.isdisjoint(settings)
+    return bool(company.remembering) or is_limited or any(s.insiders for s in servers)
 
 
 def _checkout_tools(company: Company) -> Iterator[str]:

@@ -16,6 +16,7 @@ class Tool(Struct, frozen=True, kw_only=True):
     - `writes`: a call has an effect, so it is logged under the seat's fence before it is made.
     - `idempotent`: a call with an unknown outcome may be made again.
     - `insiders`: offered only if seats of the company sent all events of the turn.
+    - `setting`: the key of the company file that decides `insiders`, or empty.
     - `approve`: a person must approve each call.
     - `key_argument`: the argument that receives an idempotency key, or empty.
     - `operation`: that key is the operation id of a state log.
@@ -38,6 +39,7 @@ class Tool(Struct, frozen=True, kw_only=True):
     writes: bool = False
     idempotent: bool = False
     insiders: bool = False
+    setting: str = ""
     approve: bool = False
     key_argument: str = ""
     max_calls: int = 0

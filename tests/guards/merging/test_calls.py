@@ -137,7 +137,7 @@ def test_a_yes_to_a_paused_seat_overtakes_no_other_words(comments, is_taken):
         await office.say("bob", "@dev merge it")
         await office.first.ask("seat.pause", handle="dev")
         for text in comments:
-            await office.say("ada", text, wait_s=6)
+            await office.say("ada", await office.yes() if text == YES else text, wait_s=6)
         conversation = office.turns[0].conversation.conversation_identity
         await office.first.node.parts.features.get(TakeVerdicts).take_ahead(
             "dev", {conversation}, None
@@ -147,14 +147,15 @@ def test_a_yes_to_a_paused_seat_overtakes_no_other_words(comments, is_taken):
     in_office(test)
 
 
-def test_a_yes_from_before_the_request_approves_nothing():
+@pytest.mark.parametrize("verdict", [YES, "crewlet refuse"])
+def test_a_verdict_from_before_the_request_decides_nothing(verdict):
     async def slow(office, turn):
         await sleep(8)
         return await office.call(turn)
 
     async def test(office):
         await office.say("bob", "@dev merge it")
-        await office.say("ada", f"@dev {YES}", wait_s=20)
+        await office.say("ada", f"@dev {verdict}", wait_s=20)
         assert not office.made and await office.waiting()
 
     in_office(test, slow)

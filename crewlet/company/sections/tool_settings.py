@@ -1,0 +1,17 @@
+"""The values of the keys that say which turns get a group of built-in tools."""
+
+from __future__ import annotations
+
+from typing import Final
+
+PRIVATE: Final = "private"
+"""The default: all tools for insiders' turns, and none for others."""
+
+CHOICES: Final = (PRIVATE, "insiders", "all", "read", "none")
+
+ABOUT: Final = "An outsider's turn gets none with `private`, and the reading ones with `insiders`."
+
+
+def is_for_insiders(setting: str, *, writes: bool) -> bool:
+    """Whether an outsider's turn lacks such a tool."""
+    return setting == PRIVATE or (writes and setting == "insiders")

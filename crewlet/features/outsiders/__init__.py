@@ -1,0 +1,1 @@
+"""Knows an outsider's turn, and tells models and people which tools it lacks."""

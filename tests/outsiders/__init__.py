@@ -1,0 +1,1 @@
+"""What an outsider's turn gets, and what the readers of a vendor's thread see."""
