@@ -15,7 +15,7 @@ from tests.end_to_end.harness import until
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 # Pickers and folds have `aria-expanded`, and forms in the page are in `forms.FORMS`.
-BUTTONS = "main button:visible:not([aria-expanded], form *, dialog *)"
+BUTTONS = "main button:visible:not(:disabled, [aria-expanded], form *, dialog *)"
 NAMES = "(all) => all.map((one) => (one.ariaLabel ?? one.textContent).trim())"
 ENDED = """() => !document.querySelector("dialog form [aria-busy=true]")"""
 
@@ -61,9 +61,9 @@ class Walk:
         self.tab.scheme("light")
 
     def visit(self, link):
-        """Returns the links of the page."""
+        """Returns the links of the page, also those to what its dialogs have made."""
         self.open(link)
-        links = self.page.evaluate(LINKS)
+        ended = len(self.ends)
         buttons = self.page.locator(BUTTONS)
         for name in buttons.evaluate_all(NAMES):
             kind = (link.split("/")[1].partition("?")[0], re.sub(r"[:\d].*", "", name))
@@ -73,11 +73,13 @@ class Walk:
             if not self.page.url.endswith(link):
                 self.open(link)
             if name in (names := buttons.evaluate_all(NAMES)):
-                buttons.nth(names.index(name)).click()
+                buttons.nth(names.index(name)).press("Enter")
                 self.tab.scheme("light")
                 if self.dialog.count():
                     self.finish(self.dialog.get_attribute("aria-label"))
-        return links
+        if len(self.ends) > ended:
+            self.open(link)
+        return self.page.evaluate(LINKS)
 
     def finish(self, title):
         self.tab.shot(f"dialog-{re.sub(r'[^A-Za-z]+', '-', title)}")
@@ -116,16 +118,17 @@ class Walk:
 def test_each_dialog_of_the_demo_ends_in_its_effect(open_tab, fresh):
     walk = Walk(open_tab(fresh))
     routes = walk.page.evaluate(ROUTES, list(fresh.call("status")[0]["domains"]))
-    seen = {(route, None) for route in routes if ":" not in route} | {("/work/:key", None)}
-    # Pause and Hold end the agents' work, so a page that is found later is also visited later.
-    waiting = ["/work/APP-1", *(route for route in routes if ":" not in route)]
+    seen = {(route, None) for route in routes if ":" not in route}
+    # The first links may lead to a closed item and to a person, which have fewer dialogs.
+    waiting = ["/work/APP-1", "/seats/writer", *(route for route in routes if ":" not in route)]
     while waiting:
         for route, section, target in walk.visit(waiting.pop(0)):
             if (route, section) not in seen:
                 seen.add((route, section))
                 waiting.append(target)
 
-    assert [one for one in EXPECTED.split("|") if one not in "\n".join(walk.ends)] == []
+    missed = [one for one in EXPECTED.split("|") if one not in "\n".join(walk.ends)]
+    assert not missed, walk.ends
     # An edit has nothing to do with the values that it starts with, and a note needs a turn.
     excused = {"Edit ": "Nothing was changed", "Budget of Octo": "Nothing was changed"}
     excused["Tell "] = "turn"

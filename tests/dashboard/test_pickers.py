@@ -98,7 +98,7 @@ def test_links_reach_odd_titles_and_a_version_is_restored(node, open_tab):
         assert text.locator("ol").evaluate("(list) => list.start") == 1
 
     write(node, "page.set", page="eng/Issue #12", title="Solved")
-    write(node, "page.set", page=index, title="Contents", body="Nothing")
+    write(node, "page.set", page=index, title="Contents", body="Nothing", if_match=1)
     link(tab.go(f"/pages/{index}?version=1"), "Issue #12").click()
     titled(tab, "Solved")
     main = tab.go(f"/pages/{index}?tab=revisions")
