@@ -85,6 +85,7 @@ def play(tmp_path, monkeypatch, test, factor=DAY_S, **options):
         desk = Desk(tmp_path, **options)
         monkeypatch.setattr(clock, "FACTOR", factor)
         speed_up(monkeypatch, desk.clock)
+        monkeypatch.setattr(sweep, "LOOK_S", 0.2)
         async with desk.node:
             await test(desk)
 

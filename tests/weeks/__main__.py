@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from crewlet.node.tasks import sweep
 from tests.weeks.clock import SteppedClock, speed_up
 from tests.weeks.story import DAYS, START, Story
 
@@ -38,6 +39,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as data, pytest.MonkeyPatch.context() as patch:
         clock = SteppedClock(START)
         speed_up(patch, clock)
+        patch.setattr(sweep, "LOOK_S", 0.2)
         story = Story(Path(data), clock, seed)
         asyncio.run(story.play())
     books = story.books

@@ -13,7 +13,7 @@ from crewlet.broker.jetstream.batch_write import TTL
 from crewlet.broker.jetstream.connection import NatsConnection
 from crewlet.broker.jetstream.streams import SECOND, Topology
 from crewlet.features.schedule import scheduler
-from crewlet.node.tasks import owner, sweep
+from crewlet.node.tasks import owner
 
 FACTOR = 21_600
 """A day lasts four seconds. The server counts a TTL in whole seconds, so its shortest is 6 h."""
@@ -58,10 +58,9 @@ def speed_up(patch, clock: SteppedClock) -> None:
     _shorten_ttls(patch)
     _shorten_streams(patch)
     _translate_timestamps(patch, clock)
-    # Each step of the clock needs a look of the scheduler, and both sweeps.
+    # Each step of the clock needs a look of the scheduler, and a sweep of the cancels.
     patch.setattr(scheduler, "TICK_S", scheduler.PEEK_S)
     patch.setattr(owner, "SWEEP_S", owner.SWEEP_S / FACTOR)
-    patch.setattr(sweep, "LOOK_S", 0.2)
 
 
 def _shorten_ttls(patch) -> None:
