@@ -60,7 +60,10 @@ function MakeTask({ turn: { seat, conversation }, inputs, answer }) {
 
 /** `firstTurns` has, by the id of a message, the turn that shows it. A retry has it again. */
 function Exchange({ turn, retry, firstTurns, onInputs, children }) {
-  const texts = useTurnTexts(turn);
+  // The message stays in view while the texts of its next retry are read.
+  const kept = useRef(null);
+  const texts = useTurnTexts(turn) ?? kept.current;
+  kept.current = texts;
   const inputs = texts?.input.filter(({ row }) => row.type === "task_assigned") ?? [];
   useLayoutEffect(() => onInputs(turn, inputs.map(({ row }) => row.id)), [texts]);
   const said = ({ row, text }) =>
@@ -69,7 +72,7 @@ function Exchange({ turn, retry, firstTurns, onInputs, children }) {
     <//>`;
   if (!texts) return null;
   const task = html`<${MakeTask} turn=${turn} inputs=${inputs} answer=${texts.answer ?? ""} />`;
-  return html`${inputs.filter(({ row }) => firstTurns.get(row.id) === turn.id).map(said)}${children}
+  return html`${inputs.filter(({ row }) => firstTurns.get(row.id) === turn.series).map(said)}${children}
     <${TurnEntry} turn=${turn} answer=${texts.answer} texts=${texts} retry=${retry}
       action=${task} />
     <${WordsSoFar} turn=${turn} answer=${texts.answer} />`;
@@ -126,8 +129,8 @@ function useRequests(handle, conversation, turns) {
  *  turn reports its messages. `turns` are the newest first. */
 function useFirstTurns(turns) {
   const [inputs, setInputs] = useState({});
-  const pairs = turns.flatMap(({ id }) => (inputs[id] ?? []).map((message) => [message, id]));
-  const onInputs = (turn, ids) => setInputs((old) => ({ ...old, [turn.id]: ids }));
+  const pairs = turns.flatMap(({ series: id }) => (inputs[id] ?? []).map((message) => [message, id]));
+  const onInputs = (turn, ids) => setInputs((old) => ({ ...old, [turn.series]: ids }));
   return { firstTurns: new Map(pairs), taken: Object.values(inputs).flat(), onInputs };
 }
 
@@ -140,7 +143,7 @@ function pastEntries(turns, settled, { retry, ...shared }) {
   return [
     ...turns.map((turn, index) => ({
       at: Date.parse(turn.started_at),
-      view: html`<${Exchange} key=${turn.id} turn=${turn} retry=${index === 0 && retry} ...${shared}>
+      view: html`<${Exchange} key=${turn.series} turn=${turn} retry=${index === 0 && retry} ...${shared}>
         ${settled.filter(isFor(turn)).map(view)}
       <//>`,
     })),

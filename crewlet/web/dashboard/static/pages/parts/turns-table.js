@@ -19,16 +19,17 @@ export function toneOfTurn({ outcome, failed }) {
 }
 
 /** A held agent tries again and again. Of such a series, newest first, only the latest is kept,
- *  and its `attempts` count the others. */
+ *  and its `attempts` count the others. `series` is the id of the first. */
 export function withoutRetries(turns) {
   const last = new Map();
   return turns.flatMap((turn) => {
     const later = last.get(turn.seat);
     if (HOLDS.includes(turn.outcome) && later?.outcome === turn.outcome) {
       later.attempts = (later.attempts ?? 1) + 1;
+      later.series = turn.id;
       return [];
     }
-    last.set(turn.seat, { ...turn });
+    last.set(turn.seat, { ...turn, series: turn.id });
     return [last.get(turn.seat)];
   });
 }
