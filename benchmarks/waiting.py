@@ -55,7 +55,7 @@ async def measure(report: Report, folder: Path, size: Size) -> None:
     blocking, loop = Client(data), asyncio.get_running_loop()
     clients: dict[str, Callable[[str, str], Awaitable[str]]] = {
         "AsyncClient": AsyncClient(data).request,
-        "Client": lambda *args: loop.run_in_executor(pool, blocking.request, *args),
+        "Client": lambda seat, text: loop.run_in_executor(pool, blocking.request, seat, text),
     }
     with ThreadPoolExecutor(size.callers) as pool:
         async with open_node(folder) as node:
