@@ -85,7 +85,7 @@ class AdminClient:
         self, verb: str, args: Mapping[str, object], *, within_s: float = math.inf
     ) -> AsyncGenerator[Any, None]:
         """`call` for asynchronous code: yield the rows as they arrive."""
-        request = frames.encode_request(verb, args)
+        request = self._request(verb, args)
         with self.connect() as connection:
             connection.setblocking(False)
             pid = peer.pid_of(connection)
@@ -111,7 +111,7 @@ class AdminClient:
         writes the rows: if its reader closes it, the call raises ReaderGone, even while no rows
         arrive.
         """
-        request = frames.encode_request(verb, args or {})
+        request = self._request(verb, args)
         deadline = time.monotonic() + within_s
         with self.connect() as connection:
             # A node that refuses the call may close early. Its last line gives the reason.
@@ -121,6 +121,9 @@ class AdminClient:
             wait_s = None if endless else SILENCE_S
             lines = _lines(connection, wait_s, output, deadline)
             yield from checked_rows(peer.pid_of(connection), lines)
+
+    def _request(self, verb: str, args: Mapping[str, object] | None) -> bytes:
+        return frames.encode_request(verb, args or {})
 
     def _paths(self) -> Iterator[Path]:
         """The usual path comes first, because the others need the folder's links resolved."""

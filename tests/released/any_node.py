@@ -12,11 +12,17 @@ class _ReleasedClient(AdminClient):
     def _request(self, verb, args):
         return super()._request(verb, args).replace(b'"protocol":%d,' % PROTOCOL, b"", 1)
 
+    def ask(self, verb, args, within_s):
+        """No release keeps a connection."""
+        return self.call(verb, args, within_s=within_s)
+
 
 def released_client(data):
     """Today's `Client`, for the socket of a release."""
-    with mock.patch("crewlet.client.over_socket.AdminClient", _ReleasedClient):
-        return Client(data)
+    with mock.patch("crewlet.client.over_socket.KeptClient", _ReleasedClient):
+        client = Client(data)
+    client._targets[0].transport.is_socket = False  # no release has the verb `request`
+    return client
 
 
 def call(data, verb, args=None):
