@@ -95,7 +95,7 @@ def test_a_refusal_stands_on_the_item_with_its_reason_and_wakes_no_agent(run):
     async def test(scene, seen):
         await write(scene, "new", title="Dig", assignee="dev", followers=["ops"], budget_usd=0.5)
         (row,) = await scene.first.ask("todo")
-        args = {"handle": row["handle"], "run_id": row["id"], "text": "no Too dear."}
+        args = {"handle": row["handle"], "run_id": row["id"], "text": "no: Too dear."}
         done = await scene.first.one("run.answer", **args)
         assert done["note"] == "refused: the budget of ENG-1 stays as it is"
         await asyncio.sleep(60)

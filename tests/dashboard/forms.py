@@ -29,6 +29,7 @@ units:
       - {name: Kim, kind: human}
       - {name: Dev, schedules: [{name: digest, cron: "0 0 1 1 *", text: Write the digest}]}
       - {name: Builder}
+      - {name: Mason}
       - {name: Spare}
       - {name: Idle}
 """
@@ -123,16 +124,22 @@ def tasks(node, route):
     return [one["event"]["text"] for one in found["rows"]]
 
 
-def asking_run(node):
-    run = f"build-{word()}"
-    node.call("send", handle="builder", text=run)
-    until(lambda: any(row["run_id"] == run for row in node.call("run.ls")), 60)
-    node.call("run.ask", handle="builder", run_id=run, text="Which?")
-    return f"/?id={run}"
+def asking_run(seat, page):
+    """A seat with an open run takes no other task, so each form has its own."""
+
+    def start(node):
+        run = f"build-{seat}"
+        node.call("send", handle=seat, text=run)
+        until(lambda: any(row["run_id"] == run for row in node.call("run.ls")), 60)
+        node.call("run.ask", handle=seat, run_id=run, text="Which?")
+        return f"{page}={run}"
+
+    return start
 
 
 def run_answer(node, route):
-    return node.call("run.take", handle="builder", run_id=route.partition("=")[2])
+    run = route.partition("=")[2]
+    return node.call("run.take", handle=run.removeprefix("build-"), run_id=run)
 
 
 def lesson(node):
@@ -191,9 +198,10 @@ FORMS = {
         "review.js", lambda node: item(node, state="review"), ("Send back",), "What must change?",
         ("Send back",), of_item("comments"), once=True),
     "request": Form(
-        "requests.js", asking_run, ("Answer",), "Your answer", ("Answer",), run_answer, once=True),
+        "requests.js", asking_run("builder", "/?id"), ("Answer",), "Your answer", ("Answer",),
+        run_answer, once=True),
     "approvals": Form(
-        "approvals.js", lambda node: asking_run(node).replace("/", "/approvals"), ("Answer",),
+        "approvals.js", asking_run("mason", "/approvals?run"), ("Answer",),
         "Your answer", ("Answer",), run_answer, once=True),
     "new page": Form(
         "page-editor.js", at("/pages?tab=new"), (), "Title", ("Save",),

@@ -8,7 +8,7 @@ import pytest
 
 from tests.dashboard import forms, site
 from tests.dashboard.test_every_page import LINKS, ROUTES
-from tests.dashboard.test_work_pages import button, shows
+from tests.dashboard.test_work_pages import button, shows, titled
 from tests.dashboard.work_company import read
 from tests.end_to_end.harness import until
 
@@ -130,11 +130,11 @@ def test_each_dialog_of_the_demo_ends_in_its_effect(open_tab, fresh):
     missed = [one for one in EXPECTED.split("|") if one not in "\n".join(walk.ends)]
     assert not missed, walk.ends
     # An edit has nothing to do with the values that it starts with, and a note needs a turn.
-    excused = {"Edit ": "Nothing was changed", "Budget of Octo": "Nothing was changed"}
+    excused = {"Edit ": "Nothing was changed", "Budget of ": "Nothing was changed"}
     excused["Tell "] = "turn"
     for title, end in walk.ends.items():
         reasons = [why for start, why in excused.items() if title.startswith(start)]
-        assert end == "done" or any(why in end for why in reasons), walk.ends
+        assert end == "done" or any(why in end for why in reasons), title
 
 
 @pytest.mark.certifies(2805)
@@ -168,6 +168,7 @@ def test_a_hire_of_the_demo_answers_outlasts_a_restart_and_is_removed(open_tab, 
     button(main, "Edit").click()
     button(dialog, "Remove from the company").click()
     apply()
+    titled(tab, "Team")
     assert "second" not in [row["handle"] for row in fresh.call("seats")]
 
     main = tab.go("/chat?seat=second")
