@@ -99,6 +99,26 @@ def test_the_read_before_a_merge_needs_no_poll_and_a_restart_loses_nothing(keep_
     played(story)
 
 
+@pytest.mark.certifies(2402)
+def test_a_closed_item_hides_no_unread_comment_of_a_later_one_without_a_cursor():
+    async def story(scene, forge):
+        closed, issue = await scene.labelled(), await scene.labelled()
+        await scene.set("ENG-2", by=ADA, assignee="ada")  # so the node does not post on the issue
+        forge.edit_issue("ada", closed, state="closed")
+        await scene.polled()
+        forge.fault = failing(f"/issues/{issue}/timeline")
+        forge.comment("ada", issue, STOP)
+        await scene.labelled()  # without a cursor, the list of changes begins at this filing
+        assert (len(await scene.items()), await said(scene, "ENG-2")) == (3, [])
+        await stop(scene, keep_cursor=False)
+        forge.fault = None
+        await start(scene, after_days=2)
+        assert (await scene.item("ENG-1")).state == "dropped"
+        assert await said(scene, "ENG-2") == [STOP]
+
+    played(story)
+
+
 def failing(*paths):
     def answer(request, send):
         return httpx.Response(503) if request.url.path.endswith(paths) else send(request)
