@@ -16,7 +16,7 @@ handler: {command: [cat]}
 roles:
   - {name: Ada Lovelace, handle: ada, kind: human, email: ada@example.com}
   - {name: Bob Noyce, handle: bob, kind: human}
-  - {name: Dev}
+  - {name: Dev, approvers: [bob]}
 """
 
 
@@ -84,7 +84,7 @@ def test_the_pages_say_what_remains_and_what_a_restart_undoes(browser):
         main, dialog = tab.go("/people"), tab.page.get_by_role("dialog")
         main.get_by_role("button", name="Remove bob").click()
         dialog.get_by_role("button", name="Remove").click()
-        tab.page.get_by_text("The seat bob still gets").wait_for()
+        tab.page.get_by_text("No approver is left for dev").wait_for()
         main.get_by_role("button", name="Invite").click()
         dialog.get_by_text("A restart will undo this change").wait_for()
         tab.shot("people-warnings")
