@@ -18,7 +18,7 @@ def faults_in(story: str) -> list[Fault]:
     return faults_of(play(STORIES[story]).made)
 
 
-@pytest.mark.certifies(2920)
+@pytest.mark.certifies(2759)
 @pytest.mark.sampled(every=PARTS)
 @pytest.mark.parametrize(("story", "part"), [(one, n) for one in STORIES for n in range(PARTS)])
 def test_a_story_outlasts_the_failure_of_any_call(story, part):
