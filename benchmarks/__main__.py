@@ -22,6 +22,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "slow_disk": "the same with 2 ms added to each sync, beside DBOS",
     "request": "`node.request` beside DBOS in its own process, and beside `send`",
     "waiting": "CPU time of a node and the time of its commands, while 2,000 callers wait",
+    "streams": "the delay and CPU time of a streamed chunk, beside the streams of DBOS",
     "task_control": "`request` beside the last release; `status`; many delayed tasks",
     "agents": "a model round, a tool call and a log, beside pydantic-ai and openai-agents",
     "busy_seat": "twelve items and a chat on an agent with five turns at once, beside the ideal",

@@ -30,12 +30,19 @@ async def work(text: str) -> None:
 
 @asynccontextmanager
 async def on_sqlite(folder: Path, text: str) -> AsyncIterator[Call]:
-    async with _launched(f"sqlite:///{folder / 'dbos.sqlite'}", text) as call:
+    async with launched(f"sqlite:///{folder / 'dbos.sqlite'}", text) as call:
         yield call
 
 
 @asynccontextmanager
 async def on_postgres(folder: Path, text: str) -> AsyncIterator[Call]:
+    async with postgres(folder) as url, launched(url, text) as call:
+        yield call
+
+
+@asynccontextmanager
+async def postgres(folder: Path) -> AsyncIterator[str]:
+    """Yield the URL of a new server."""
     user = "nobody" if os.geteuid() == 0 else None  # PostgreSQL refuses to run as root
     port, password, data = free_port(), secrets.token_hex(16), str(folder / "data")
     (folder / "password").write_text(password)
@@ -53,8 +60,7 @@ async def on_postgres(folder: Path, text: str) -> AsyncIterator[Call]:
     command = ("postgres", "-D", data, "-h", HOST, "-p", str(port), "-k", "")
     async with serving(command, port, user):
         await _accepting_logins(url)
-        async with _launched(url, text) as call:
-            yield call
+        yield url
 
 
 async def _accepting_logins(url: str) -> None:
@@ -71,7 +77,7 @@ async def _accepting_logins(url: str) -> None:
 
 
 @asynccontextmanager
-async def _launched(url: str, text: str) -> AsyncIterator[Call]:
+async def launched(url: str, text: str) -> AsyncIterator[Call]:
     DBOS(config={"name": "benchmark", "system_database_url": url, "log_level": "ERROR"})
     DBOS.launch()
     try:
