@@ -53,3 +53,14 @@ def test_doctor_sends_a_test_unless_it_is_offline(crewlet, exit_code, state):
     code, out, _ = crewlet("doctor", "-o", "json")
     assert (code, json.loads(out)[-1]["state"]) == (exit_code, state)
     assert json.loads(Path("sent").read_text())["kind"] == "test"
+
+
+@pytest.mark.real
+def test_doctors_advice_without_notify_can_be_followed_as_printed(crewlet):
+    crewlet("init", "--handler", "command")
+    command, line = json.loads(crewlet("doctor", "-o", "json")[1])[-1]["fix"].split("`")[1::2]
+    assert crewlet(*command.split()[1:], stdin="https://ntfy.test/k3x\n")[0] == 0
+    with Path("company.yaml").open("a") as file:
+        file.write(f"{line}\n")
+    assert crewlet("check")[0] == 0
+    assert company().approvals.notify_url.reveal() == "https://ntfy.test/k3x"
