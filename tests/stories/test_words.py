@@ -256,3 +256,27 @@ def test_auto_asks_once_an_outsiders_turn_could_write(tools, asks):
         chat.say("Now add a.txt")
         assert (sentences.OUTSIDER in outcome(shop)) == asks
         assert shop.has("dev", "a.txt") != asks
+
+
+@pytest.mark.certifies(2559)
+@pytest.mark.parametrize("merges_during_the_turn", [False, True])
+def test_an_outsiders_unpushed_edits_outlast_a_merge(merges_during_the_turn):
+    def merge():
+        (request,) = shop.wait(lambda: shop.call("todo"))
+        shop.call("run.answer", handle="dev", run_id=request["id"], text="yes")
+        shop.wait(lambda: chat.is_merged() and not shop.why("dev").get("landing"))
+
+    with chatting("slack", {"merge": "auto", "tools": "all"}) as chat:
+        shop = chat.shop
+        during = [meanwhile(merge)] * merges_during_the_turn
+        for_guest = *during, run("touch evil"), "Hello.", "It stays unpushed."
+        chat.offer("Done.", *for_guest, *finished("touch b"))
+        chat.say("Add a file", user="UGUEST")
+        shop.wait(lambda: len(shop.call("events", type="agent_turn_completed")) == 2)
+        if not merges_during_the_turn:
+            merge()
+
+        chat.say("Now add b")
+        shop.wait(lambda: len(shop.call("events", type="agent_turn_completed")) == 3)
+        assert not shop.has("dev", "evil")
+        assert sentences.OUTSIDER in shop.call("todo")[0]["arguments"]

@@ -29,6 +29,7 @@ from crewlet.features.checks.machine import inputs
 from crewlet.features.checks.machine.row import Item, Landing
 from crewlet.features.checks.turn.reading import note_reading
 from crewlet.features.checks.turn.review import AnswerReview
+from crewlet.features.checks.turn.start import lets_outsider_write
 from crewlet.features.tracker.lookup import item_of, read_item
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import node_context
@@ -90,7 +91,11 @@ class CheckedTurn:
             work = await work_on(branch, turn.seat.handle, repository)
         key = item_of(turn)
         item = await read_item(self._host.state_logs, key, stale=True) if key else None
-        await self._keeper.apply(row, inputs.Pushed(work, (Item(key, item.id),) if item else ()))
+        items = (Item(key, item.id),) if item else ()
+        # A merge during the turn has ended the mark from its start.
+        has_edited = bool(branch.unpushed) or branch.head not in ("", row.head)
+        has_outsider = has_edited and lets_outsider_write(self._host.company(), turn, self._spec)
+        await self._keeper.apply(row, inputs.Pushed(work, items, has_outsider=has_outsider))
 
     async def _row(self, turn: Turn, branch: Branch) -> Landing:
         return await upgrade.row_of_branch(
