@@ -1,5 +1,6 @@
 """How long the node keeps what it knows of an issue, and that a crash repeats no post."""
 
+import json
 from asyncio import sleep
 from unittest.mock import AsyncMock
 
@@ -115,5 +116,28 @@ def test_a_pull_request_that_is_taken_over_in_two_tries_gives_each_old_comment_o
         await sleep(200)
         texts = [text for _, text in await scene.said()]
         assert (texts.count("First"), texts.count("Second")) == (1, 1)
+
+    played(story)
+
+
+@pytest.mark.certifies(2402)
+def test_each_post_is_noted_before_the_next_is_copied(monkeypatch):
+    """After a kill and a month, no operation id would find the earlier copies."""
+
+    async def story(scene, forge):
+        issue = await scene.labelled()
+        comment = Board.comment
+        noted = []
+
+        async def counting(*arguments):
+            [row] = await scene.host.store.list(LINKS, "wordings.")
+            noted.append(len(json.loads(row.value)))
+            return await comment(*arguments)
+
+        monkeypatch.setattr(Board, "comment", counting)
+        for text in ("First", "Second", "Third"):
+            forge.comment("ada", issue, text)
+        await scene.polled()
+        assert noted == [0, 1, 2]
 
     played(story)
