@@ -3,6 +3,7 @@
 import pytest
 
 from tests.end_to_end.harness import SECRET, Company, json_lines, until
+from tests.forge.rig import on_gitea
 from tests.real.gitea import gitea, gitea_server  # noqa: F401 - fixtures
 from tests.real.test_gitea import ECHO
 
@@ -18,9 +19,16 @@ roles:
 """
 
 
+@pytest.fixture
+def url(gitea, tmp_path, page):
+    """A thread of these tests has only a few entries, so its pages have two."""
+    with on_gitea(tmp_path, gitea, min(page, 2)) as relay:
+        yield relay.url
+
+
 @pytest.mark.parametrize("source", ["gitea", "github"])
-def test_changes_arrive_once_also_those_made_while_the_node_was_down(gitea, tmp_path, source):
-    api = gitea.url if source == "gitea" else f"{gitea.url}/api/v1"
+def test_changes_arrive_once_also_those_made_while_the_node_was_down(gitea, url, tmp_path, source):
+    api = url if source == "gitea" else f"{url}/api/v1"
     acme = Company(tmp_path, COMPANY.replace("SOURCE", source).replace("API", api))
     (tmp_path / "echo.py").write_text(ECHO)
     env = gitea.env | {"T_POLL": gitea.new_token("triage", "read:issue", "read:repository")}
@@ -59,8 +67,8 @@ def test_changes_arrive_once_also_those_made_while_the_node_was_down(gitea, tmp_
 
 
 @pytest.mark.parametrize("content_type", ["json", "form"])
-def test_beside_a_webhook_only_what_was_missed_is_fetched(gitea, tmp_path, content_type):
-    company = COMPANY.replace("SOURCE", "gitea").replace("API", gitea.url)
+def test_beside_a_webhook_only_what_was_missed_is_fetched(gitea, url, tmp_path, content_type):
+    company = COMPANY.replace("SOURCE", "gitea").replace("API", url)
     acme = Company(tmp_path, company.replace("every_s: 1", 'secret: "${T_HOOK}"'))
     (tmp_path / "echo.py").write_text(ECHO)
     env = gitea.env | {"T_POLL": gitea.tokens["triage"], "T_HOOK": SECRET}

@@ -17,8 +17,8 @@ from tests.stories.test_words_on_pulls import (
 
 
 @pytest.fixture
-def forge(tmp_path, gitea):
+def forge(tmp_path, gitea, page):
     """Only an admin's token learns that the reviewer, who has no role, may push."""
-    with on_gitea(tmp_path, gitea) as rig:
+    with on_gitea(tmp_path, gitea, page) as rig:
         rig.api("ada", "PUT", "collaborators/fixer", {"permission": "admin"})
         yield rig
