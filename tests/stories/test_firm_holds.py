@@ -171,6 +171,31 @@ def test_no_later_commit_ends_a_stop(forge, stop, merge):
         team.until_state(key, "done")
 
 
+@pytest.mark.parametrize("news", ["set back", "words"])
+@pytest.mark.certifies(2563)
+def test_an_approver_merges_set_back_work_whose_pull_request_is_reopened(forge, news):
+    with working(forge) as team:
+        key, _, pull, head = opened(team, *HOLDS, *HOLDS)
+        if news == "set back":
+            forge.comment("ada", pull, WAIT)
+            team.landing(key, "passed")
+            team.after(key, 2)
+        forge.edit_issue("ada", pull, state="closed")
+        team.landing(key, "withdrawn")
+        if news == "words":
+            forge.comment("ada", pull, WAIT)
+        forge.edit_issue("ada", pull, state="open")
+        team.after(key, 3 if news == "set back" else 2)
+        forge.status(head, "success")
+        review(team, pull)
+        team.after_reads(pull)
+        assert not forge.pull(pull)["merged"]
+
+        forge.comment("ada", pull, "crewlet approve")
+        team.until_state(key, "done")
+        assert team.work(key)["reason"] == "ada said yes"
+
+
 @pytest.mark.certifies(1760, 2250)
 def test_an_approve_ends_a_hold_also_for_the_next_commit(forge):
     with working(forge, merge="ask") as team:

@@ -1,4 +1,7 @@
-"""Goes on with a pull request that a person has closed and reopened, without a turn."""
+"""Goes on with a pull request that a person has closed and reopened.
+
+Only claimed work without news needs no turn. Other work is followed too, so that a yes merges it.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +14,7 @@ from crewlet.features.checks.people.holds import Holds
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.forges import Forges
 from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.queries import start_of
 from crewlet.features.tracker.results import Detail
 from crewlet.sources import Notification
@@ -23,7 +27,7 @@ async def resume(forges: Forges, work: PendingTurn, event: Notification) -> str:
     key = str(event.metadata.get("key", ""))
     seat = work.seat.handle
     item = await Board(forges.host).item(key)
-    if item is None or not _only_reopens(item, event):
+    if item is None or item.state not in OPEN_STATES:
         return ""
     keepers = forges.host.find(Keepers)
     assert keepers is not None
@@ -31,12 +35,15 @@ async def resume(forges: Forges, work: PendingTurn, event: Notification) -> str:
     for row in await keeper.store.of_item(item.id):
         if row.pull is None or row.pull.state != "closed" or row.keys != (key,):
             continue
-        if await Holds(forges.host, seat, exact=True).words(key, row.items[0].read):
-            return ""
+        if row.seat != seat or row.state != "withdrawn":
+            continue
+        words = await Holds(forges.host, seat, exact=True).words(key, row.items[0].read)
+        has_news = bool(words) or not _only_reopens(item, event)
         with suppress(PostFailed, Stale):  # the agent takes it up instead
             async with forges.of(seat) as forge:
-                await keeper.apply(row, Reopened(await forge.pull(row.pull.number)))
-            return "its pull request goes on unchanged"
+                found = await forge.pull(row.pull.number)
+            resumed = await keeper.apply(row, Reopened(found, has_news))
+            return "its pull request goes on unchanged" if resumed.is_claimed else ""
     return ""
 
 

@@ -39,9 +39,10 @@ class Opened(Input, frozen=True):
 
 
 class Reopened(Input, frozen=True):
-    """The item of a closed pull request is open again, with no news for the agent."""
+    """The item of a closed pull request is open again. It `has_news` for the agent, or none."""
 
     found: PullRequest
+    has_news: bool = False
 
 
 class Titled(Input, frozen=True):

@@ -170,14 +170,17 @@ def _replacing(row: Landing) -> Landing:
 
 
 def _reopened(row: Landing, given: pull_inputs.Reopened) -> Landing:
-    """The claim counts again. A yes has ended with the closing."""
+    """Without news, a claim counts again. A yes has ended with the closing."""
     _expect(row, "withdrawn")
     found = given.found
-    if found.state != "open" or not found.head == row.head == pull_of(row).closed_claim:
-        raise Stale("its pull request is not open with the claimed commit")
-    items = tuple(replace(item, claim="done") for item in row.items)
+    if found.state != "open" or found.head != row.head or row.work.verdict != "passed":
+        raise Stale("its pull request is not open with the passed commit")
+    is_claimed = pull_of(row).closed_claim == row.head and not given.has_news
     row = with_pull(row, state="open", closed_claim="", review_request=None)
     row = with_head(row, since=None, green_since=None, queued_since=None)
+    if not is_claimed:
+        return entered(row, "passed")
+    items = tuple(replace(item, claim="done") for item in row.items)
     return submitted(replace(row, items=items, claim=row.head))
 
 
