@@ -336,6 +336,7 @@ def review_of(listed: Payload) -> Review:
         text=fields.text(listed, "body"),
         id=fields.number(listed, "id") or 0,
         at=datetime.fromtimestamp(seconds(listed, "submitted_at"), UTC),
+        is_stale=bool(listed.get("stale")),
     )
 
 

@@ -120,8 +120,9 @@ class Gitea(Forge):
                 return MergeResult("rebase")
             if "try again later" in said or "push out of date" in said:
                 return MergeResult("later")
-            is_behind = "behind the base" in said
-            return MergeResult("behind" if is_behind else "refused", said)
+            if "enough approvals" in said:
+                return MergeResult("unapproved", said)
+            return MergeResult("behind" if "behind the base" in said else "refused", said)
         return MergeResult("merged")
 
     async def comments_in(self, number: int, review: Payload) -> Sequence[Payload]:

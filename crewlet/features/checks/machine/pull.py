@@ -66,6 +66,8 @@ class Review(Struct, frozen=True, kw_only=True):
     """The name that the item has for the login `by`."""
     may_say_yes: bool = True
     is_disabled: bool = False
+    is_stale: bool = False
+    """Gitea has seen the change differ from the reviewed one."""
 
 
 class Veto(Struct, frozen=True, omit_defaults=True):
@@ -117,9 +119,10 @@ class MergeResult(Struct, frozen=True):
     """`behind`: the forge demands that the branch contain the newest base.
 
     `later`: the forge is still working out whether it can merge. `rebase`: it cannot rebase the
-    commits. `request` names the request to enter its merge queue."""
+    commits. `unapproved`: it counts too few approvals. `request` names the request to enter its
+    merge queue."""
 
-    outcome: Literal["merged", "queued", "behind", "later", "rebase", "refused"]
+    outcome: Literal["merged", "queued", "behind", "later", "rebase", "unapproved", "refused"]
     reason: str = ""
     request: str = ""
 
@@ -221,6 +224,8 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     lacks_approval: bool = False
     """It waits for an approving review, which the base's protection demands."""
+    ignores_stale: bool = False
+    """The forge has refused to count stale approvals. It shows that setting only to admins."""
     needs_review: str = ""
     needs_yes: bool = False
     """Why no comment can merge it, and whether `auto` will ask. Both are known while CI runs."""
@@ -242,3 +247,7 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def is_followed(self) -> bool:
         return self.state in ("wanted", "open")
+
+    def may_count(self, review: Review) -> bool:
+        """Whether the base's protection may count it as an approval."""
+        return review.approves and not (review.is_stale and self.ignores_stale)

@@ -158,7 +158,10 @@ def after_postponing(row: Landing, given: Postponed) -> Landing:
             row = with_head(row, queued_since=given.at, queue_request=result.request)
             row = with_head(row, is_stuck=False)
             return for_forge(with_head(row, place=None, setback=None), "the merge queue")
-        case "refused":
+        case "unapproved" if given.seen and _has_stale_approval(row, given.seen):
+            row = with_pull(_idle(with_head(row, place=None)), ignores_stale=True)
+            return for_forge(row, "its pull request")
+        case "unapproved" | "refused":
             why = f"the forge to allow its merge: {result.reason}"
             return _set_back(row, "refused", why, given.seen)
         case "behind" if tested != row.head:
@@ -167,6 +170,10 @@ def after_postponing(row: Landing, given: Postponed) -> Landing:
             return with_pull(with_head(row, update=tested), due="update")
         case _:
             return _undecided(row, given.at, given.seen)
+
+
+def _has_stale_approval(row: Landing, seen: Seen) -> bool:
+    return any(one.is_stale and pull_of(row).may_count(one) for one in seen.reviews)
 
 
 def _undecided(row: Landing, now: datetime, seen: Seen | None) -> Landing:
