@@ -131,7 +131,10 @@ def test_a_question_is_asked_once_and_its_answer_is_never_made_up():
     in_office(test, handler)
 
 
-@pytest.mark.parametrize(("comments", "is_taken"), [([YES], True), (["Docs too", YES], False)])
+@pytest.mark.certifies(2564)
+@pytest.mark.parametrize(
+    ("comments", "is_taken"), [([YES], True), (["Thanks!", YES], True), (["Docs too", YES], False)]
+)
 def test_a_yes_to_a_paused_seat_overtakes_no_other_words(comments, is_taken):
     async def test(office):
         await office.say("bob", "@dev merge it")

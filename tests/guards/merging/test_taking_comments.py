@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 from msgspec.structs import replace
 
+from actors.delivery import MAX_BATCH
 from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals.answers import decide
 from crewlet.features.checks import comments
@@ -32,6 +33,17 @@ def test_refused_work_is_merged_only_by_an_approvers_go_ahead():
         assert row.state == "declined"
         assert not (await after(team, row, "crewlet approve", ROOT)).yes
         assert not (await after(team, row, "yes")).yes
+        assert (await after(team, row, "crewlet approve")).approved_by == "ada"
+
+    in_shop(test)
+
+
+@pytest.mark.certifies(2564)
+def test_a_go_ahead_is_found_behind_more_than_a_batch_of_other_messages():
+    async def test(team):
+        row = await offer(team)
+        for number in range(MAX_BATCH):
+            await team.first.ask("send", handle="dev", text=f"Task {number}")
         assert (await after(team, row, "crewlet approve")).approved_by == "ada"
 
     in_shop(test)
@@ -66,7 +78,7 @@ def test_a_no_is_not_lost_if_one_of_its_writes_fails(write, monkeypatch):
         await sleep(2)
         await team.comment("crewlet refuse", by=ADA, wait_s=0.1)
         with monkeypatch.context() as patch, pytest.raises(StoreUnavailable):
-            patch.setattr(comments, "LEFT_TO_SEAT", timedelta(0))
+            patch.setattr("crewlet.features.approvals.answers.LEFT_TO_SEAT", timedelta(0))
             patch.setattr(owner, name, down)
             await comments.take_ahead(keeper_of(team))
         await team.first.ask("seat.resume", handle="dev")
