@@ -292,6 +292,26 @@ def test_a_new_assignee_with_another_repository_starts_anew(shop):
     assert not shop.has("dev", "a.txt")
 
 
+@pytest.mark.certifies(2565)
+@pytest.mark.parametrize(
+    "by_hand",
+    [
+        "git merge --no-ff -qm Merge BRANCH",
+        "git merge --squash -q BRANCH; git commit -qm Squash",
+        "git branch -qD BRANCH",
+    ],
+    ids=["merged", "squashed", "deleted"],
+)
+def test_a_colleagues_branch_that_a_person_has_dealt_with_refuses_nothing(shop, by_hand):
+    key = begun(shop)
+    go_on(shop, key, *work("echo b > b.txt"), assignee="far")
+    assert "passed work of dev" in shop.requests[key][-1]
+    shop.git("dev", by_hand.replace("BRANCH", "crewlet/dev/eng-1"))
+    go_on(shop, key, claim(), "Finished.")
+    shop.reaches(key, "done")
+    assert shop.has("far", "b.txt")
+
+
 @pytest.mark.certifies(988)
 def test_the_new_assignee_may_push_the_branch(shop):
     key = begun(shop, "echo crewlet/dev/eng-1 > to")

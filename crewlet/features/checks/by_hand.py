@@ -15,6 +15,8 @@ from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine import inputs, sentences
 from crewlet.features.checks.machine.row import PAUSED, Landing
 from crewlet.features.checks.machine.verdict import Finding
+from crewlet.features.checks.repositories import is_same_repo
+from crewlet.features.feature import Host
 from crewlet.turns.contract.branch import MergeRecord
 
 _WAITING: Final = ("waiting", "declined", "reviewing")
@@ -59,6 +61,21 @@ class MergesByHand:
         async with self._keeper.alone(row) as apply:
             if self._keeper.rows.get(row.id) == row:
                 await apply(inputs.Merged(merged, in_turn=False))
+
+
+async def is_merged_or_deleted(host: Host, row: Landing) -> bool:
+    """Ask the repository about work that no lander watches. False if it does not answer."""
+    spec = host.company().workspaces.get(row.seat)
+    workspaces = host.workspaces()
+    if spec is None or workspaces is None or not is_same_repo(host, spec.repo, row.repo):
+        return False
+    with suppress(GitFailed):
+        repository = await workspaces.repository(spec)
+        refs = await repository.fetch(row.base, row.branch)
+        if HEADS + row.branch not in refs:
+            return True
+        return await _merged(repository, row, refs.get(HEADS + row.base, "")) is not None
+    return False
 
 
 async def _merged(repository: Repository, row: Landing, base: str) -> Finding | None:

@@ -11,6 +11,7 @@ from crewlet.agents.session import agent_session
 from crewlet.agents.turn_workspace import open_workspace
 from crewlet.company import Company
 from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.checks.by_hand import is_merged_or_deleted
 from crewlet.features.checks.git.trial import named
 from crewlet.features.checks.keeper import Keepers
 from crewlet.features.checks.machine import sentences
@@ -60,6 +61,7 @@ class Claims(StateGate):
             return False
         work = [one for one in await work_of(self._host, item) if one.is_unmerged]
         if state == "done" and item.assignee == handle and self._host.is_agent_or_program(handle):
+            work = await self._without_settled(item, handle, work)
             _refuse_over_colleagues(item.key, handle, work)
         is_own = handle in checked and is_work_of(item, handle)
         if is_own and not self._is_elsewhere(turn, item, work):
@@ -69,6 +71,14 @@ class Claims(StateGate):
                 way = "reopen it first" if item.state in CLOSED else "comment on it instead"
                 raise _unchecked(item.key, state, author, way)
         return False
+
+    async def _without_settled(self, item: Detail, handle: str, work: list[Work]) -> list[Work]:
+        """Leave out the colleagues' branches that a person has merged or deleted with git."""
+        theirs = [one.branch for one in work if _is_colleagues(one, handle)]
+        for row in await LandingStore(self._host.store).of_item(item.id) if theirs else ():
+            if row.branch in theirs and await is_merged_or_deleted(self._host, row):
+                work = [one for one in work if one.branch != row.branch]
+        return work
 
     async def moved_back(self, turn: Turn, key: str) -> None:
         """Tell each row of the item, because the turn may be about another branch."""
@@ -172,10 +182,14 @@ def _authors(item: Detail, work: Sequence[Work], company: Company) -> list[str]:
     return [item.assignee or "", *(one.seat for one in work if is_by_agent)]
 
 
+def _is_colleagues(work: Work, handle: str) -> bool:
+    return work.seat != handle and work.merges and work.verdict == "passed"
+
+
 def _refuse_over_colleagues(key: str, handle: str, work: Sequence[Work]) -> None:
     """Only the assignee's branch is merged, so `done` would leave another seat's behind."""
     for one in work:
-        if one.seat != handle and one.merges and one.verdict == "passed":
+        if _is_colleagues(one, handle):
             why = f"{key} has passed work of {one.seat} on {one.branch}, which is not merged"
             # A new assignee would go on with this seat's branch, if there is one.
             way = f"if you have pushed nothing, assign it to {one.seat}; else set it to review"
