@@ -17,8 +17,10 @@ from msgspec import Struct
 from crewlet.agents.exposure import message_in, words_of_verdict
 from crewlet.agents.insiders import from_insiders
 from crewlet.agents.memory.conversation_log import ConversationLog
-from crewlet.agents.memory.handover import PROGRAM_SESSION
+from crewlet.agents.memory.handover import PROGRAM_SESSION, maker_of_branch, read_state
 from crewlet.agents.services import agents_of
+from crewlet.agents.transcripts.service import logs_of
+from crewlet.agents.workspaces.service import conversation_of
 from crewlet.company import Company
 from crewlet.events import types
 from crewlet.sources import native
@@ -31,6 +33,9 @@ from crewlet.turns.contract.outcomes import reason_of
 from crewlet.turns.contract.turn import Abandon, Outcome, Turn, TurnEvent, state_of
 
 NOTE: Final = "safety_stop"
+
+ENDED_HERE: Final = "safety_stop_ended"
+"""In a pull request's log: the time of its branch's stop, after which a person has written here."""
 
 STOPPED: Final = "the provider has stopped this conversation as unsafe, until a person writes in it"
 
@@ -82,11 +87,15 @@ async def unless_stopped(
 
     An abandoned turn leaves only what was said, so the next request has no earlier reasoning."""
     state = state_of(turn)
-    agents = agents_of(turn)
     if stop := stop_in(conversation.note(NOTE)):
-        if agents is None or not any(ends(stop, one, agents.company()) for one in turn.events):
+        if not _is_ended_by(turn, stop):
             return _abandoned(turn, stop)
         await conversation.set_note(NOTE, "")
+    if stop := await _stop_of_branch(turn, conversation):
+        if not _is_ended_by(turn, stop):
+            return _abandoned(turn, stop)
+        await conversation.set_note(PROGRAM_SESSION, "")  # it may be the stopped one
+        await conversation.set_note(ENDED_HERE, stop.at.isoformat())
     try:
         outcome = await work()
         if not state.safety_stop:
@@ -99,6 +108,27 @@ async def unless_stopped(
     await conversation.set_note(NOTE, msgspec.json.encode(stop).decode())
     await conversation.set_note(PROGRAM_SESSION, "")
     return _abandoned(turn, stop)
+
+
+def _is_ended_by(turn: Turn, stop: Stop) -> bool:
+    agents = agents_of(turn)
+    return agents is not None and any(ends(stop, one, agents.company()) for one in turn.events)
+
+
+async def _stop_of_branch(turn: Turn, conversation: ConversationLog) -> Stop | None:
+    """A pull request goes on with the work of the conversation that has made its branch."""
+    if (agents := agents_of(turn)) is None or state_of(turn).workspace is None:
+        return None
+    logs = logs_of(agents)
+    with conversation.guarded():
+        if not (maker := await maker_of_branch(logs, turn, conversation_of(turn))):
+            return None
+        state = await read_state(logs, turn.seat.handle, maker)
+    stop = stop_in(state.notes.get(NOTE, ""))
+    if stop is None or stop.at.isoformat() == conversation.note(ENDED_HERE):
+        return None
+    # The provider's words may quote that conversation, which can have fewer readers.
+    return Stop("it has stopped the work that made this branch", stop.at, stop.events)
 
 
 def _abandoned(turn: Turn, stop: Stop) -> Abandon:

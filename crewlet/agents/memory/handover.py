@@ -20,6 +20,7 @@ from crewlet.agents.transcripts.listing import conversations_by_digest
 from crewlet.agents.transcripts.service import Transcripts
 from crewlet.agents.workspaces.pull_requests import is_branch_of
 from crewlet.agents.workspaces.service import branches_of
+from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.turn import Turn, state_of
 
 PROGRAM_SESSION: Final = "program_session"
@@ -36,19 +37,32 @@ async def first_row(
     logs: Transcripts, turn: Turn, conversation: str, now: datetime, affordable: int = MAX_BYTES
 ) -> Start:
     """Return the row that starts a conversation's new log. Raises StoreUnavailable."""
+    maker = await maker_of_branch(logs, turn, conversation)
+    if not _have_same_readers(maker, conversation):
+        return Start(at=now)
+    state = await read_state(logs, turn.seat.handle, maker)
+    start = next_start(state, now, logs.retention, affordable=affordable)
+    notes = {key: text for key, text in start.notes.items() if key == PROGRAM_SESSION}
+    return structs.replace(start, notes=notes)
+
+
+async def maker_of_branch(logs: Transcripts, turn: Turn, conversation: str) -> str:
+    """Return the other conversation that has made the turn's branch, or ''."""
     handle = turn.seat.handle
     workspace = state_of(turn).workspace
     branch = "" if workspace is None else workspace.branch
     if not is_branch_of(handle, branch) or branch in branches_of(handle, conversation):
-        return Start(at=now)
+        return ""
+    item = f"{TRACKER}:{branch.rpartition('/')[2].upper()}"
+    names = await conversations_by_digest(logs, handle, branch.rpartition("-")[2]) or [item]
+    return next((name for name in names if branch in branches_of(handle, name)), "")
+
+
+async def read_state(logs: Transcripts, handle: str, conversation: str) -> LogState:
     state = LogState()
-    for name in await conversations_by_digest(logs, handle, branch.rpartition("-")[2]):
-        if branch in branches_of(handle, name) and _have_same_readers(name, conversation):
-            for position, row in await (await logs.reader(handle, name)).read():
-                state.apply(position, row)
-    start = next_start(state, now, logs.retention, affordable=affordable)
-    notes = {key: text for key, text in start.notes.items() if key == PROGRAM_SESSION}
-    return structs.replace(start, notes=notes)
+    for position, row in await (await logs.reader(handle, conversation)).read():
+        state.apply(position, row)
+    return state
 
 
 def _have_same_readers(one: str, other: str) -> bool:
