@@ -108,7 +108,8 @@ class LocalGitRoute(GitRoute):
         try:
             if push is not None and body is not None:
                 await _feed(git.stdin, body)
-            git.stdin.write(wanted)  # without waiting, because git answers while it reads
+            if not git.stdin.is_closing():  # git lists refs without input, and may have ended
+                git.stdin.write(wanted)  # without waiting, because git answers while it reads
             git.stdin.close()
             await exchange.skip_body()
             kind = "advertisement" if lists_refs else "result"
@@ -147,6 +148,8 @@ async def _fetch_request(exchange: Exchange) -> bytes:
 
 async def _feed(pipe: asyncio.StreamWriter, body: AsyncIterable[bytes]) -> None:
     async for chunk in body:
+        if pipe.is_closing():  # uvloop raises RuntimeError for such a write
+            return
         try:
             pipe.write(chunk)
             await pipe.drain()
