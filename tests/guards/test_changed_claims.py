@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from crewlet.errors import StoreUnavailable
+from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.row import Item, Landing, Source
 from crewlet.features.checks.people.holds import Holds
@@ -46,7 +47,8 @@ async def why(*found, seat="dev"):
 )
 @virtual
 async def test_the_request_names_the_claimed_item_that_has_changed(found, named):
-    assert (await why(*found)).partition(" ")[0] == named
+    expected = sentences.goal_changed(named, WORDS.goal, "ada") if named else ""
+    assert await why(*found) == expected
 
 
 @virtual
