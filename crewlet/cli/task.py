@@ -233,7 +233,7 @@ def _readable(row: Mapping[str, Any]) -> dict[str, Any]:
 def ls(
     handle: str, state: str | None, limit: int | None, after: str, data: Path, out: Output
 ) -> None:
-    """List the delayed tasks, the next one first; or a seat's tasks by state."""
+    """List the delayed tasks, or a seat's tasks by state."""
     if state is None and (limit or after):
         raise click.UsageError("--limit and --after need --state, such as `--state all`")
     if state is None:
