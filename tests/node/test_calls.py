@@ -186,10 +186,8 @@ def test_a_suspended_task_keeps_the_answer_of_its_last_turn():
     on_nodes(test, turn=turn)
 
 
-@pytest.mark.parametrize(
-    ("line", "answers"), [("", ["abc"] * 3), ("notification_coalesce_max_batch: 1", list("abc"))]
-)
-def test_waiting_calls_of_a_conversation_share_an_answer(line, answers):
+@pytest.mark.certifies(2705)
+def test_each_waiting_call_of_a_conversation_stores_its_own_answer():
     async def turn(turn):
         return "".join(event.body for event in turn.events)
 
@@ -200,9 +198,9 @@ def test_waiting_calls_of_a_conversation_share_an_answer(line, answers):
             await one.node.send("dev", id, id=id, conversation="user:7")
         await one.ask("seat.resume", handle="dev")
         await asyncio.sleep(5)
-        assert [await one.node.request("dev", id, id=id) for id in "abc"] == answers
+        assert [await one.node.request("dev", id, id=id) for id in "abc"] == list("abc")
 
-    on_nodes(test, turn=turn, company=COMPANY + line)
+    on_nodes(test, turn=turn)
 
 
 def test_a_bad_id_is_refused_before_anything_is_sent():

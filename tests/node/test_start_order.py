@@ -10,7 +10,7 @@ from actors.delivery import Nak
 from actors.runtime import SeatRuntime
 from actors.watchdog import Watchdog
 from crewlet.broker.memory import MemoryBroker
-from crewlet.broker.queue.decode import PARTITION_KEY
+from crewlet.broker.queue.decode import PARTITION_KEY, read
 from crewlet.company import parse_company
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import TaskAssigned
@@ -36,7 +36,8 @@ def test_the_watchdog_is_armed_before_the_seats_start(monkeypatch) -> None:
 
 
 @pytest.mark.field("D4")
-def test_new_mail_does_not_wait_for_the_retries_of_a_failing_conversation() -> None:
+def test_new_mail_does_not_wait_for_the_retries_of_a_failing_conversation(monkeypatch) -> None:
+    monkeypatch.setattr("crewlet.node.seat_factory.read_tasks_apart", read)  # so they form batches
     turns = []
 
     async def turn(turn):

@@ -39,7 +39,7 @@ def test_a_wrong_argument_is_refused_and_leaves_its_id_unused():
 
 def test_values_that_arrive_whole_are_accepted():
     async def test(one):
-        assert await one.node.request("dev", {"paid": True}) == ": {'paid': True}"
+        assert await one.node.request("dev", {"paid": True}) == ': {"paid":true}'
         assert await one.node.request("dev", 7, sender=None) == ": 7"
         assert await one.node.request("dev", "hi", sender=USER) == f"{USER}: hi"
 

@@ -114,6 +114,9 @@ CASES = {
 NO_ENDING = {"Defer", "FreeDefer", "HandlerDefer", "FreeNak", "Interrupted", "depth_cap"}
 """After these, the turn runs again or goes on."""
 
+CUT = {"CutAck", "CutAnswered"}
+"""Each ends as its base class does, or as `Unusable` if a caller waits."""
+
 
 def cells():
     (_, *ways), *lines = map(str.split, TABLE.strip().splitlines())
@@ -181,5 +184,5 @@ def test_each_kind_of_outcome_has_a_place_in_the_table():
 
     kinds = {*get_args(Guard), *get_args(How)}.union(*map(family, get_args(Outcome)))
     placed = {kind for ending, _, _ in cells() for kind in CASES[ending].kinds.split()}
-    assert kinds == placed | NO_ENDING
+    assert kinds == placed | NO_ENDING | CUT
     assert {ending for ending, _, mark in cells() if mark == "-"} == {"empty_reply", "expired"}
