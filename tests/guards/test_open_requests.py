@@ -55,7 +55,8 @@ def test_a_question_is_shown_again_only_if_it_is_asked_again(monkeypatch, capsys
 
 
 @pytest.mark.parametrize(
-    ("approval", "waits"), [(None, True), (Mock(wakes=True), True), (Mock(wakes=False), False)]
+    ("approval", "waits"),
+    [(None, True), (Mock(wakes=True, arguments="{}"), True), (Mock(wakes=False), False)],
 )
 @virtual
 async def test_a_task_waits_only_for_a_request_that_resumes_its_turn(monkeypatch, approval, waits):
