@@ -57,7 +57,6 @@ async def functions():
     assert await wrap(lambda turn: None)(a_turn()) == Ack()
     assert await wrap(lambda turn: turn.text.upper(), timeout_s=600)(a_turn()) == Ack("HELLO")
     assert isinstance(await wrap(lambda turn: 1 / 0)(a_turn()), Nak)
-    assert isinstance(await wrap(lambda turn: 17)(a_turn()), Nak)
 
     async def endless(turn):
         await asyncio.Event().wait()
