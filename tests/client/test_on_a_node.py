@@ -24,7 +24,6 @@ pytestmark = pytest.mark.real
 
 FORKING = """
 import asyncio, multiprocessing, os, sys
-from actors.admin.endpoint import MAX_CONNECTIONS
 from crewlet import AsyncClient, Client
 
 client = Client(sys.argv[1], token=os.environ["TOKEN"])
