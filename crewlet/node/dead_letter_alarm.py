@@ -20,6 +20,7 @@ from msgspec import Struct
 from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError, Clock, NoMailbox
 from crewlet import topics
+from crewlet.agents.insiders import from_insiders
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.broker.port import CompanyBroker, DeadLetter, Subscription
 from crewlet.broker.queue import Publisher
@@ -30,6 +31,8 @@ from crewlet.events.bodies import DeadLetterStored, TaskAssigned
 from crewlet.events.ids import derived_id, new_span
 from crewlet.node.dead_letters import SEARCHED, event_of, row_of, summary_of
 from crewlet.node.task_rows import TaskRows
+from crewlet.turns.build import turn_event
+from crewlet.turns.constituent import whatever_of
 from crewlet.turns.ledger import Ledger
 from crewlet.turns.reflect_outbox import send_unsent
 
@@ -175,13 +178,16 @@ class DeadLetterAlarm:
             f"{summary}\n`crewlet dlq show {letter.id}` prints the message. Once the cause is "
             f"fixed, `crewlet dlq replay {letter.id}` delivers it again."
         )
+        task = TaskAssigned(handle=handle, text=text, subject=f"Dead letter {letter.id}")
+        if _is_outsiders(letter, self._company()):
+            task = msgspec.structs.replace(task, outsider=True)
         notice = Event.new(
             types.TASK_ASSIGNED,
             id=id,
             at=self._clock.now(),
             trace=Trace((NOTICE_TRACE + id.replace("-", ""))[:32], new_span()),
             payload={"recipient_handle": handle},
-            body=TaskAssigned(handle=handle, text=text, subject=f"Dead letter {letter.id}"),
+            body=task,
         )
         try:
             await self._queue.publish(topics.inbox(handle), notice)
@@ -189,3 +195,11 @@ class DeadLetterAlarm:
             log.warning("dead_letter_notice_not_sent", id=letter.id, seat=handle)
             return ""
         return handle
+
+
+def _is_outsiders(letter: DeadLetter, company: Company) -> bool:
+    """A handler's error can quote the message, and the notice has that error."""
+    dead = event_of(letter)
+    if dead is None or not topics.handle_of(letter.mailbox.topic):
+        return False
+    return not from_insiders([turn_event(whatever_of(dead))], company, origin_was=True)

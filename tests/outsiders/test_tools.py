@@ -271,6 +271,24 @@ def test_the_mark_passes_through_code_without_a_log_and_comes_back(by):
     play(test, CODE)
 
 
+@pytest.mark.parametrize("by", ["ada", "stranger"])
+@pytest.mark.certifies(2680)
+def test_the_notice_of_a_dead_letter_keeps_its_origin(by):
+    offered = []
+
+    async def handle(turn):
+        if turn.seat.handle == "dev":
+            raise ValueError(turn.events[0].body)
+        offered.append("work_get" in {tool.name for tool in await turn.tools()})
+
+    async def test(scene):
+        scene.work = handle
+        await scene.hear(github(by=by), 90)
+        assert offered == [by == "ada"]
+
+    play(test, CODE + "retry: {attempts: 1}\ndead_letters: {to: ops}\n")
+
+
 @pytest.mark.certifies(2678)
 def test_check_says_what_outsiders_get_of_each_seat_that_they_can_wake():
     company = parse_company(
