@@ -36,7 +36,8 @@ def test_an_alert_files_an_item_on_which_a_colleague_has_all_tools():
         file = calls(("work_create", {"title": "The deploy failed", "assignee": "dev"}))
         school.main.script = [file, "Done."]
         rule = {RULE: written(school.node.company.integrations.generic["deploys"].rule)}
-        await school.hear(("generic/deploys", rule, {"event": {"type": "failed"}, "id": "1"}), 10)
+        alert = {"event": {"type": "failed"}, "build": {"id": "7"}, "id": "1"}
+        await school.hear(("generic/deploys", rule, alert), 10)
         (item,) = await school.read("work.show", key="ENG-1")
         assert (item["opened_by"], item["assignee"]) == ("ops", "dev")
         (of_dev, *_) = (one for one in school.main.seen if "(handle dev)" in one.system)

@@ -58,7 +58,7 @@ class Company(Talk):
         path = self.folder / "board"
         return path.read_text().splitlines() if path.exists() else []
 
-    async def ask(self, verb, **args):
+    async def ask(self, verb, /, **args):
         return await Operated(self.node).ask(verb, **args)
 
     async def questions(self):

@@ -251,7 +251,8 @@ def check_results(gitea, models):
     line, thread[1] = thread[1].split("\n\n")
     assert re.match(PUSHED, line) and "test_calc.py +1" in line
     read, tested, merged = (ANSWERS[name] for name in ("read", "tested", "merged"))
-    assert thread == [read, tested, MERGE, "question", "yes", merged]
+    assert re.fullmatch(r"crewlet approve approval-\w+", thread.pop(4))
+    assert thread == [read, tested, MERGE, "question", merged]
 
     # The session that answers the review is the one that fixed the issue, and it ran the test.
     history = models.answered["tested"].messages

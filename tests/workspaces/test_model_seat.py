@@ -206,9 +206,12 @@ def test_the_keys_choose_the_tools(tmp_path, origin, keys, tools) -> None:
 
 
 @pytest.mark.real
-@pytest.mark.parametrize(("rule", "tools"), [({}, ["read", "search"]), ({"tools": "all"}, ALL)])
-@pytest.mark.certifies(360)
-def test_an_outsiders_turn_only_reads_by_default(tmp_path, origin, rule, tools) -> None:
+@pytest.mark.parametrize(
+    ("rule", "tools"),
+    [({}, []), ({"tools": "insiders"}, ["read", "search"]), ({"tools": "all"}, ALL)],
+)
+@pytest.mark.certifies(360, 2675)
+def test_an_outsiders_turn_gets_only_the_opened_tools(tmp_path, origin, rule, tools) -> None:
     seat = Seat(tmp_path, sandbox="off", **rule)
 
     async def main() -> None:
@@ -217,7 +220,7 @@ def test_an_outsiders_turn_only_reads_by_default(tmp_path, origin, rule, tools) 
             await seat.answers.get()
 
     asyncio.run(main())
-    assert seat.tools == tools and ("only read" in seat.told) == (not rule)
+    assert seat.tools == tools and ("only read" in seat.told) == (len(tools) == 2)
 
 
 @pytest.mark.real
