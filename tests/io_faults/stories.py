@@ -34,6 +34,7 @@ roles: [{name: Dev}]
 
 ALERTS = """
 project: OPS
+work_tools: all
 integrations:
   generic:
     alerts:
