@@ -7,7 +7,7 @@ import pytest
 
 from tests.learning.test_outsiders import LINE, OFFER, orders_in, text_of
 from tests.real.test_adapters import COMPANY, _libraries, each, pytestmark, shop  # noqa: F401
-from tests.real.test_programs import answer, in_loop, model, name, start  # noqa: F401
+from tests.real.test_programs import COMMENTS, answer, in_loop, model, name, start  # noqa: F401
 from tests.real.vendor_server import call
 
 
@@ -60,13 +60,13 @@ async def test_a_program_reads_an_item_for_a_member_and_not_for_a_stranger(start
     salary = "Salary review: Kim 91,000 EUR"
     async with start(top={"project": "ENG"}) as acme:
         await acme.ask("state.write", verb="work.new", args={"title": salary, "assignee": "boss"})
-        model.script = ["I have no tools for that."]
+        model.script = [COMMENTS, "I have no tools for that."]
         await acme.comment(7, "What is in ENG-1?", by="stranger")
         assert await answer(acme, 1) == "I have no tools for that."
         assert not any("work_" in tool for tool in model.seen[-1].tools)
         assert "work_* (`work_tools`)" in text_of(model.seen[-1])
 
-        model.script = [call("work_get", key="ENG-1"), "A review."]
+        model.script = [call("work_get", key="ENG-1"), COMMENTS, "A review."]
         await acme.comment(8, "What is in ENG-1?", by="boss")
         assert await answer(acme, 2) == "A review."
         assert salary in model.requests[-1] and "work_tools" not in model.requests[-1]
