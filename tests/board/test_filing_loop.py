@@ -11,7 +11,7 @@ OTHER = {"dev": "ops", "ops": "dev"}
 
 
 def files_an_item(team, request):
-    is_new = "Pass it on" in str(request.messages)
+    is_new = f"assignee: {request.seat}" in str(request.messages)
     has_filed = any(one["role"] == "tool" for one in request.messages)
     if request.seat not in OTHER or has_filed or not is_new:
         return "Done."
@@ -26,8 +26,9 @@ def test_a_chain_of_filed_items_asks_a_person_and_goes_on_after_a_yes():
     async def test(team):
         await team.new(body="Pass it on", assignee="dev", wait_s=60)
         for filed in (4, 7):
-            (run,) = await team.first.ask("run.ls")
-            assert team.filed == filed
+            asking = [one for one in await team.first.ask("run.ls") if one["state"] == "asking"]
+            assert (team.filed, len(asking)) == (filed, 1), asking
+            (run,) = asking
             assert f"filed {filed} items in a row" in str(run)
             await team.first.ask(
                 "run.answer", handle=run["handle"], run_id=run["run_id"], text="yes"
