@@ -99,6 +99,10 @@ async def write(days):
 
 
 async def read(state, days_off, backup):
+    from crewlet.node.tasks.upgrade import scheduler
+
+    # The clock's steps lie between two renewals, and would count as sleeps of the machine.
+    scheduler.awake_until = max
     desk = Desk()
     desk.clock._steps = [datetime.fromisoformat(one) for one in state["steps"]]
     desk.clock._offsets = [timedelta(seconds=one) for one in state["offsets"]]
