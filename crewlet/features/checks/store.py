@@ -77,7 +77,7 @@ class LandingStore:
         return sorted(rows, key=lambda row: row.changed_at, reverse=True)
 
     async def help_for(self, key: str) -> list[Landing]:
-        """The rows of the work that colleagues were asked for on an item."""
+        """The rows of the work that colleagues were asked for, by the item's key or their task."""
         entries = await self._store.list(LANDINGS, _help_prefix(key))
         rows = [await self.get(entry.key.rpartition(".")[2]) for entry in entries]
         return [row for row in rows if row is not None]
@@ -119,8 +119,7 @@ class LandingStore:
             await self._store.put(LANDINGS, f"open.{new.seat}.{new.id}", b"{}")
         await self._copy_for_items(old, new)
         await self._list_unmerged(old, new)
-        if new.helps and (old is None or (old.helps, old.state) != (new.helps, new.state)):
-            await self._store.put(_WITHOUT_ITEM, _help_prefix(new.helps) + new.id, b"{}")
+        await self._list_help(old, new)
         key = f"branch.{new.id}"
         value = stored.encode(new)
         may_expire = _may_expire(new)
@@ -141,6 +140,12 @@ class LandingStore:
             note = Unmerged(new.id, new.seat, new.left_at or new.changed_at, bool(new.left_at))
             key = f"unmerged.{new.seat}.{new.id}"
             await self._store.put(_WITHOUT_ITEM, key, msgspec.json.encode(note))
+
+    async def _list_help(self, old: Landing | None, new: Landing) -> None:
+        listed = old and (old.helps, old.source.conversation, old.state)
+        if new.helps and listed != (new.helps, new.source.conversation, new.state):
+            for name in (new.helps, new.source.conversation):
+                await self._store.put(_WITHOUT_ITEM, _help_prefix(name) + new.id, b"{}")
 
     async def _copy_for_items(self, old: Landing | None, new: Landing) -> None:
         before = set() if old is None else _ids(old)

@@ -18,8 +18,8 @@ async def find_help_branch(
     handle = turn.seat.handle
     task = conversation_of(turn)
     if (item := turn.work_item) is None:  # help that is sent back has lost its item
-        rows = (row for row in keeper.rows.values() if row.helps and row.seat == handle)
-        sent_back = (row.branch for row in rows if row.source.conversation == task)
+        rows = await keeper.store.help_for(task)
+        sent_back = (row.branch for row in rows if row.seat == handle)
         state_of(turn).item_branch = next(sent_back, "")
-    elif not await workspaces.has_begun(turn, spec, task):
+    elif turn.delegation_chain and not await workspaces.has_begun(turn, spec, task):
         state_of(turn).item_branch = branch_of(handle, f"help:{item.id}")
