@@ -14,10 +14,10 @@ from unittest.mock import patch
 from benchmarks.report import Report
 from benchmarks.task_company import WITHIN_S, Plan, finish_item, running
 from benchmarks.task_projects import sh
-from crewlet import disk
 from crewlet.agents.models.scripted import Step
 from crewlet.agents.processes.process import ChildProcess
 from crewlet.agents.workspaces import durable
+from crewlet.common import disk
 from crewlet.features.checks.git import own_checkout
 from crewlet.testing.local_company import LocalCompany
 

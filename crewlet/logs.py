@@ -19,7 +19,7 @@ import msgspec
 import structlog
 from structlog.typing import EventDict
 
-from crewlet.redaction import known_secrets, redacted
+from crewlet.common.redaction import known_secrets, redacted
 
 NAME: Final = "crewlet"
 

@@ -25,8 +25,9 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 # `pytest` alone does not put the repository's own folder on the path; `python -m pytest` does.
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
-from crewlet import logs, redaction
-from crewlet.commit import commit
+from crewlet import logs
+from crewlet.common import redaction
+from crewlet.common.commit import commit
 from crewlet.node.garbage import YOUNG
 from tests import clocks, selection
 from tests.certified import plugin

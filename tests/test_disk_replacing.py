@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet import disk
+from crewlet.common import disk
 
 
 def test_a_failed_write_leaves_the_old_file_and_no_draft(tmp_path):

@@ -6,12 +6,12 @@ from datetime import UTC, datetime
 import pytest
 from msgspec.structs import replace
 
-from crewlet.display_names import WORDS, word
+from crewlet.common.display_names import WORDS, word
+from crewlet.common.remedies import remedies_in
 from crewlet.events import types
 from crewlet.features.alarms.alarm import CODES
 from crewlet.features.report import branches, endings
 from crewlet.node.seats import outage_condition
-from crewlet.remedies import remedies_in
 from crewlet.turns import attempt
 from crewlet.turns.condition import Condition
 from crewlet.turns.contract.outcomes import outcome_of

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from crewlet import extras
+from crewlet.common import extras
 
 ROOT = Path(__file__).parents[1]
 

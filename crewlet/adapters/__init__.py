@@ -13,8 +13,8 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from crewlet.common.extras import install_command
 from crewlet.errors import ConfigError
-from crewlet.extras import install_command
 from crewlet.turns.contract.turn import Outcome, Turn
 
 __all__ = ["langgraph", "openai_agents", "pydantic_ai"]

@@ -9,11 +9,11 @@ from typing import Any
 from crewlet.agents.handlers.callable import CallableHandler
 from crewlet.agents.handlers.command import CommandHandler, checked_program
 from crewlet.agents.handlers.overdue import OverdueCalls
+from crewlet.common.user_code import checked, load
 from crewlet.company.sections.handler import HandlerSpec
 from crewlet.company.sections.models import ModelSpec
 from crewlet.errors import ConfigError
 from crewlet.turns.contract.handler import Handler, OnOverdue, ignore_overdue
-from crewlet.user_code import checked, load
 
 
 def build_handler(

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from crewlet.redaction import HIDDEN, known_secrets, redacted
+from crewlet.common.redaction import HIDDEN, known_secrets, redacted
 from crewlet.turns.contract.tool import ToolResult
 
 MASK_NOTICE: Final = f"[{HIDDEN} stands for a secret, which is hidden from you]"

@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Final
 
 from crewlet.agents.write_rules import MAX_WRITES
+from crewlet.common.redaction import HIDDEN, MIN_LENGTH, is_secret, is_secret_name
 from crewlet.company import Company, env_file
 from crewlet.company.sections.tools import ToolServerSpec
-from crewlet.redaction import HIDDEN, MIN_LENGTH, is_secret, is_secret_name
 
 _WORD: Final = r"[A-Za-z][a-z]{,19}"
 _WORDS: Final = re.compile(rf"(?:{_WORD}|[A-Z]{{1,12}})(?:[-_. ](?:{_WORD}|\d{{1,4}})){{,2}}")

@@ -23,7 +23,7 @@ from crewlet.agents.rows import (
     Start,
     Status,
 )
-from crewlet.redaction import known_secrets, redacted
+from crewlet.common.redaction import known_secrets, redacted
 
 MAX_CHARS: Final = 100_000
 PAGE_CHARS: Final = 1_000_000

@@ -14,8 +14,8 @@ from crewlet.cli.node_client import ask
 from crewlet.cli.options import remote_options
 from crewlet.cli.output import Output
 from crewlet.cli.terminal import visible
-from crewlet.display_names import word
-from crewlet.wording import counted
+from crewlet.common.display_names import word
+from crewlet.common.wording import counted
 
 EPILOG: Final = """\b
 Examples:

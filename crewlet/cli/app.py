@@ -32,7 +32,7 @@ from crewlet.cli.shell import shell
 from crewlet.cli.simulate import simulate
 from crewlet.cli.up import up
 from crewlet.cli.version import version
-from crewlet.version import __version__
+from crewlet.common.version import __version__
 
 EPILOG: Final = """\b
 First steps: `crewlet init`, then `crewlet up`. `crewlet demo` needs no key.

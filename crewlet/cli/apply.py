@@ -19,7 +19,7 @@ from crewlet.cli.options import COMPANY_FILE, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.table import cell, pairs
 from crewlet.cli.terminal import visible
-from crewlet.text_files import NotText, decoded
+from crewlet.common.text_files import NotText, decoded
 
 EPILOG: Final = """\b
 Examples:

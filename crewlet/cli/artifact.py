@@ -12,7 +12,6 @@ from typing import Any, Final
 
 import click
 
-from crewlet import disk
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, REFUSED, USAGE, Failed
 from crewlet.cli.groups import OrderedGroup
@@ -22,7 +21,8 @@ from crewlet.cli.page_options import given
 from crewlet.cli.state import Json, StateCall, read_options, write_options
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible, visible_lines
-from crewlet.wording import counted
+from crewlet.common import disk
+from crewlet.common.wording import counted
 
 ARTIFACTS: Final = columns_of(
     "id key title version at by item file_count:files size",

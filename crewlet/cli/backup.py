@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING, Final
 import click
 import msgspec
 
-from crewlet import disk
 from crewlet.cli.exits import PARTIAL, REFUSED, USAGE, Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import data_option, examples, output_option
 from crewlet.cli.output import Output, encode
 from crewlet.cli.retention import size_text
 from crewlet.cli.table import columns_of
+from crewlet.common import disk
 
 if TYPE_CHECKING:
     from crewlet.storage.statelog.domain import Domain

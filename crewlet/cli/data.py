@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 import click
 
-from crewlet import disk
 from crewlet.cli import stdout as sink
 from crewlet.cli.artifact import confirm_deletion
 from crewlet.cli.exits import FAILED, REFUSED, USAGE, Failed
@@ -24,7 +23,8 @@ from crewlet.cli.page_options import given
 from crewlet.cli.state import Json, StateCall, read_options, write_options
 from crewlet.cli.table import Column, columns_of
 from crewlet.cli.terminal import visible, visible_lines
-from crewlet.wording import counted
+from crewlet.common import disk
+from crewlet.common.wording import counted
 
 if TYPE_CHECKING:
     from crewlet.features.artifact_data.reading import Sheet

@@ -17,7 +17,7 @@ from crewlet.cli.options import company_argument, data_option, examples, output_
 from crewlet.cli.output import Output
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible
-from crewlet.wording import argument
+from crewlet.common.wording import argument
 
 if TYPE_CHECKING:
     from crewlet.node.doctor import Finding

@@ -7,6 +7,8 @@ from contextlib import suppress
 from typing import Final
 
 from actors.system import SystemClock
+from crewlet.common.redaction import redacted
+from crewlet.common.wording import counted
 from crewlet.company import Company, Seat
 from crewlet.company.environment import APP_REFERENCE
 from crewlet.company.sections.forge import address_of
@@ -20,8 +22,6 @@ from crewlet.features.forge.people import People
 from crewlet.features.forge.workflows import may_stay_silent
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.node.doctor_connections import Line
-from crewlet.redaction import redacted
-from crewlet.wording import counted
 
 MAX_PEOPLE: Final = 20
 """The most roles that are tried, and the most members without one that are named."""

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import msgspec
 
-from crewlet import last_start
 from crewlet.cli.exits import Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.state import StateCall
 from crewlet.cli.stray_work import dropped_files, split_in_a_fleet
+from crewlet.common import last_start
 from crewlet.company import Company, env_file
 from crewlet.company.node_file import read_node_settings
 from crewlet.company.problems import Report

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from crewlet import disk
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, OK, REFUSED, USAGE, Failed
 from crewlet.cli.options import COMPANY_FILE, output_option
 from crewlet.cli.output import Output, encode, note
 from crewlet.cli.terminal import visible
-from crewlet.wording import argument
+from crewlet.common import disk
+from crewlet.common.wording import argument
 
 if TYPE_CHECKING:
     from crewlet.cli.init_workspace import Found

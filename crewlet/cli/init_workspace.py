@@ -17,7 +17,6 @@ from msgspec.structs import replace
 
 from actors import syscalls
 from actors.system import SystemClock
-from crewlet import redaction
 from crewlet.agents.workspaces.credentials import credentials, with_token_advice
 from crewlet.agents.workspaces.git import GitFailed, git
 from crewlet.agents.workspaces.mirrors import UserMirrors
@@ -26,6 +25,8 @@ from crewlet.cli.init_team import GIT_TOKEN, NEW_BASE, files_of
 from crewlet.cli.local_repository import base_of
 from crewlet.cli.output import note
 from crewlet.cli.terminal import visible
+from crewlet.common import redaction
+from crewlet.common.wording import argument
 from crewlet.company import FileRefused, parse_company
 from crewlet.company.hosts import LOOPBACK, MIRRORS
 from crewlet.company.proposals import FIRST_CHECK, FOR_NEW, Proposal, propose
@@ -38,7 +39,6 @@ from crewlet.features.forge.connection import connect
 from crewlet.features.forge.detection import detect
 from crewlet.features.forge.missing_roles import contact_of
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.wording import argument
 
 _CI_WARNING: Final = (
     "Agents' code will run in your CI, with its secrets and outside the sandbox.",

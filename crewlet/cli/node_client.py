@@ -15,11 +15,11 @@ from typing import Final
 
 import click
 
-from crewlet import last_start
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, REFUSED, Failed
 from crewlet.cli.options import DEFAULT_DATA, ON
 from crewlet.cli.unkept_lessons import lesson_notice
+from crewlet.common import last_start
 
 NAMED: Final = "--data DIR, or CREWLET_DATA"
 

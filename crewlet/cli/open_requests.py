@@ -13,7 +13,7 @@ import click
 from crewlet.cli.exits import Failed
 from crewlet.cli.node_client import ask, command_for
 from crewlet.cli.terminal import visible, visible_lines
-from crewlet.wording import argument
+from crewlet.common.wording import argument
 
 Request: TypeAlias = Mapping[str, Any]
 

@@ -17,7 +17,7 @@ from crewlet.cli.state import Json, StateCall, read_options
 from crewlet.cli.table import Column, columns_of
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.web import open_page, web_option
-from crewlet.wording import counted
+from crewlet.common.wording import counted
 
 BATCH: Final = 500
 

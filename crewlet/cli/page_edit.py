@@ -18,7 +18,7 @@ from crewlet.cli.exits import FAILED, INTERRUPTED, REFUSED, USAGE, Failed
 from crewlet.cli.output import Output
 from crewlet.cli.page_options import examples, given, note_option, page_argument, print_written
 from crewlet.cli.state import Json, StateCall, write_options
-from crewlet.text_files import NotText, decoded
+from crewlet.common.text_files import NotText, decoded
 
 MERGES: Final = 3
 """How often `edit` merges with changes that others saved meanwhile."""

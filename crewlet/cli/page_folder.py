@@ -19,7 +19,7 @@ from crewlet.cli.page_options import examples
 from crewlet.cli.state import Json, StateCall
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible
-from crewlet.wording import counted
+from crewlet.common.wording import counted
 
 COLUMNS: Final = columns_of("action file id note", free="note", spare="id")
 

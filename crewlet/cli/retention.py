@@ -20,7 +20,7 @@ from crewlet.cli.output import Output, encode
 from crewlet.cli.remote_command import DONE, RemoteCommand, group, node_id
 from crewlet.cli.table import Row, columns_of
 from crewlet.cli.terminal import visible
-from crewlet.wording import counted
+from crewlet.common.wording import counted
 
 NO_LOGS: Final = "the company has no state log: it has no `project` or `space`"
 

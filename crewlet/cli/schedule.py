@@ -16,8 +16,8 @@ from crewlet.cli.output import Output, note
 from crewlet.cli.remote_command import DONE, Args, RemoteCommand, group
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible_lines
-from crewlet.display_names import word
-from crewlet.wording import argument
+from crewlet.common.display_names import word
+from crewlet.common.wording import argument
 
 
 class _Listing(RemoteCommand):

@@ -21,7 +21,7 @@ from crewlet.cli.remote_command import DONE, Args, RemoteCommand, given_only, gr
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.transcript import without_bookkeeping
-from crewlet.display_names import word
+from crewlet.common.display_names import word
 
 LONG_S: Final = 10
 BACKLOG: Final = 10

@@ -20,7 +20,6 @@ from typing import Final
 import click
 
 from actors import syscalls
-from crewlet import disk
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, REFUSED, USAGE, Failed
 from crewlet.cli.node_client import POLL_S, NoNode, ask, command_for
@@ -28,6 +27,7 @@ from crewlet.cli.options import company_argument, data_option, examples, output_
 from crewlet.cli.output import Output, encode, note
 from crewlet.cli.remote_command import group
 from crewlet.cli.terminal import visible
+from crewlet.common import disk
 
 STOP_S: Final = 45
 """More than the default `drain_timeout_s`."""

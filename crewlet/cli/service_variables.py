@@ -6,9 +6,9 @@ import os
 import re
 from typing import Final
 
-from crewlet import network
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.workspaces import toolchains
+from crewlet.common import network
 from crewlet.company import env_file
 
 _SETTING: Final = re.compile(

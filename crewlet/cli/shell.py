@@ -23,7 +23,7 @@ from crewlet.cli.exits import OK
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import ON, remote_options
 from crewlet.cli.output import Output
-from crewlet.wording import counted
+from crewlet.common.wording import counted
 
 if TYPE_CHECKING:
     from prompt_toolkit.history import History

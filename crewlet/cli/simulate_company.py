@@ -14,9 +14,9 @@ from crewlet.cli.output import Output, encode
 from crewlet.cli.simulate_report import Stop
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible
+from crewlet.common.wording import counted
 from crewlet.errors import ConfigError
 from crewlet.testing.company_simulation import CompanyReport, simulate_company
-from crewlet.wording import counted
 
 SEATS: Final = columns_of("handle runs tasks succeeded failed waiting dead reason", free="reason")
 

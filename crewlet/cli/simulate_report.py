@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 import msgspec
 
 from crewlet.cli.exits import INTERRUPTED
-from crewlet.commit import commit
+from crewlet.common.commit import commit
 
 if TYPE_CHECKING:
     from actors.simulation.fault_plan import Decision

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from crewlet import disk
 from crewlet.cli.exits import FAILED, OK, PARTIAL, REFUSED, USAGE, Failed
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import encoding_option, examples, remote_options
@@ -20,7 +19,8 @@ from crewlet.cli.page_folder import Terminal
 from crewlet.cli.remote_command import DONE, RemoteCommand, given_only, group
 from crewlet.cli.state import Json
 from crewlet.cli.table import Column, Row, columns_of
-from crewlet.wording import counted
+from crewlet.common import disk
+from crewlet.common.wording import counted
 
 if TYPE_CHECKING:
     from crewlet.features.skills.folder import LocalSkill

@@ -17,7 +17,7 @@ from crewlet.cli.exits import FAILED, Failed
 from crewlet.cli.node_client import NoReply, ask
 from crewlet.cli.options import remote_options
 from crewlet.cli.terminal import visible
-from crewlet.wording import counted
+from crewlet.common.wording import counted
 
 Json: TypeAlias = dict[str, Any]
 Callback: TypeAlias = Callable[..., Any]

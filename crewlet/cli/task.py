@@ -20,8 +20,8 @@ from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.table import Column
 from crewlet.cli.terminal import visible
-from crewlet.task_arguments import LISTED, MAX_PAGE, MAX_WAIT_S
-from crewlet.wording import argument
+from crewlet.common.task_arguments import LISTED, MAX_PAGE, MAX_WAIT_S
+from crewlet.common.wording import argument
 
 ENDED: Final = ("done", "failed")
 

@@ -21,7 +21,7 @@ from crewlet.cli.options import remote_options
 from crewlet.cli.output import Output
 from crewlet.cli.table import Column, plain, rich_table
 from crewlet.cli.terminal import visible
-from crewlet.wording import counted
+from crewlet.common.wording import counted
 
 if TYPE_CHECKING:
     from rich.console import RenderableType

@@ -20,8 +20,8 @@ from crewlet.cli.table import Column
 from crewlet.cli.task import advice_for
 from crewlet.cli.transcript import step_text, steps_of
 from crewlet.cli.turn_tree import drawn
-from crewlet.display_names import word
-from crewlet.wording import argument
+from crewlet.common.display_names import word
+from crewlet.common.wording import argument
 
 EXAMPLE: Final = "5f0c1e2a-7b1d-4c55-9a0e-3d6f8b2c4e71"
 

@@ -11,7 +11,7 @@ from crewlet.cli import table
 from crewlet.cli.history import dollars, seconds
 from crewlet.cli.table import Column, Row
 from crewlet.cli.terminal import visible
-from crewlet.display_names import word
+from crewlet.common.display_names import word
 
 Json: TypeAlias = Mapping[str, Any]
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
 from crewlet.cli.exits import Failed
-from crewlet.wording import argument
+from crewlet.common.wording import argument
 
 Ask: TypeAlias = Callable[[str, Mapping[str, object]], Iterator[bytes]]
 

@@ -12,7 +12,7 @@ from crewlet.cli import stdout as sink
 from crewlet.cli import table
 from crewlet.cli.options import output_option
 from crewlet.cli.output import Output, encode
-from crewlet.version import __version__
+from crewlet.common.version import __version__
 
 EPILOG: Final = """\b
 Examples:

@@ -19,8 +19,8 @@ from crewlet.cli.output import Output, note
 from crewlet.cli.state import Json
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.work_write import examples
+from crewlet.common.wording import argument
 from crewlet.turns.runs.publication import publication_of
-from crewlet.wording import argument
 
 PASSED_LINES: Final = 5
 """Of the output of a check that has passed. `-o json` has all."""

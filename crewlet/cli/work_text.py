@@ -8,7 +8,7 @@ from typing import Final
 from crewlet.cli.state import Json
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.work_code import branch_facts
-from crewlet.wording import counted
+from crewlet.common.wording import counted
 
 _LISTS: Final = ("labels", "followers", "references", "blocked_by")
 

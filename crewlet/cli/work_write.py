@@ -16,7 +16,7 @@ from crewlet.cli.state import Callback, Json, StateCall, write_options
 from crewlet.cli.table import columns_of
 from crewlet.cli.terminal import visible
 from crewlet.cli.web import link_to
-from crewlet.text_files import NotText, decoded
+from crewlet.common.text_files import NotText, decoded
 
 # Repeated from the tracker, which the command line does not import; a test keeps them equal.
 STATES: Final = ("todo", "doing", "review", "done", "dropped")

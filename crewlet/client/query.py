@@ -12,9 +12,9 @@ from msgspec import structs
 from crewlet import topics
 from crewlet.client.transport import Cause, Miss, Verb
 from crewlet.client.tries import Steps, Target, Tries
+from crewlet.common.task_arguments import check_delay, check_handle, check_id, check_page
+from crewlet.common.task_status import DelayedTask, TaskStatus
 from crewlet.errors import NodeRefused
-from crewlet.task_arguments import check_delay, check_handle, check_id, check_page
-from crewlet.task_status import DelayedTask, TaskStatus
 
 T = TypeVar("T")
 

@@ -11,10 +11,10 @@ import msgspec
 from crewlet.client.query import check_named
 from crewlet.client.transport import Cause, Miss
 from crewlet.client.tries import GRACE_S, Ask, Steps, Target, Tries
+from crewlet.common.task_arguments import checked_cursor, seconds
+from crewlet.common.task_status import Piece
+from crewlet.common.wording import stream_timeout
 from crewlet.errors import CrewletError, TaskTimeout
-from crewlet.task_arguments import checked_cursor, seconds
-from crewlet.task_status import Piece
-from crewlet.wording import stream_timeout
 
 
 class Reading(Tries):

@@ -7,7 +7,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from crewlet import disk
+from crewlet.common import disk
 from crewlet.company.problems import Report
 from crewlet.company.yaml import read_source
 

@@ -19,9 +19,9 @@ import yaml
 from msgspec import Struct
 from yaml.events import CollectionStartEvent, NodeEvent
 
+from crewlet.common.text_files import NotText, decoded
 from crewlet.company import typos
 from crewlet.company.problems import Mark, Report, shown
-from crewlet.text_files import NotText, decoded
 
 MAX_BYTES: Final = 7 * 1024 * 1024
 """A revision stores the file as one JSON string in a message of at most 8 MiB. Line breaks, quotes

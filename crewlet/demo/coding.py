@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Final
 
 from crewlet.agents.models.scripted import ModelRequest, ScriptedModel, Step, serve_at
+from crewlet.common.wording import CHECK_FAILED
 from crewlet.errors import CrewletError
 from crewlet.features.tracker.lookup import read_item
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.service import StateLogService
-from crewlet.wording import CHECK_FAILED
 
 REPOSITORY: Final = "demo-app"
 URL: Final = "http://demo.invalid/v1"

@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from crewlet import disk
+from crewlet.common import disk
 from crewlet.demo import relay
 
 FILE: Final = "demo-company.yaml"

@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.wording import counted
+from crewlet.common.wording import counted
 
 MESSAGE: Final = "message"
 DELAYED_TASK: Final = "delayed task"

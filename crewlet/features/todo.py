@@ -12,15 +12,15 @@ from actors.admin import Caller
 from crewlet import topics
 from crewlet.broker.port import CompanyBroker, DeadLetter
 from crewlet.broker.queue.decode import conversation_identity
+from crewlet.common.redaction import redacted_for_storage
+from crewlet.common.wording import argument
 from crewlet.company import Company
 from crewlet.errors import CorruptEvent
 from crewlet.events import decode
 from crewlet.features.people import includes, is_local
-from crewlet.redaction import redacted_for_storage
 from crewlet.turns.runs.repeats import is_repeat
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.runs.state_machine import Run, RunState
-from crewlet.wording import argument
 
 FAILED_SHOWN: Final = 100
 

@@ -15,8 +15,9 @@ from typing import Any, Final
 
 from actors.admin import Caller, Refused
 from actors.tasks import Tasks
+from crewlet.common.display_names import word
+from crewlet.common.wording import counted
 from crewlet.company import Company
-from crewlet.display_names import word
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, types
 from crewlet.events.bodies import WorkChecked
@@ -28,7 +29,6 @@ from crewlet.sources import vendors
 from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.publication import MERGE, publication_of
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
-from crewlet.wording import counted
 
 USUAL: Final = Path(".crewlet")
 """The default data folder, where commands look for a node."""

@@ -11,7 +11,6 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from crewlet import redaction
 from crewlet.agents import environment_notes, tool_notes
 from crewlet.agents.context_size import FIX_SMALL, SMALL_CONTEXT
 from crewlet.agents.handlers.check_file import check_references
@@ -27,6 +26,8 @@ from crewlet.agents.workspaces.mirrors import UserMirrors
 from crewlet.agents.workspaces.repository import is_checkout, try_push
 from crewlet.agents.workspaces.sandbox import why_unavailable
 from crewlet.agents.workspaces.service import clone_path, must_push, url_of
+from crewlet.common import redaction
+from crewlet.common.wording import argument
 from crewlet.company import Company, env_file
 from crewlet.company.environment import APP_REFERENCE
 from crewlet.company.hosts import MIRRORS
@@ -38,7 +39,6 @@ from crewlet.company.sections.program import PACKAGES
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
 from crewlet.node import doctor_connections
-from crewlet.wording import argument
 
 WAIT_S: Final = 60.0
 PROBE_TOKENS: Final = 256

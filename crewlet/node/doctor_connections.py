@@ -7,11 +7,11 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final, Literal, TypeAlias
 
-from crewlet import network
 from crewlet.agents.tools.caller import Scope
 from crewlet.agents.tools.folders import wants_checkout
 from crewlet.agents.tools.offer import check_rules
 from crewlet.agents.tools.toolbox import Toolbox
+from crewlet.common import network
 from crewlet.company import Company, env_file
 from crewlet.company.environment import APP_REFERENCE
 from crewlet.company.sections.endpoint import BASE_URL

@@ -17,9 +17,9 @@ from msgspec import Struct
 from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.broker.port import Subscription
+from crewlet.common.task_status import Piece
 from crewlet.errors import NodeRefused
 from crewlet.node.core import NodeCore
-from crewlet.task_status import Piece
 
 T = TypeVar("T")
 

@@ -8,7 +8,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from actors.admin import Refused
-from crewlet import disk
+from crewlet.common import disk
 from crewlet.company import NodeSettings
 from crewlet.company.node_file import DASHBOARD_PORT, DashboardSettings
 from crewlet.errors import NodeRefused

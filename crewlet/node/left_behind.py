@@ -8,13 +8,13 @@ from contextlib import suppress
 from typing import Final
 
 from actors.admin import Refused
+from crewlet.common.wording import counted
 from crewlet.company import Company
 from crewlet.errors import StoreUnavailable
 from crewlet.node.parts import NodeParts
 from crewlet.node.removed_seats import NAMED
 from crewlet.node.unseated import unseated
 from crewlet.turns.runs.state_machine import RunState
-from crewlet.wording import counted
 
 WAIT_S: Final = 2.0
 """A warning must not hold up a start or a revision, so what takes longer is left out."""

@@ -23,6 +23,7 @@ from actors.machines.lease_cache import LeaseCache
 from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.broker.coordination.store import Conflict
+from crewlet.common.wording import counted
 from crewlet.errors import CrewletError
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import SeatRetired, SeatRetirementScheduled
@@ -35,7 +36,6 @@ from crewlet.node.revisions import retirement
 from crewlet.node.revisions.retirement import Retire, SeatRecord, next_step
 from crewlet.node.revisions.roster import WORK_S, Known
 from crewlet.turns.runs.runs import Runs
-from crewlet.wording import counted
 
 SWEEP_S: Final = 900.0
 """Interval between sweeps: 15 minutes (tests/contract.md 152)."""

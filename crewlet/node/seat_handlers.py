@@ -10,10 +10,10 @@ from typing import Any, Final
 
 import structlog
 
-from crewlet import redaction
 from crewlet.agents.build import build_handler, wrap
 from crewlet.agents.handlers.overdue import OverdueCalls
 from crewlet.agents.secrets import note_variables, secrets_of, use_env_file
+from crewlet.common import redaction
 from crewlet.company import Company, HandlerSpec, Seat
 from crewlet.errors import ConfigError
 from crewlet.turns.contract.handler import Handler

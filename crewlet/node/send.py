@@ -13,6 +13,7 @@ from actors.ports import NotLive, Receipt, Unavailable
 from crewlet import topics
 from crewlet.broker.queue import Published
 from crewlet.broker.queue.decode import CHAT, CONVERSATION_IDENTITY, PARTITION_KEY
+from crewlet.common.task_arguments import check_handle, check_task, task_text
 from crewlet.company import Company
 from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable
 from crewlet.events import Event, Trace, types
@@ -23,7 +24,6 @@ from crewlet.node.core import NodeCore
 from crewlet.node.ingress import check_storage
 from crewlet.node.task_ids import TaskIds
 from crewlet.node.task_rows import TaskRow, TaskRows
-from crewlet.task_arguments import check_handle, check_task, task_text
 
 T = TypeVar("T")
 

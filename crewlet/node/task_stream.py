@@ -8,12 +8,12 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from contextlib import aclosing, suppress
 from typing import Any, Final, TypeAlias
 
+from crewlet.common.task_arguments import checked_cursor
+from crewlet.common.task_status import Piece, TaskStatus
+from crewlet.common.wording import stream_timeout
 from crewlet.errors import NodeRefused, StoreUnavailable, TaskTimeout
 from crewlet.events.ids import named_id
 from crewlet.node.parts import NodeParts
-from crewlet.task_arguments import checked_cursor
-from crewlet.task_status import Piece, TaskStatus
-from crewlet.wording import stream_timeout
 
 LOOK_EVERY_S: Final = 10.0
 """How often a stream shows that it is alive, and reads the status in case it has missed the end."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from crewlet.common.wording import argument
 from crewlet.company import Company
 from crewlet.features.domains.seats import is_person
 from crewlet.features.people import Person
-from crewlet.wording import argument
 
 
 class Unseated(NamedTuple):

@@ -23,6 +23,7 @@ from crewlet.adapters.adapter import Adapter
 from crewlet.agents.models.scripted import ModelRequest, ScriptedModel, Step, standing_in
 from crewlet.broker.memory import MemoryBroker
 from crewlet.broker.memory.client import MemoryClient
+from crewlet.common.user_code import is_async, load
 from crewlet.company import Company, HandlerSpec
 from crewlet.errors import ConfigError, CrewletError
 from crewlet.events import Event, types
@@ -36,7 +37,6 @@ from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Abandon, Ack, Answered, Outcome, Suspend, Turn
 from crewlet.turns.hooks import Call, TurnHooks
-from crewlet.user_code import is_async, load
 
 NODES: Final = 2
 RECOVERY_S: Final = 180

@@ -31,7 +31,8 @@ from actors.simulation.history import Record, format_record
 from actors.simulation.run import Outcome, run
 from actors.simulation.shrink import shrink
 from actors.simulation.timeline import Timeline
-from crewlet.commit import commit
+from crewlet.common.commit import commit
+from crewlet.common.user_code import checked
 from crewlet.company import Company, load_company, parse_company
 from crewlet.errors import ConfigError
 from crewlet.testing.simulated import hash_seeds
@@ -41,7 +42,6 @@ from crewlet.testing.simulated.environment import HURRIED
 from crewlet.testing.simulated.failures import Failures, added
 from crewlet.testing.simulated.invariants import Invariant, Invariants
 from crewlet.testing.simulated.quiet import quiet
-from crewlet.user_code import checked
 
 __all__ = [
     "Answer",

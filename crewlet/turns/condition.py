@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.remedies import Remedy
+from crewlet.common.remedies import Remedy
 
 _NAMED_HOLDS: Final = ("paused", "provider", "setup", "budget", "run", "no handler", "unconfirmed")
 

@@ -7,7 +7,7 @@ import re
 from bisect import bisect_left
 from typing import Final
 
-from crewlet.redaction import OWN_TOKEN, known_secrets, redacted, registrations
+from crewlet.common.redaction import OWN_TOKEN, known_secrets, redacted, registrations
 
 _TOKEN_START: Final = "crewlet_"  # noqa: S105 - not a secret
 _OPEN_TOKEN: Final = re.compile(rf"{_TOKEN_START}[a-z0-9_-]{{0,127}}\Z")

@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final, TypeAlias
 
+from crewlet.common.task_status import Piece
 from crewlet.events.ids import new_span
-from crewlet.task_status import Piece
 from crewlet.turns.draft_mask import DraftMask
 
 MAX_DRAFT_CHARS: Final = 1_000_000

@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from crewlet.remedies import Remedy
+from crewlet.common.remedies import Remedy
 
 PROVIDER: Final = "provider"
 """The name of the hold during a provider outage."""

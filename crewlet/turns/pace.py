@@ -16,12 +16,12 @@ import structlog
 
 from actors.delivery import Partition
 from actors.ports import Clock
+from crewlet.common.wording import counted
 from crewlet.company import Company
 from crewlet.company.sections.pace import Rate
 from crewlet.turns.admission import Admission, Line
 from crewlet.turns.rate_window import RateWindow
 from crewlet.turns.running import TurnRegistry
-from crewlet.wording import counted
 
 KEPT_SLOTS: Final = 4
 """The last free slots of a node, which no background turn takes."""

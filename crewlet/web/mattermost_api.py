@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from crewlet import network
+from crewlet.common import network
 from crewlet.company.secret import Secret
 from crewlet.sources import fields
 from crewlet.sources.body import loads

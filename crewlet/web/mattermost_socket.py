@@ -25,7 +25,7 @@ from websockets.exceptions import (
 )
 
 from actors.machines.retry_policy import Backoff
-from crewlet import network
+from crewlet.common import network
 from crewlet.company import MattermostIntegration
 from crewlet.company.secret import Secret
 from crewlet.sources import fields

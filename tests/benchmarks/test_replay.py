@@ -8,8 +8,8 @@ import pytest
 from benchmarks import replay
 from benchmarks.report import Report
 from benchmarks.task_counts import count_checks, measure_flushes
-from crewlet import disk
 from crewlet.agents.workspaces import durable
+from crewlet.common import disk
 from tests.checks.shop import make_repository
 from tests.workspaces.conftest import needs_bwrap, sh
 

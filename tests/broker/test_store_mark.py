@@ -3,11 +3,11 @@
 import pytest
 from structlog.testing import capture_logs
 
-from crewlet import last_start
 from crewlet.broker.server import store_mark
 from crewlet.broker.server.store_mark import MARK, Mark
 from crewlet.broker.settings import ClusterMember, ClusterSettings
 from crewlet.cli.node_client import not_running
+from crewlet.common import last_start
 from crewlet.errors import BrokerRefused
 
 pytestmark = pytest.mark.certifies(1610, 1611)

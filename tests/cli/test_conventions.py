@@ -12,7 +12,7 @@ from crewlet.cli import entry
 from crewlet.cli.app import app, run
 from crewlet.cli.commands import run_line
 from crewlet.cli.groups import find
-from crewlet.version import __version__
+from crewlet.common.version import __version__
 from tests.cli.conftest import Send
 
 pytestmark = pytest.mark.field("UE")

@@ -39,7 +39,7 @@ def test_each_value_in_a_printed_command_is_quoted_or_plain() -> None:
                     before += part.value
                 elif IN_COMMAND.search(before) and not PLAIN.fullmatch(ast.unparse(part.value)):
                     unquoted.append(f"{path.name}:{node.lineno} {ast.unparse(part.value)}")
-    assert not unquoted, "pass these through crewlet.wording.argument"
+    assert not unquoted, "pass these through crewlet.common.wording.argument"
 
 
 def words_after(start: str, rows) -> list[str]:

@@ -9,10 +9,10 @@ from hypothesis import strategies as st
 from crewlet.agents.processes.environment import child_environment
 from crewlet.agents.programs.handler import PRESETS
 from crewlet.agents.secrets import PROGRAM_KEYS, use_env_file
+from crewlet.common.network import TRUST_VARIABLES
 from crewlet.company import env_file, load_company, parse_company
 from crewlet.company.problems import Report
 from crewlet.errors import ConfigError
-from crewlet.network import TRUST_VARIABLES
 
 
 @pytest.fixture(autouse=True)

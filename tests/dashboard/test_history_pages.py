@@ -11,7 +11,7 @@ from urllib.parse import quote, urlsplit
 
 import pytest
 
-from crewlet.display_names import WORDS
+from crewlet.common.display_names import WORDS
 from crewlet.web.api import static
 from tests.dashboard import busy_company, site
 from tests.dashboard.browser import HOSTILE, PHONE

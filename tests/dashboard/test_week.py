@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from crewlet.display_names import WORDS
+from crewlet.common.display_names import WORDS
 from crewlet.events import types
 from crewlet.features.alarms.alarm import CODES
 from tests.dashboard import week_company

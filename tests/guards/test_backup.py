@@ -97,7 +97,7 @@ async def test_a_restore_that_stops_at_any_sync_leaves_no_half_in_use(fleet, tmp
         data = old_node(tmp_path / str(syncs))
         left = [None] * syncs
         monkeypatch.setattr(files, "sync", lambda path, left=left: left.pop())
-        monkeypatch.setattr("crewlet.disk.flush", lambda paths, left=left: left.pop())
+        monkeypatch.setattr("crewlet.common.disk.flush", lambda paths, left=left: left.pop())
         try:
             restore(folder, manifest, data)
             break

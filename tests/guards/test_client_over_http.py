@@ -7,9 +7,9 @@ import httpx
 import pytest
 
 from actors.system import run_virtual
-from crewlet import network
 from crewlet.client.over_http import HttpTransport
 from crewlet.client.transport import Cause
+from crewlet.common import network
 
 
 @pytest.fixture(params=["blocking", "async"])

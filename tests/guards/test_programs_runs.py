@@ -7,7 +7,6 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from crewlet import network
 from crewlet.agents.models.reply import Usage
 from crewlet.agents.programs import runner
 from crewlet.agents.programs.claude import CLAUDE
@@ -15,6 +14,7 @@ from crewlet.agents.programs.failures import outcome_for_end, outcome_for_error
 from crewlet.agents.programs.preset import Report
 from crewlet.agents.programs.run_folder import KILLED, RESTART
 from crewlet.agents.programs.sessions import ProgramSession, resumable
+from crewlet.common import network
 from crewlet.turn import Misconfigured, Nak, Unavailable
 from crewlet.turns.contract.outcomes import Interrupted, TimedOut
 

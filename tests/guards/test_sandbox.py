@@ -14,9 +14,9 @@ import pytest
 from structlog.testing import capture_logs
 
 from actors import syscalls
-from crewlet import redaction
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.workspaces import sandbox, seatbelt
+from crewlet.common import redaction
 from crewlet.company import env_file
 from crewlet.errors import SeatBlocked
 

@@ -136,7 +136,9 @@ def test_a_threads_connection_and_its_open_transaction_end_with_the_turn(tmp_pat
 @pytest.mark.parametrize("how", ["unstarted", "waiting", "spawning", "stubborn", "exiting"])
 @pytest.mark.certifies(1721)
 def test_a_task_that_a_turn_leaves_never_runs_in_a_later_one(how, monkeypatch):
-    monkeypatch.setattr("crewlet.user_code.loops.CANCEL_S", 0.02 if how == "stubborn" else 60)
+    monkeypatch.setattr(
+        "crewlet.common.user_code.loops.CANCEL_S", 0.02 if how == "stubborn" else 60
+    )
     steps, tasks = [], []
 
     async def busy(how):
@@ -200,7 +202,7 @@ def test_a_loop_that_the_handler_made_keeps_its_tasks_and_is_not_lent():
 
 
 def test_turns_that_overlap_have_different_loops_of_which_only_some_are_kept(monkeypatch):
-    monkeypatch.setattr("crewlet.user_code.loops.MAX_IDLE", 2)
+    monkeypatch.setattr("crewlet.common.user_code.loops.MAX_IDLE", 2)
     loops = set()
     together = threading.Barrier(3, timeout=60)
     handler = wrap(lambda turn: loops.add(thread_loop()) or together.wait())
@@ -237,7 +239,7 @@ def test_handlers_that_have_stored_the_same_loop_can_overlap():
 
 
 def test_the_wait_for_a_stored_loop_ends_with_the_remedy(monkeypatch):
-    monkeypatch.setattr("crewlet.user_code.loops.BUSY_S", 0)
+    monkeypatch.setattr("crewlet.common.user_code.loops.BUSY_S", 0)
     play(noting(loops := []))
     (loop,) = loops
     with pytest.raises(RuntimeError, match="new_event_loop"):

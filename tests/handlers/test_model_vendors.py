@@ -10,11 +10,11 @@ from starlette.responses import Response
 from crewlet.agents.handlers.openai import OpenAi
 from crewlet.agents.models.openai_client import Client
 from crewlet.agents.models.reply import Usage
+from crewlet.common.network import proxy_for
 from crewlet.company import check_text, parse_company
 from crewlet.company.secret import Secret
 from crewlet.company.sections.endpoint import ModelEndpoint
 from crewlet.errors import AskRefused
-from crewlet.network import proxy_for
 from crewlet.turn import Abandon, Ack, Misconfigured, Nak, SeatView, Unavailable
 from tests.handlers.handler_turns import a_turn
 from tests.handlers.model_server import Models, calls, completion, raw, status, text

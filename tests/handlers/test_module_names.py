@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from crewlet.common.user_code import load
 from crewlet.errors import ConfigError
 from crewlet.handlers import wrap
-from crewlet.user_code import load
 
 
 @pytest.fixture(autouse=True)

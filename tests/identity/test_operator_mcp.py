@@ -13,8 +13,8 @@ from mcp import Client
 from mcp.client.streamable_http import streamable_http_client
 from websockets.asyncio.client import connect
 
-from crewlet import redaction
 from crewlet.broker.memory import MemoryBroker
+from crewlet.common import redaction
 from crewlet.company import DashboardSettings, NodeIdentity, NodeSettings, parse_company
 from crewlet.node import Node
 from tests.api.served import bearer, close_code, done, token

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
+from crewlet.common.redaction import redacted
 from crewlet.errors import StoreUnavailable
-from crewlet.redaction import redacted
 from tests.api.served import BASE, OWN, client, token
 from tests.domains.artifacts import served as artifacts
 from tests.identity import people

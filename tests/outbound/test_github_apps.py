@@ -9,7 +9,7 @@ import pytest
 import structlog.testing
 
 from actors.system import run_virtual
-from crewlet import redaction
+from crewlet.common import redaction
 from crewlet.company import check_text, parse_company
 from crewlet.errors import SeatBlocked
 from crewlet.features.outbound import Poster

@@ -7,9 +7,9 @@ import shutil
 import pytest
 
 from actors import syscalls
-from crewlet import disk
 from crewlet.agents.workspaces import durable
 from crewlet.agents.workspaces.unflushed import Unflushed
+from crewlet.common import disk
 from crewlet.errors import SeatBlocked
 from tests.workspaces.conftest import origin, sh  # noqa: F401 - a fixture
 from tests.workspaces.test_checkouts import COMMIT, Machine

@@ -17,12 +17,12 @@ from types import SimpleNamespace
 import pytest
 from websockets.asyncio.client import connect
 
-from crewlet import network
 from crewlet.agents.gateway.upstream import Upstream
 from crewlet.agents.models.model import PROBE, Model
 from crewlet.agents.processes.environment import child_environment
 from crewlet.agents.tools.toolbox import Toolbox
 from crewlet.agents.workspaces.git import git
+from crewlet.common import network
 from crewlet.company import parse_company
 from crewlet.company.secret import Secret
 from crewlet.company.sign_in import OidcSettings

@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from crewlet import Abandon, Nak, Piece, Suspend, TaskStatus, redaction
+from crewlet import Abandon, Nak, Piece, Suspend, TaskStatus
+from crewlet.common import redaction
 from crewlet.errors import NodeRefused
 from crewlet.node import draft_readers
 from crewlet.turns.drafts import MAX_DRAFT_CHARS, MAX_PIECE_CHARS

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from crewlet import redaction
+from crewlet.common import redaction
 from crewlet.turns.draft_mask import DraftMask
 
 pytestmark = pytest.mark.certifies(2853)

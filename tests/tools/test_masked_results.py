@@ -8,9 +8,9 @@ import json
 import pytest
 from mcp import types
 
-from crewlet import redaction
 from crewlet.agents.masks import MASK_NOTICE
 from crewlet.agents.tools.results import result_of
+from crewlet.common import redaction
 from crewlet.turns.contract.tool import Tool
 from tests.agents.sessions import call, calling, on_seat
 from tests.cli.test_check import crewlet  # noqa: F401 - a fixture

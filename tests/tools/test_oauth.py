@@ -8,8 +8,8 @@ import httpx2
 import pytest
 from structlog.testing import capture_logs
 
-from crewlet import redaction
 from crewlet.broker.memory import MemoryBroker
+from crewlet.common import redaction
 from crewlet.turns.contract.tool import ToolsUnavailable
 from tests.tools.servers import Seats, calling, company_text, running
 from tests.tools.shop import open_shop

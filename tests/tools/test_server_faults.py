@@ -5,7 +5,7 @@ import tracemalloc
 
 import pytest
 
-from crewlet import redaction
+from crewlet.common import redaction
 from crewlet.turns.contract.tool import ToolsUnavailable
 from tests.tools.servers import Seats, alive, starts, tiny, until
 

@@ -9,8 +9,9 @@ import uuid
 import pytest
 
 from actors.system import run_virtual
-from crewlet import Suspend, redaction
+from crewlet import Suspend
 from crewlet.agents.services import agents_of
+from crewlet.common import redaction
 from crewlet.company import env_file
 from crewlet.logs import traceback_of
 from crewlet.testing import company

@@ -8,12 +8,13 @@ import subprocess
 
 import pytest
 
-from crewlet import Node, redaction
+from crewlet import Node
 from crewlet.agents.processes.environment import child_environment
 from crewlet.agents.secrets import secrets_of
 from crewlet.agents.workspaces.credentials import credentials
 from crewlet.agents.workspaces.git import git
 from crewlet.broker.memory import MemoryBroker
+from crewlet.common import redaction
 from crewlet.company import parse_company
 from crewlet.features.approvals.notify import Notifier
 

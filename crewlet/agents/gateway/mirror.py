@@ -16,7 +16,7 @@ from urllib.parse import unquote, urlsplit
 from crewlet.agents.gateway.exchange import CHUNK_BYTES, Client, Exchange, Refusal
 from crewlet.agents.gateway.upstream import Upstream, body_of, passed_on
 from crewlet.agents.workspaces.mirrors import Mirror
-from crewlet.redaction import redacted
+from crewlet.common.redaction import redacted
 
 _NO_DOWNLOAD: Final = re.compile(r"(^|/)\.\.?(/|$)|[%;\\#]|//|^/-/|^/auth/[^-]")
 """Paths that may leave the mirror's, and those at which npm's registries give out tokens."""

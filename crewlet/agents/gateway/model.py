@@ -32,7 +32,7 @@ from crewlet.agents.models.errors import error_inside
 from crewlet.agents.models.parts import thinking_budget
 from crewlet.agents.models.payment import Payment
 from crewlet.agents.models.reply import Json, ModelError, decoded
-from crewlet.redaction import redacted
+from crewlet.common.redaction import redacted
 
 MAX_REQUEST_BYTES: Final = 32 * 1024 * 1024
 """Anthropic's limit."""

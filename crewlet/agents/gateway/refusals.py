@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from crewlet.common.redaction import redacted
 from crewlet.company.hosts import entry_for
-from crewlet.redaction import redacted
 
 MAX_RECORDED: Final = 20
 """Different refusals a turn."""

@@ -21,7 +21,7 @@ from actors.syscalls import short_address
 from actors.tasks import Tasks
 from crewlet.agents.gateway.exchange import CHUNK_BYTES, Client, Exchange, Refusal
 from crewlet.agents.gateway.ports import gateway_listener
-from crewlet.redaction import redacted
+from crewlet.common.redaction import redacted
 
 SOCKET: Final = "gateway.sock"
 MAX_CONNECTIONS: Final = 128

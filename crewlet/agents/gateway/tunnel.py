@@ -13,11 +13,11 @@ from urllib.parse import unquote, urlsplit
 import h11
 
 from actors.tasks import cancel_and_wait
-from crewlet import network
 from crewlet.agents.gateway.exchange import CHUNK_BYTES, Exchange, Refusal
 from crewlet.agents.gateway.mirror import relay
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.workspaces.mirrors import Address, Mirror, UserMirrors
+from crewlet.common import network
 from crewlet.company.hosts import Hosts, is_host, split_port
 
 CONNECT_S: Final = 20.0

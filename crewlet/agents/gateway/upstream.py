@@ -9,9 +9,9 @@ from typing import Final
 
 import httpx
 
-from crewlet import network
 from crewlet.agents.gateway.exchange import Exchange, Refusal
 from crewlet.agents.waking_pool import WakingPool
+from crewlet.common import network
 
 CONNECT_S: Final = 20.0
 

@@ -13,10 +13,10 @@ from msgspec import structs
 from crewlet.agents.handlers.find_target import target_problem
 from crewlet.agents.handlers.preflight import command_problem
 from crewlet.agents.models.installed import missing_package
+from crewlet.common.user_code import load
 from crewlet.company.load import CompanyFile
 from crewlet.company.references import Reference
 from crewlet.errors import ConfigError
-from crewlet.user_code import load
 
 _KEY: Final = "key"
 _GIVEN: Final = {"python": "the turn", "lookup": "the metadata"}

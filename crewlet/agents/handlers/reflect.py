@@ -12,9 +12,9 @@ from typing import Any, Final
 import structlog
 
 from crewlet.agents.handlers.overdue import GRACE_S, disown
+from crewlet.common.user_code import is_async, run_in_thread
+from crewlet.common.user_code.loops import LoopBorrower
 from crewlet.events import Event
-from crewlet.user_code import is_async, run_in_thread
-from crewlet.user_code.loops import LoopBorrower
 
 _NO_LOOP: Final = (
     "no running event loop",

@@ -18,9 +18,9 @@ from crewlet.agents.gateway.exchange import Exchange, Refusal
 from crewlet.agents.mcp_server.protocol import described, result_of
 from crewlet.agents.mcp_server.served import MAX_LINE_BYTES, ServedTools
 from crewlet.agents.models.reply import Json
-from crewlet.redaction import redacted
+from crewlet.common.redaction import redacted
+from crewlet.common.version import __version__
 from crewlet.turns.contract.tool import instructions_of
-from crewlet.version import __version__
 
 VERSIONS: Final = ("2025-11-25", "2025-06-18", "2025-03-26")
 PING_S: Final = 15.0

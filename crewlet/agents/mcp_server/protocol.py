@@ -14,8 +14,8 @@ from mcp.server.stdio import stdio_server
 
 from crewlet.agents.mcp_server.served import MAX_LINE_BYTES, ServedTools
 from crewlet.agents.session import remarks_on
+from crewlet.common.version import __version__
 from crewlet.turns.contract.tool import Tool, ToolResult, instructions_of
-from crewlet.version import __version__
 
 log = structlog.get_logger(__name__)
 

@@ -22,7 +22,7 @@ from crewlet.agents.rows import (
     Row,
     Start,
 )
-from crewlet.redaction import redacted
+from crewlet.common.redaction import redacted
 
 MAX_CHARS: Final = 100_000
 

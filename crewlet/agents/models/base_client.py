@@ -26,8 +26,8 @@ from crewlet.agents.models.parts import thinking_budget
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json, ModelError, ModelReply, Usage
 from crewlet.agents.models.streams import Assembly, Listener, mended
 from crewlet.agents.models.words import Audience, Words
+from crewlet.common.wording import argument
 from crewlet.company.sections.endpoint import ModelEndpoint
-from crewlet.wording import argument
 
 MAX_ANSWER_BYTES: Final = 4 * 1024 * 1024
 """Four times a turn's longest answer, because JSON escapes some characters."""

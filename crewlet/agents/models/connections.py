@@ -8,9 +8,9 @@ from typing import Final
 
 import httpx
 
-from crewlet import network
 from crewlet.agents.models.reply import Failed, ModelError
 from crewlet.agents.waking_pool import WakingPool
+from crewlet.common import network
 
 CONNECT_S: Final = 20.0
 """A host that drops packets is found after this time, however long a model may think."""

@@ -9,9 +9,9 @@ from typing import Any, Final
 
 import msgspec
 
-from crewlet import network
 from crewlet.agents.models.errors import FIX_KEY, FIX_SETTING, cut, error_inside, trouble
 from crewlet.agents.models.reply import SAFETY_STOP, Failed, ModelError
+from crewlet.common import network
 
 _FIX_LOGIN: Final = "give the node the cloud's credentials, and restart it"
 

@@ -6,7 +6,7 @@ from importlib.util import find_spec
 from typing import Final
 
 from crewlet.agents.models.reply import ModelError
-from crewlet.extras import extra_command, install_command
+from crewlet.common.extras import extra_command, install_command
 
 _MODULES: Final = {"anthropic": "anthropic", "gemini": "google.genai"}
 

@@ -18,8 +18,8 @@ from crewlet.agents.programs.codex import CODEX
 from crewlet.agents.programs.gemini import GEMINI
 from crewlet.agents.programs.preset import Invocation, Job, Preset, Report, json_lines, text_at
 from crewlet.agents.rows import Output
+from crewlet.common.extras import extra_command
 from crewlet.company.sections.program import ProgramSpec
-from crewlet.extras import extra_command
 from crewlet.turns.contract.turn import Misconfigured
 
 _VENDORS: Final = {

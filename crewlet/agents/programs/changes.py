@@ -13,7 +13,7 @@ from crewlet.agents.turn_workspace import open_workspace
 from crewlet.agents.workspaces.checkout import Checkout
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
-from crewlet.redaction import redacted_for_storage
+from crewlet.common.redaction import redacted_for_storage
 from crewlet.turns.contract.turn import Turn
 
 log = structlog.get_logger(__name__)

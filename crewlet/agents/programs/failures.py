@@ -8,15 +8,15 @@ from typing import Final, Literal
 
 import msgspec
 
-from crewlet import network
 from crewlet.agents.models.errors import FIX_CREDIT, FIX_LIMIT, error_inside, trouble
 from crewlet.agents.models.reply import ModelError
 from crewlet.agents.programs import runner
 from crewlet.agents.programs.preset import Preset, Report
 from crewlet.agents.programs.run_folder import KILLED, LOSSES
+from crewlet.common import network
+from crewlet.common.wording import argument
 from crewlet.turns.contract.outcomes import Interrupted, timed_out
 from crewlet.turns.contract.turn import Abandon, Misconfigured, Nak, Outcome, Unavailable
-from crewlet.wording import argument
 
 RETRY_AFTER_S: Final = 30.0
 """Longer than for an endpoint, because each try starts the program."""

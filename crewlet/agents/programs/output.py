@@ -18,7 +18,7 @@ from crewlet.agents.processes.stderr import Lines
 from crewlet.agents.programs import runner
 from crewlet.agents.programs.preset import Preset, result_row
 from crewlet.agents.rows import Output
-from crewlet.redaction import redacted_for_storage
+from crewlet.common.redaction import redacted_for_storage
 
 MAX_CHARS: Final = 4000
 MAX_ROWS: Final = 5000

@@ -28,8 +28,8 @@ from crewlet.agents.prompt import NOTHING_WRITTEN, mail_text
 from crewlet.agents.safety_stop import unless_stopped
 from crewlet.agents.session import AgentSession, agent_session
 from crewlet.agents.turn_workspace import open_workspace
+from crewlet.common.redaction import redacted
 from crewlet.errors import BudgetExhausted, TurnStopped
-from crewlet.redaction import redacted
 from crewlet.turns.context import node_context
 from crewlet.turns.contract.outcomes import Interrupted, answered, nak, outcome_of
 from crewlet.turns.contract.phases import Phase

@@ -27,10 +27,10 @@ from crewlet.agents.tools.logins import Logins
 from crewlet.agents.tools.offer import ListedTool, Offered
 from crewlet.agents.tools.running_call import CURRENT, RunningCall
 from crewlet.agents.tools.stdio import StdioTransport
+from crewlet.common.redaction import redacted
+from crewlet.common.version import __version__
 from crewlet.company.sections.tools import ToolServerSpec
-from crewlet.redaction import redacted
 from crewlet.turns.contract.tool import ToolResult
-from crewlet.version import __version__
 
 RELISTEN_S: Final = 30.0
 """The wait before a subscription to changes that has ended is opened again."""

@@ -14,7 +14,6 @@ from mcp.client.sse import sse_client
 from mcp.client.streamable_http import streamable_http_client
 from mcp.shared.exceptions import ConnectionClosedError, MCPError
 
-from crewlet import network
 from crewlet.agents.models.errors import retry_after_s
 from crewlet.agents.tools.limits import (
     ANSWER_LOST,
@@ -24,6 +23,7 @@ from crewlet.agents.tools.limits import (
     StartFailed,
 )
 from crewlet.agents.tools.listings import Listing
+from crewlet.common import network
 from crewlet.company.secret import Secret
 from crewlet.company.sections.tools import ServerAddress
 from crewlet.errors import SeatBlocked

@@ -22,9 +22,9 @@ from crewlet.agents.tools.http import plain_client
 from crewlet.agents.tools.limits import StartFailed
 from crewlet.agents.tools.token_store import TokenStore
 from crewlet.broker.coordination.store import Store
+from crewlet.common.redaction import redacted
 from crewlet.company.sections.tool_oauth import OAuthSpec
 from crewlet.company.sections.tools import ServerAddress, ToolServerSpec
-from crewlet.redaction import redacted
 
 ASSERTION_S: Final = 120
 """How long a signed client assertion is valid."""

@@ -13,7 +13,7 @@ from mcp import types
 from crewlet.agents.masks import masked_lines
 from crewlet.agents.tools.images import MAX_IMAGES, image_of
 from crewlet.agents.tools.limits import MAX_RESULT_CHARS, cut
-from crewlet.redaction import redacted
+from crewlet.common.redaction import redacted
 from crewlet.turns.contract.tool import Image, ToolResult
 
 _Contents = types.TextResourceContents | types.BlobResourceContents

@@ -12,8 +12,8 @@ import msgspec
 from mcp.client.oauth import InMemoryOAuthStore, StoreKey
 from msgspec import Struct
 
-from crewlet import redaction
 from crewlet.broker.coordination.store import TOOL_LOGINS, Conflict, Entry, Store
+from crewlet.common import redaction
 
 SHARED_KINDS: Final = ("tokens", "grant_tokens")
 """The other kinds belong to a login that is under way, and stay on the node that started it."""

@@ -12,9 +12,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from crewlet import disk
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
+from crewlet.common import disk
 
 FOLDER: Final = "bases"
 

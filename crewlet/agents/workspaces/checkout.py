@@ -17,7 +17,6 @@ from typing import Final
 import structlog
 from msgspec import Struct, structs
 
-from crewlet import disk
 from crewlet.agents.workspaces import attributes, refs, submodules
 from crewlet.agents.workspaces.branch import changes_between
 from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
@@ -47,8 +46,9 @@ from crewlet.agents.workspaces.tree import (
     remove_all_but,
     remove_tree,
 )
+from crewlet.common import disk
+from crewlet.common.wording import counted
 from crewlet.turns.contract.branch import NAMED_FILES, Branch, FileChange, MergeRecord
-from crewlet.wording import counted
 
 MAX_COMMITS: Final = 50
 MAX_FILES: Final = 200

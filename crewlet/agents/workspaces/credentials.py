@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Final
 from urllib.parse import unquote, urlsplit
 
-from crewlet import redaction
+from crewlet.common import redaction
 
 _USER: Final = "x-access-token"
 _HELPER: Final = (

@@ -17,8 +17,8 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from crewlet import disk
 from crewlet.agents.workspaces.git import folder_of, git_variables
+from crewlet.common import disk
 
 WRITTEN_BACK_S: Final = 600.0
 """The kernel has written older files by itself. Linux does so after 30 s by default."""

@@ -7,7 +7,7 @@ from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
-from crewlet.wording import counted
+from crewlet.common.wording import counted
 
 Move: TypeAlias = Literal["stay", "reset", "fast-forward"]
 

@@ -14,11 +14,11 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from crewlet import network
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.processes.run import Ended, run_process
+from crewlet.common import network
+from crewlet.common.redaction import redacted, redacted_for_storage
 from crewlet.errors import SeatBlocked
-from crewlet.redaction import redacted, redacted_for_storage
 
 TIMEOUT_S: Final = 900.0
 """Time limit of one git command. The first fetch of a large repository takes minutes."""

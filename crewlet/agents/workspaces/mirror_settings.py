@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from crewlet import disk, network
 from crewlet.agents.workspaces.mirrors import UserMirrors
+from crewlet.common import disk, network
 
 
 def use_mirrors(home: Path) -> dict[str, str]:

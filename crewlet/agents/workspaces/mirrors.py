@@ -20,7 +20,7 @@ from urllib.parse import unquote, urlsplit
 import msgspec
 from msgspec import Struct
 
-from crewlet import redaction
+from crewlet.common import redaction
 from crewlet.company.hosts import REGISTRIES, Hosts
 from crewlet.company.secret import Secret
 

@@ -10,8 +10,8 @@ from typing import Final
 
 from crewlet.broker.jetstream.dial import Address
 from crewlet.broker.settings import StreamSettings, check_pem, check_private, read_private, servers
+from crewlet.common.extras import extra_command
 from crewlet.errors import ConfigError
-from crewlet.extras import extra_command
 
 _SEED: Final = re.compile(r"\bSU[A-Z2-7]{56}\b")
 _JWT: Final = re.compile(r"\beyJ[\w-]+\.[\w-]+\.[\w-]+")

@@ -13,8 +13,8 @@ import msgspec
 import structlog
 from msgspec import Struct
 
-from crewlet import disk
 from crewlet.broker.settings import ClusterMember
+from crewlet.common import disk
 from crewlet.errors import BrokerRefused
 
 MARK: Final = "member.json"

@@ -7,7 +7,7 @@ from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct
 
-from crewlet.wording import counted
+from crewlet.common.wording import counted
 
 Verdict: TypeAlias = Literal["solved", "failed", "FALSE SUCCESS"]
 FALSE_SUCCESS: Final = "FALSE SUCCESS"

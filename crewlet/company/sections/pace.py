@@ -6,10 +6,10 @@ from typing import Final
 
 from msgspec import Struct
 
+from crewlet.common.wording import counted
 from crewlet.company.key import Key
 from crewlet.company.reader import SectionValues
 from crewlet.company.section import CompanySection
-from crewlet.wording import counted
 
 
 class Rate(Struct, frozen=True):

@@ -7,13 +7,13 @@ from typing import Final
 
 from msgspec import Struct
 
+from crewlet.common.extras import extra_command
 from crewlet.company.key import Key
 from crewlet.company.reader import SectionValues
 from crewlet.company.section import CompanySection, Field
 from crewlet.company.sections.directory import Directory
 from crewlet.company.sections.endpoint import BASE_URL, OPENAI, ModelEndpoint, check_access
 from crewlet.company.sections.models import ModelSpec, Price
-from crewlet.extras import extra_command
 
 LOCAL_MIN_SIMILARITY: Final = 0.35
 """With the local model, this passed 1 to 7 % of off-topic queries on three English sets."""

@@ -10,6 +10,7 @@ from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct, field
 
+from crewlet.common.redaction import MIN_LENGTH
 from crewlet.company.environment import has_reference
 from crewlet.company.key import Key
 from crewlet.company.problems import Report, nearest, shown
@@ -18,7 +19,6 @@ from crewlet.company.scalars import url_fault
 from crewlet.company.secret import Masked, Secret
 from crewlet.company.section import CompanySection, levels
 from crewlet.company.sections.tool_oauth import TOOL_OAUTH, OAuthSpec, read_oauth, unencrypted
-from crewlet.redaction import MIN_LENGTH
 
 PATTERN_LISTS: Final = ("read", "write", "insiders", "approve", "idempotent")
 RULES: Final = (*PATTERN_LISTS, "keys", "max_calls")

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.remedies import Remedy
+from crewlet.common.remedies import Remedy
 
 CODES: Final = (
     "broker_away",

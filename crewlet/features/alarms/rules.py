@@ -12,13 +12,13 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.broker.health import STORAGE_FULL
+from crewlet.common.remedies import remedy
+from crewlet.common.wording import argument, counted
 from crewlet.features.alarms.alarm import CODES, Alarm
 from crewlet.features.alarms.facts import Absent, Backlog, FleetFacts, NodeFacts, Refusal
 from crewlet.features.alarms.state_logs import log_alarms
-from crewlet.remedies import remedy
 from crewlet.storage.history.coverage import Missing
 from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
-from crewlet.wording import argument, counted
 
 STALLED: Final = timedelta(minutes=5)
 """How long a message may wait for a seat that nothing holds."""

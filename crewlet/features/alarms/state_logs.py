@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from crewlet.common.wording import counted
 from crewlet.features.alarms.alarm import Alarm
 from crewlet.features.alarms.facts import NodeFacts
 from crewlet.storage.statelog.refusals import LogRefusal, ReadRefused, WriteRefused
 from crewlet.storage.statelog.status import CopyStatus
 from crewlet.storage.statelog.trim import NEARLY_FULL
-from crewlet.wording import counted
 
 _CODES: Final = {
     "evicted": "log_evicted",

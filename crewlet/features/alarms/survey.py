@@ -15,6 +15,7 @@ from actors.ports import BrokerError, MailboxState
 from crewlet import topics
 from crewlet.broker.health import trouble_of
 from crewlet.broker.port import COUNTED, DeadLetter
+from crewlet.common.redaction import redacted
 from crewlet.company import Seat
 from crewlet.errors import CrewletError
 from crewlet.events import types
@@ -22,7 +23,6 @@ from crewlet.features.alarms.facts import Backlog, DeadLetters, FleetFacts, Node
 from crewlet.features.alarms.rules import UNPOSTED, may_stall
 from crewlet.features.feature import Host
 from crewlet.inbound.refusals import UNKNOWN_SOURCE
-from crewlet.redaction import redacted
 from crewlet.storage.record.rows import EventRow, Filter
 from crewlet.turns.outage import Outage
 

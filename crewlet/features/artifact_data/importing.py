@@ -7,9 +7,9 @@ from typing import Any
 
 from msgspec import json
 
+from crewlet.common.wording import counted
 from crewlet.features.artifact_data.columns import MAX_OPS, MAX_ROWS, MAX_WRITE_BYTES
 from crewlet.features.artifact_data.reading import Sheet
-from crewlet.wording import counted
 
 
 def keep_held_ids(sheet: Sheet, held: Collection[str]) -> None:

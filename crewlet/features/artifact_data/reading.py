@@ -12,13 +12,13 @@ from typing import Any, Final, TypeVar
 
 from msgspec import MsgspecError, Struct, field, json, structs
 
+from crewlet.common.text_files import OR_NAME_IT, NotText, decoded
 from crewlet.features.artifact_data import columns as limits
 from crewlet.features.artifact_data import spelling
 from crewlet.features.artifact_data.columns import ID, KINDS, Cell, Columns, Kind, checked
 from crewlet.features.artifact_data.csv_grid import BLANK, bad_file, read_grid
 from crewlet.features.artifact_data.spelling import DAY_ORDERS, MARKS, DayOrder, Mark
 from crewlet.storage.statelog.domain import Rejected
-from crewlet.text_files import OR_NAME_IT, NotText, decoded
 
 T = TypeVar("T")
 

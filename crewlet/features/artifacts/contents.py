@@ -13,13 +13,13 @@ from typing import Final, TypeVar
 from actors.failpoints import reached
 from crewlet.broker.blobs import Blobs
 from crewlet.broker.logs import LogError, LogMissing
+from crewlet.common.redaction import redacted_for_storage
 from crewlet.features.artifacts import commands, names, questions, rows
 from crewlet.features.artifacts.arguments import Names
 from crewlet.features.artifacts.hosting import Hosting
 from crewlet.features.artifacts.records import Content, Stage
 from crewlet.features.artifacts.results import Contents
 from crewlet.features.domains.parts import Access
-from crewlet.redaction import redacted_for_storage
 from crewlet.storage.statelog.answers import Written
 from crewlet.storage.statelog.domain import Rejected
 

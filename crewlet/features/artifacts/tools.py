@@ -8,6 +8,7 @@ from typing import Any, Final
 from msgspec import structs
 
 from crewlet.agents.turn_workspace import open_workspace, spec_of
+from crewlet.common.text_files import NotText, decoded
 from crewlet.company.sections.tool_settings import PRIVATE
 from crewlet.features.artifacts import operations
 from crewlet.features.artifacts.arguments import (
@@ -28,7 +29,6 @@ from crewlet.features.domains.parts import Access, DomainTool
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
-from crewlet.text_files import NotText, decoded
 from crewlet.turns.outsiders import serves_outsider
 
 PIECE_CHARS: Final = 8000

@@ -16,6 +16,7 @@ from msgspec import Struct
 from actors.admin import Caller, Refused
 from actors.tasks import cancel_and_wait
 from crewlet.broker.snapshots import HasSnapshots, StreamCopy
+from crewlet.common.version import __version__
 from crewlet.company import Company
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import BackupRequested
@@ -23,7 +24,6 @@ from crewlet.features.feature import Host
 from crewlet.features.operation import Rows, Verbs, this_node
 from crewlet.features.retention.keepers import NodeRetention
 from crewlet.storage.statelog.retention.rows import OF_NODES, LastBackup, now_us
-from crewlet.version import __version__
 
 if TYPE_CHECKING:
     from crewlet.storage.statelog.retention.backup import BackedUpDay, BackedUpLog

@@ -8,6 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.agents.prompt import fenced
+from crewlet.common.wording import with_work
 from crewlet.features.board.rules import Rules, sentence_of
 from crewlet.features.checks.machine.hint import NOT_YET, without_hint
 from crewlet.features.checks.machine.row import Landing
@@ -18,7 +19,6 @@ from crewlet.features.tracker.standing import Act
 from crewlet.inbound.quotes import own_words
 from crewlet.sources.mentions import mentions
 from crewlet.sources.native import NODE
-from crewlet.wording import with_work
 
 MAX_CHARS: Final = 8000
 MAX_COMMENTS: Final = 10

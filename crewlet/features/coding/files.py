@@ -12,11 +12,11 @@ from difflib import unified_diff
 from pathlib import Path
 from typing import Final
 
-from crewlet import disk
 from crewlet.agents.masks import MASK_NOTICE
+from crewlet.common import disk
+from crewlet.common.redaction import HIDDEN, redacted_for_storage
+from crewlet.common.wording import counted
 from crewlet.features.coding.source_text import SourceText
-from crewlet.redaction import HIDDEN, redacted_for_storage
-from crewlet.wording import counted
 
 MAX_FILE_BYTES: Final = 10 * 1024 * 1024
 MAX_CHARS: Final = 7500

@@ -17,8 +17,8 @@ from crewlet.agents.processes.run import Ended, run_process
 from crewlet.agents.runaway import KILLED, watched
 from crewlet.agents.turn_workspace import sandboxed
 from crewlet.agents.workspaces.toolchains import PROJECT_BIN, tool_variables
+from crewlet.common.redaction import known_secrets, redacted_for_storage
 from crewlet.features.coding.files import MAX_CHARS, masked
-from crewlet.redaction import known_secrets, redacted_for_storage
 from crewlet.turns.contract.turn import Turn
 
 _KEPT_BYTES: Final = 64 * 1024

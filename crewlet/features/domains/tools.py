@@ -10,6 +10,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from crewlet.agents.long_results import PAGE_CHARS
+from crewlet.common.redaction import redacted_data
 from crewlet.company.sections.tool_settings import PRIVATE, is_for_insiders
 from crewlet.features.domains.calls import (
     OP_ID,
@@ -24,7 +25,6 @@ from crewlet.features.domains.placeholders import CLEAR, EXACT, with_cleared, wi
 from crewlet.features.domains.register import Domains, StateLog
 from crewlet.features.domains.replies import for_model, reply_of, tool_text, within_page
 from crewlet.features.domains.tool_schema import offer_of, schema_of
-from crewlet.redaction import redacted_data
 from crewlet.sources.native import filed_in_a_row
 from crewlet.storage.statelog.answers import Surface, Written
 from crewlet.storage.statelog.domain import Rejected

@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from crewlet.common.redaction import redacted
 from crewlet.features.checks.machine.pull import BotReview
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.snapshot import pull_of
@@ -17,7 +18,6 @@ from crewlet.features.forge.links import Links
 from crewlet.features.forge.markup import within
 from crewlet.features.forge.people import People
 from crewlet.features.forge.shown import as_shown
-from crewlet.redaction import redacted
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 

@@ -6,13 +6,13 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from crewlet.agents.log_store import digest_of
+from crewlet.common.redaction import redacted_for_storage
 from crewlet.company import Company
 from crewlet.features.approvals.grammar import has_words
 from crewlet.features.forge.markup import as_code, printable, within
 from crewlet.features.forge.shown import as_shown, visible
 from crewlet.features.tracker.fields import MAX_TITLE
 from crewlet.inbound.recipients import matches
-from crewlet.redaction import redacted_for_storage
 from crewlet.sources import Notification, fields, registry
 from crewlet.sources.fields import Payload
 

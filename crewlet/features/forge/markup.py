@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-from crewlet.redaction import redacted
+from crewlet.common.redaction import redacted
 
 _CLOSING: Final = re.compile(
     r"\b((?:close[sd]?|fix(?:e[sd])?|resolve[sd]?|reopen(?:s|ed)?):?)\s*+"

@@ -9,10 +9,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from crewlet.common.wording import counted
 from crewlet.features.checks.machine.advice import Audience, Step, step_for, who_objects
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.snapshot import head_of, pull_of
-from crewlet.wording import counted
 
 _OPERATOR: Final = "**Waiting for the person who runs crewlet.** `crewlet report` says why."
 _WORKING: Final = "**In progress.**"

@@ -14,6 +14,7 @@ from typing import Any, Final
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
+from crewlet.common.wording import argument
 from crewlet.features.identity import rows
 from crewlet.features.identity.arguments import (
     AddPerson,
@@ -25,7 +26,6 @@ from crewlet.features.identity.arguments import (
 )
 from crewlet.features.people import Lookup, Person
 from crewlet.storage.statelog.domain import Rejected, Tables
-from crewlet.wording import argument
 
 MAX_PEOPLE: Final = 10_000
 

@@ -14,7 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from actors.admin import Refused
-from crewlet.redaction import redacted_for_storage
+from crewlet.common.redaction import redacted_for_storage
 
 MAX_KEY: Final = 80
 MAX_TEXT: Final = 500

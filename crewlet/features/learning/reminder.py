@@ -12,12 +12,12 @@ import structlog
 
 from actors.tasks import cancel_and_wait
 from crewlet.broker.coordination.store import MEMORY, Conflict
+from crewlet.common.wording import counted
 from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.budgets.windows import windows_at
 from crewlet.features.feature import Host
 from crewlet.features.learning.lessons import Lessons
-from crewlet.wording import counted
 
 LOOK_S: Final = 900.0
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from crewlet.wording import ASK_RECEIPT
+from crewlet.common.wording import ASK_RECEIPT
 
 _TEXT: Final = ASK_RECEIPT.format(handle=r"[\w-]{1,63}", channel=r"([\w-]{1,80})")
 _RECEIPT: Final = re.compile(

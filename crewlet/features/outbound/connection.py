@@ -15,6 +15,7 @@ import structlog
 
 from actors.ports import Clock
 from crewlet.agents.tools.credentials import HeaderValue
+from crewlet.common.redaction import redacted
 from crewlet.company import Company, Seat
 from crewlet.company.secret import as_written
 from crewlet.company.sections.answers import ACCOUNTS, GITEA_API, PUBLIC_URLS, Posting
@@ -30,7 +31,6 @@ from crewlet.features.outbound.jira import JiraThread
 from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.text import Posts, fitted, posts_for
 from crewlet.features.outbound.thread import Comment, VendorThread, marker_of_part
-from crewlet.redaction import redacted
 
 MAX_SKEW: Final = timedelta(minutes=10)
 """A search starts this much earlier, because the vendor's clock may differ from the node's."""

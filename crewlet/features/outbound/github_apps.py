@@ -10,7 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from actors.ports import Clock
-from crewlet import redaction
+from crewlet.common import redaction
 from crewlet.company.sections.answers import GitHubApp
 from crewlet.features.outbound.api import VendorApi, open_client
 from crewlet.features.outbound.failure import PostFailed

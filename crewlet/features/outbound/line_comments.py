@@ -6,11 +6,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from crewlet.common.redaction import redacted
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.place import place_of
 from crewlet.features.outbound.poster import Poster
 from crewlet.features.outbound.thread import moment
-from crewlet.redaction import redacted
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.turn import Outcome, Turn, TurnEvent, Unavailable
 from crewlet.turns.hooks import Call

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
+from crewlet.common.redaction import redacted
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.poster import Poster
 from crewlet.features.outbound.thread import Comment
-from crewlet.redaction import redacted
 from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn

@@ -9,11 +9,11 @@ from typing import Final
 import structlog
 
 from crewlet.agents.threads import CHATS
+from crewlet.common.redaction import redacted
 from crewlet.company import Company
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.place import Place, place_of, posts_in
 from crewlet.features.outbound.poster import Poster
-from crewlet.redaction import redacted
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from msgspec import UNSET
 
+from crewlet.common.redaction import redacted
 from crewlet.company import Company
 from crewlet.events import Event, Trace
 from crewlet.events.bodies.learning import KnowledgeRead, PageRead, Via
 from crewlet.features.feature import Host
-from crewlet.redaction import redacted
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.turns.contract.turn import Turn, state_of
 

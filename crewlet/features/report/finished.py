@@ -9,12 +9,12 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from crewlet.common.wording import counted
 from crewlet.events.bodies import WorkChecked
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.report.results import Finished, Merge
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.progress import Closed
-from crewlet.wording import counted
 
 _VERDICTS: Final = {
     "merged": "merged {}",

@@ -8,8 +8,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import asdict, replace
 
+from crewlet.common.display_names import word
+from crewlet.common.wording import argument
 from crewlet.company import Company
-from crewlet.display_names import word
 from crewlet.features.alarms import Alarm
 from crewlet.features.report.results import Need
 from crewlet.features.stalls import questions, rules
@@ -17,7 +18,6 @@ from crewlet.features.todo import Todo, command_of
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.progress import OpenItem
 from crewlet.sources.native import TRACKER
-from crewlet.wording import argument
 
 _HOLDS: Final = {
     "setup": "crewlet why {}",

@@ -7,10 +7,10 @@ from datetime import datetime
 
 from msgspec.structs import replace
 
+from crewlet.common.wording import argument
 from crewlet.company import Company
 from crewlet.features.removed_seat import RUN, RemovedSeat, way_out
 from crewlet.features.report.results import Need
-from crewlet.wording import argument
 
 
 def of_seats(seats: Sequence[RemovedSeat], now: datetime) -> Iterator[Need]:

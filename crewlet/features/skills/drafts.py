@@ -16,6 +16,7 @@ from crewlet.agents.logged_turn import Position, steps_at
 from crewlet.agents.memory.log_state import shortened
 from crewlet.agents.transcripts.service import Transcripts
 from crewlet.agents.turn_steps import Step, page_of
+from crewlet.common.redaction import redacted_for_storage
 from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies import SkillPromoted, SkillSynthesized
 from crewlet.features.feature import Host
@@ -36,7 +37,6 @@ from crewlet.features.skills.editor import Editor
 from crewlet.features.skills.folder import SKILL_MD
 from crewlet.features.skills.shelf import Library, checked, refusals
 from crewlet.features.skills.skill_file import TOOLS, BadSkill, SkillFile
-from crewlet.redaction import redacted_for_storage
 from crewlet.storage.history.arguments import ById
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 

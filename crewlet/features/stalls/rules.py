@@ -13,8 +13,8 @@ from typing import Final
 
 from msgspec import Struct
 
+from crewlet.common.display_names import word
 from crewlet.company import Company
-from crewlet.display_names import word
 from crewlet.features.domains.seats import is_agent, is_agent_or_program
 from crewlet.features.stalls.seats import SeatState
 from crewlet.features.tracker.progress import OpenItem

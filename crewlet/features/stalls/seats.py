@@ -11,10 +11,10 @@ from typing import Final
 from msgspec import Struct
 
 from actors.admin import Caller
+from crewlet.common.redaction import redacted
 from crewlet.features.feature import Host
 from crewlet.features.operation import Rows, Verbs
 from crewlet.features.peers import ask_peer
-from crewlet.redaction import redacted
 
 ITSELF: Final = Caller(0, "crewlet")
 """The caller of what a node asks by itself."""

@@ -10,12 +10,12 @@ from typing import Annotated, Final, Literal, TypeAlias
 from msgspec import Meta, Struct
 
 from actors.admin import Refused
+from crewlet.common.redaction import HIDDEN, redacted
 from crewlet.company.problems import nearest, shown
 from crewlet.features.team.levels import NESTED, UNITS, Level, Variables, levels_of, roles_of
 from crewlet.features.team.rewrite import rewritten
 from crewlet.features.team.rules import EDITABLE, has_references, values_of
 from crewlet.features.team.spans import Data, data_of
-from crewlet.redaction import HIDDEN, redacted
 
 Scalar: TypeAlias = str | int | float
 Value: TypeAlias = Scalar | Annotated[list[Scalar | dict[str, Scalar]], Meta(max_length=500)] | None

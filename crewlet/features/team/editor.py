@@ -15,6 +15,7 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from actors.admin import Refused
+from crewlet.common.wording import argument
 from crewlet.company import Company, company_file
 from crewlet.company.problems import FileRefused, Problem, shown
 from crewlet.errors import ConfigError
@@ -23,7 +24,6 @@ from crewlet.features.team.changes import IN_THE_FILE, Change, changed
 from crewlet.features.team.levels import NESTED, Variables
 from crewlet.features.team.rewrite import NotRewritten
 from crewlet.features.team.rules import violations
-from crewlet.wording import argument
 
 MOST_CHANGES: Final = 20
 LISTED: Final = 5

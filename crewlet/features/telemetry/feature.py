@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any, Final
 import structlog
 from opentelemetry import trace as otel
 
+from crewlet.common.extras import extra_command
 from crewlet.events.trace import root_samplers
-from crewlet.extras import extra_command
 from crewlet.features.alarms.feature import NodeAlarms
 from crewlet.features.feature import Host, Parts
 from crewlet.features.telemetry.gauges import NodeMetrics

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from actors.tasks import cancel_and_wait
+from crewlet.common.version import __version__
 from crewlet.features.alarms import CODES
 from crewlet.features.alarms.facts import Backlog, FleetFacts
 from crewlet.features.alarms.feature import NodeAlarms
@@ -23,7 +24,6 @@ from crewlet.features.feature import Fleet, Host
 from crewlet.features.telemetry import instruments as names
 from crewlet.features.telemetry.metrics import Counts, Values
 from crewlet.storage.statelog.status import CopyStatus
-from crewlet.version import __version__
 
 if TYPE_CHECKING:
     from opentelemetry.metrics import Meter

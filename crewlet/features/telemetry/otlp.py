@@ -14,8 +14,8 @@ from opentelemetry.sdk.resources import OTELResourceDetector, Resource
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor
 
-from crewlet import network
-from crewlet.version import __version__
+from crewlet.common import network
+from crewlet.common.version import __version__
 
 
 def resource_of(node_id: str, company: str) -> Resource:

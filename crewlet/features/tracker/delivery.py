@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from crewlet.common.wording import argument
 from crewlet.company import Company
 from crewlet.features.domains.seats import is_agent_or_program, is_person
 from crewlet.features.tracker.items import OPEN_STATES, Item, by_id
@@ -33,7 +34,6 @@ from crewlet.sources.native import (
 from crewlet.storage.statelog.domain import Tables
 from crewlet.storage.statelog.envelope import OPERATOR
 from crewlet.storage.statelog.schema import StoredWakes
-from crewlet.wording import argument
 
 
 def amended(

@@ -10,13 +10,14 @@ import httpx
 import msgspec
 from msgspec import Struct
 
-from crewlet import network
 from crewlet.agents.models.connections import Connections
 from crewlet.agents.models.ending import Ending
 from crewlet.agents.models.errors import trouble
 from crewlet.agents.models.payment import Payment, Request
 from crewlet.agents.models.prices import PriceList, price_list
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Failed, ModelError, Usage
+from crewlet.common import network
+from crewlet.common.redaction import redacted
 from crewlet.company.sections.models import ModelSpec
 from crewlet.errors import BudgetExhausted
 from crewlet.events import Event, Trace
@@ -26,7 +27,6 @@ from crewlet.events.phases import Count, Round, Spend
 from crewlet.features.budgets.reservations import Budgets
 from crewlet.features.feature import Host
 from crewlet.features.vectors.embedder import MAX_NUMBERS, NotEmbedded, TextRefused
-from crewlet.redaction import redacted
 
 REQUEST_S: Final = 60.0
 PURPOSE: Final = "embeddings"

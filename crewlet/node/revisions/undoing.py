@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Sequence
 from itertools import pairwise
 
+from crewlet.common.wording import argument
 from crewlet.node.revisions.revision import Revision
-from crewlet.wording import argument
 
 
 def undoes(text: str, kept: Sequence[Revision], node_id: str, *, is_read_only: bool) -> bool:

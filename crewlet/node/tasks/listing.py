@@ -17,6 +17,7 @@ from typing import Final, TypeAlias, TypeVar
 from msgspec import Struct, structs
 
 from crewlet import topics
+from crewlet.common.task_status import TaskStatus
 from crewlet.errors import NodeRefused
 from crewlet.events.bodies.tasks import task_id_of
 from crewlet.events.ids import is_named, named_id
@@ -24,7 +25,6 @@ from crewlet.node.open_work import dead_events, messages_in
 from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.host import TaskHost
 from crewlet.node.tasks.state import Facts, status_of
-from crewlet.task_status import TaskStatus
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.runs.store import RunStore
 

@@ -6,12 +6,12 @@ from typing import Final
 
 from crewlet import topics
 from crewlet.broker.port import DeadLetter
+from crewlet.common.task_status import TaskStatus
 from crewlet.node.dead_letters import event_of, replay
 from crewlet.node.open_work import dead_events
 from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.host import TaskHost
 from crewlet.node.tasks.state import NO_SUCH_TASK
-from crewlet.task_status import TaskStatus
 
 DEAD: Final = "dead_letter"
 

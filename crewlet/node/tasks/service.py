@@ -15,6 +15,8 @@ from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.broker.port import DeadLetter, Subscription
+from crewlet.common.task_arguments import check_delay, check_handle, check_id, check_page
+from crewlet.common.task_status import DelayedTask, TaskStatus
 from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.events.ids import named_id
 from crewlet.node.dead_letters import event_of, summary_of
@@ -41,8 +43,6 @@ from crewlet.node.tasks.state import (
 from crewlet.node.tasks.sweep import erase_covered_values, run_sweeps
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, Timer, decoded, key_of
-from crewlet.task_arguments import check_delay, check_handle, check_id, check_page
-from crewlet.task_status import DelayedTask, TaskStatus
 from crewlet.turns.ledger import Result
 from crewlet.turns.runs.store import RunStore
 

@@ -6,9 +6,9 @@ from typing import Final
 
 from msgspec import Struct, structs
 
+from crewlet.common.task_status import CHECK_FAILED, TaskStatus
 from crewlet.node.progress import final_row
 from crewlet.node.task_rows import TaskRow
-from crewlet.task_status import CHECK_FAILED, TaskStatus
 from crewlet.turns.attempt import FINISHED
 from crewlet.turns.ledger import Worked
 

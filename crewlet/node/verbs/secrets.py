@@ -11,12 +11,12 @@ from msgspec import Struct, structs
 
 from actors.admin import Caller, Refused
 from crewlet.agents.secrets import default_keys
+from crewlet.common.redaction import is_secret_name
 from crewlet.company import Company, Seat, env_file, parse_company
 from crewlet.company.environment import referenced
 from crewlet.company.secret import secrets_in
 from crewlet.features.operation import ACT, Done, Nothing, Rows, Verbs
 from crewlet.node.parts import NodeParts
-from crewlet.redaction import is_secret_name
 
 
 class SecretRow(Struct, frozen=True):

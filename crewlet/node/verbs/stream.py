@@ -9,6 +9,8 @@ from typing import Annotated, Any, Final
 from msgspec import Meta, Struct
 
 from actors.admin import Caller, Refused
+from crewlet.common.task_arguments import checked_cursor
+from crewlet.common.task_status import Piece
 from crewlet.errors import NodeRefused, TaskTimeout
 from crewlet.features.operation import Rows, Verbs, agent_of
 from crewlet.node.draft_readers import TooManyReaders
@@ -16,8 +18,6 @@ from crewlet.node.parts import NodeParts
 from crewlet.node.progress import Progress
 from crewlet.node.task_stream import NodeStopped, task_stream
 from crewlet.node.verbs.answer import Awaited, progress_of
-from crewlet.task_arguments import checked_cursor
-from crewlet.task_status import Piece
 
 # A draft precedes each check of the answer, so neither a viewer nor a turn gets it.
 _STREAM: Final[dict[str, Any]] = {"follows": True, "people_only": True}

@@ -9,11 +9,11 @@ from typing import Final
 from msgspec import Struct
 
 from actors.admin import Caller, Refused
+from crewlet.common.task_status import DelayedTask, TaskStatus
 from crewlet.errors import NodeRefused
 from crewlet.features.operation import ACT, Done, OfAnySeat, Rows, Verbs, agent_of, the_handle
 from crewlet.node.parts import NodeParts
 from crewlet.node.tasks.service import NoOwner
-from crewlet.task_status import DelayedTask, TaskStatus
 
 CANCEL_S: Final = 8.0
 """How long a cancel or a retry waits for the seat's owner. Shorter than one try of a client."""

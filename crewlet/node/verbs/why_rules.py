@@ -12,6 +12,7 @@ from actors.messages import BoxState
 from actors.ports import MailboxState
 from crewlet.broker.health import Trouble
 from crewlet.broker.port import DeadLetter, Waiting
+from crewlet.common.wording import argument, counted
 from crewlet.company.sections.handler import TURN_TIMEOUT_S
 from crewlet.features.removed_seat import RemovedSeat, way_out
 from crewlet.features.todo import Todo, command_of
@@ -27,7 +28,6 @@ from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.active import RUN
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 from crewlet.turns.steps import NO_HANDLER
-from crewlet.wording import argument, counted
 
 KNOWN: Final = 10
 """Maximum number of nodes that a reason lists."""

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Final
 
+from crewlet.common.wording import ASK_RECEIPT
 from crewlet.events import Event, types
 from crewlet.events.phases import Round, Spend, ToolUse
 from crewlet.storage.history.answers import Phase, TurnInput
 from crewlet.storage.history.turns import opened
 from crewlet.storage.record.rows import StoredEvent
-from crewlet.wording import ASK_RECEIPT
 
 MAX_INPUTS: Final = 50
 

@@ -6,7 +6,7 @@ import asyncio
 from pathlib import Path
 from typing import Protocol
 
-from crewlet import disk
+from crewlet.common import disk
 
 
 class Staging(Protocol):

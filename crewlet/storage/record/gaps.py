@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from crewlet import disk
+from crewlet.common import disk
 from crewlet.storage.record.rows import Gap, micros, moment
 from crewlet.storage.record.schema import MINUTE
 

@@ -27,12 +27,12 @@ from crewlet.broker.logs import (
     LogState,
     StateLogs,
 )
+from crewlet.common.wording import argument
 from crewlet.storage.record.rows import micros
 from crewlet.storage.statelog.answers import Level
 from crewlet.storage.statelog.refusals import BadParams, ReadRefused
 from crewlet.storage.statelog.register import DomainSpec
 from crewlet.storage.statelog.service import READ_CODES
-from crewlet.wording import argument
 
 MAX_BYTES: Final = 512 * 2**20
 MAX_RECORD_BYTES: Final = 900_000

@@ -17,9 +17,9 @@ from msgspec import Struct
 from actors.ports import BrokerError
 from actors.simulation.fleet import Fleet
 from actors.simulation.host import Host
+from crewlet.common.task_status import TaskStatus
 from crewlet.errors import CrewletError
 from crewlet.events.ids import named_id
-from crewlet.task_status import TaskStatus
 
 T = TypeVar("T")
 

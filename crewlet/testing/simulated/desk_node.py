@@ -30,6 +30,7 @@ from crewlet.agents.handlers.callable import CallableHandler
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.queue import Publisher
 from crewlet.broker.queue.decode import read
+from crewlet.common.task_status import TaskStatus
 from crewlet.company import parse_company
 from crewlet.events import Event
 from crewlet.node.core import SENDS_AT_ONCE, NodeCore
@@ -38,7 +39,6 @@ from crewlet.node.send import new_task, store_task
 from crewlet.node.tasks.host import TaskHost
 from crewlet.node.tasks.service import Tasks
 from crewlet.node.timer_rows import TimerRows
-from crewlet.task_status import TaskStatus
 from crewlet.testing.simulated.callers import CALL_S, Job
 from crewlet.testing.simulated.company import TURN_TIMEOUT_S, services_of
 from crewlet.testing.simulated.environment import HURRIED, ack, plain

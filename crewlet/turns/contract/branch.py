@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.redaction import redacted_for_storage
+from crewlet.common.redaction import redacted_for_storage
 
 NO_CHANGE: Final = "no change"
 NAMED_FILES: Final = 8

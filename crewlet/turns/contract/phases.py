@@ -14,6 +14,7 @@ import msgspec
 from msgspec import UNSET, Struct, structs
 
 from actors.tasks import Tasks
+from crewlet.common.redaction import redacted
 from crewlet.errors import BudgetExhausted, TurnStopped
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import (
@@ -23,7 +24,6 @@ from crewlet.events.bodies import (
     AuxiliarySpend,
 )
 from crewlet.events.phases import Refusal, Round, Spend, ToolUse, summed_by_model
-from crewlet.redaction import redacted
 
 MAX_LISTED: Final = 1000
 """An event lists this many rounds and tool calls, so that it fits the broker. Totals count all."""

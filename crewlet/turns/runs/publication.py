@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from crewlet.wording import counted
+from crewlet.common.wording import counted
 
 MERGE: Final = "workspace.merge"
 """No tool can have this name, because of the dot."""

@@ -19,12 +19,12 @@ from crewlet import topics
 from crewlet.broker.coordination.store import Conflict, Store
 from crewlet.broker.queue import Published, Publisher
 from crewlet.broker.queue.decode import conversation_identity, event_of
+from crewlet.common.redaction import redacted_for_storage
 from crewlet.errors import PublishUnknown, StoreUnavailable
 from crewlet.events import Event, decode, encode, types
 from crewlet.events.bodies.runs import AnswerOutcome, AnswerRoute
 from crewlet.events.bodies.tasks import sent_at_of
 from crewlet.events.ids import derived_id, new_id
-from crewlet.redaction import redacted_for_storage
 from crewlet.turns.contract.outcomes import answered
 from crewlet.turns.ledger import Ledger
 from crewlet.turns.outsiders import OUTSIDER

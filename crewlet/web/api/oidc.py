@@ -22,9 +22,9 @@ from msgspec import Struct
 
 from actors.admin import Refused
 from actors.ports import Clock
-from crewlet import network
+from crewlet.common import network
+from crewlet.common.redaction import redacted
 from crewlet.company.sign_in import OidcSettings, is_protected
-from crewlet.redaction import redacted
 
 ANSWER_S: Final = 15.0
 METADATA_S: Final = 600.0

@@ -29,9 +29,9 @@ from starlette.routing import Route
 from actors.admin import Refused
 from actors.ports import Clock
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Store
+from crewlet.common.extras import extra_command
 from crewlet.company.node_file import DashboardSettings
 from crewlet.errors import NodeRefused, StoreUnavailable
-from crewlet.extras import extra_command
 from crewlet.web.api.bindings import Bindings
 from crewlet.web.api.guard import Login
 from crewlet.web.api.proxy import visitor_of

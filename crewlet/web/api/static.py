@@ -12,7 +12,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from actors.admin import Refused
-from crewlet.display_names import WORDS
+from crewlet.common.display_names import WORDS
 
 ROOT: Final = Path(__file__).parent.parent / "dashboard" / "static"
 

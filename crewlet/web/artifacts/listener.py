@@ -17,12 +17,12 @@ from starlette.responses import HTMLResponse, PlainTextResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from actors.admin import Refused
+from crewlet.common.text_files import NotText, decoded
 from crewlet.features.artifacts import names, operations
 from crewlet.features.artifacts.arguments import OfFile, ShowArtifact
 from crewlet.features.artifacts.hosting import Hosting
 from crewlet.features.domains.parts import Access
 from crewlet.storage.statelog.domain import Rejected
-from crewlet.text_files import NotText, decoded
 from crewlet.web.api.refusals import failure_of, status_of
 from crewlet.web.artifacts.documents import markdown_page, share_page
 from crewlet.web.artifacts.sending import Sender, as_attachment

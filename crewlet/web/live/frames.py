@@ -8,9 +8,9 @@ from typing import Any, TypeAlias
 
 from msgspec import UNSET, Struct, UnsetType, field
 
+from crewlet.common.remedies import Remedy
 from crewlet.events.phases import Spend
 from crewlet.features.alarms.alarm import Alarm
-from crewlet.remedies import Remedy
 from crewlet.storage.history.answers import Coverage
 from crewlet.storage.record.rows import EventRow
 

@@ -7,11 +7,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from crewlet.remedies import remedy, remedy_of
+from crewlet.common.remedies import remedy, remedy_of
+from crewlet.common.wording import argument
 from crewlet.turns.condition import Condition
 from crewlet.turns.outage import HOLDS
 from crewlet.web.live.frames import LiveSeat
-from crewlet.wording import argument
 
 HELD: Final[Mapping[str, tuple[str, str]]] = {
     "stuck": ("its handler does not end", "crewlet drain --on {node}"),

@@ -9,7 +9,8 @@ from random import Random
 
 import pytest
 
-from crewlet import Rejected, redaction
+from crewlet import Rejected
+from crewlet.common import redaction
 from crewlet.company import ArtifactSettings, check_node_settings
 from crewlet.features.artifacts import names
 from crewlet.features.artifacts.folder import read_folder

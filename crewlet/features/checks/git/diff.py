@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from crewlet.agents.workspaces.branch import files_in
 from crewlet.agents.workspaces.repository import Repository
-from crewlet.redaction import redacted_for_storage
+from crewlet.common.redaction import redacted_for_storage
 from crewlet.turns.contract.branch import shown
 from crewlet.turns.runs.publication import MAX_FILES
 

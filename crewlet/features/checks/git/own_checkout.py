@@ -21,7 +21,6 @@ from typing import Final
 import structlog
 
 from actors import syscalls
-from crewlet import disk
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.durable import (
     common_dir,
@@ -42,6 +41,7 @@ from crewlet.agents.workspaces.git import (
 )
 from crewlet.agents.workspaces.repository import is_checkout
 from crewlet.agents.workspaces.tree import remove_tree
+from crewlet.common import disk
 
 JOURNAL: Final = "crewlet-landing"
 """It has the `plan`, its `boot`, a hard link to each old file by number, and the new `index`."""

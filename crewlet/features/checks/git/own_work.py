@@ -13,11 +13,11 @@ from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed
 from crewlet.agents.workspaces.lost import LOG_OPTIONS, Split, read_log, split
 from crewlet.agents.workspaces.repository import Repository
+from crewlet.common.wording import CHECK_FAILED, counted
 from crewlet.features.checks.git.trial import Tips, Trials
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.turns.contract.branch import listed, shown
-from crewlet.wording import CHECK_FAILED, counted
 
 REPLACED: Final = "refs/crewlet/replaced/"
 """In the node's clone, the heads that a replay has replaced."""

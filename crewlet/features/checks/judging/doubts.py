@@ -13,6 +13,7 @@ from typing import Final
 
 from msgspec import Struct, structs
 
+from crewlet.common.wording import counted
 from crewlet.company.projects.patterns import patterns_of
 from crewlet.company.sections.workspace import WorkspaceSpec, is_test
 from crewlet.features.checks.git.listing import Listing, restored, texts_of
@@ -24,7 +25,6 @@ from crewlet.features.checks.judging.undoing import Undone, undone_by
 from crewlet.features.checks.judging.weakening import CONTEXT_LINES, weakening_of
 from crewlet.features.checks.machine.verdict import Finding, one_line
 from crewlet.turns.contract.branch import listed, shown
-from crewlet.wording import counted
 
 NAMED_COMMITS: Final = 3
 MAX_TEST_FILES: Final = 1000

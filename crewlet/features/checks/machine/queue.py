@@ -28,6 +28,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.agents.log_store import digest_of
+from crewlet.common.wording import argument
 from crewlet.features.checks.machine import snapshot
 from crewlet.features.checks.machine.pull import Place, Setback, SetbackKind
 from crewlet.features.checks.machine.pull_inputs import Dequeued, Postponed, Seen
@@ -42,7 +43,6 @@ from crewlet.features.checks.machine.snapshot import (
     with_pull,
 )
 from crewlet.features.checks.machine.transitions import owing
-from crewlet.wording import argument
 
 MAX_TRIES: Final = 3
 """On how many commits of the base the first is checked or updated."""

@@ -10,7 +10,7 @@ from msgspec import Struct, field, structs
 
 from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.rows import Note
-from crewlet.redaction import redacted_for_storage
+from crewlet.common.redaction import redacted_for_storage
 
 NOTE: Final = "check"
 

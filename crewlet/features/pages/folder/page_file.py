@@ -12,7 +12,7 @@ from typing import Final
 import yaml
 from msgspec import Struct
 
-from crewlet.text_files import OR_NAME_IT, NotText, decoded
+from crewlet.common.text_files import OR_NAME_IT, NotText, decoded
 
 ID: Final = "crewlet_id"
 KEYS: Final = ("title", ID, "owner", "review_by")

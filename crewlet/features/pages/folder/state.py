@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct, field
 
-from crewlet import disk
+from crewlet.common import disk
 from crewlet.features.pages.folder.file_names import is_inside
 
 NAME: Final = ".crewlet-pages.json"

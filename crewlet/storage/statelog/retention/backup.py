@@ -13,9 +13,9 @@ import apsw
 import msgspec
 from msgspec import Meta, Struct
 
-from crewlet import disk
 from crewlet.broker import snapshots
 from crewlet.broker.snapshots import StreamCopy
+from crewlet.common import disk
 from crewlet.errors import CrewletError, NodeRefused
 from crewlet.storage.record import copies
 from crewlet.storage.sqlite import CORRUPT

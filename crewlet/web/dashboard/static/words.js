@@ -1,4 +1,4 @@
-// Plain words for wire names. The table is crewlet/display_names.py, which the commands use too.
+// Plain words for wire names. The table is crewlet/common/display_names.py, which the commands use too.
 
 /** @type {Record<string, Record<string, string>>} */
 export const WORDS = await (await fetch(new URL("words.json", import.meta.url))).json();

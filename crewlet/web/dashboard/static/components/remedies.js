@@ -1,4 +1,4 @@
-// The node's remedies (crewlet/remedies.py): a button for an act, and a link for a question.
+// The node's remedies (crewlet/common/remedies.py): a button for an act, and a link for a question.
 
 import { useGet } from "../api.js";
 import { html } from "../lib.js";

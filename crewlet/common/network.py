@@ -20,7 +20,7 @@ from types import ModuleType
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from crewlet import disk
+from crewlet.common import disk
 
 _OF_LIBRARIES: Final = ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE")
 _OF_PROGRAMS: Final = (*_OF_LIBRARIES, "CURL_CA_BUNDLE", "GIT_SSL_CAINFO", "NODE_EXTRA_CA_CERTS")

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from msgspec import Struct, structs
 
-from crewlet.wording import argument
+from crewlet.common.wording import argument
 
 
 class Remedy(Struct, frozen=True):

@@ -6,7 +6,7 @@ import functools
 import subprocess
 from pathlib import Path
 
-from crewlet.version import __version__
+from crewlet.common.version import __version__
 
 
 @functools.cache
@@ -15,7 +15,7 @@ def commit() -> str:
 
     An installed package returns its version, even if it lies inside another project's checkout.
     """
-    root = Path(__file__).parents[1]
+    root = Path(__file__).parents[2]
     top = _git(root, "rev-parse", "--show-toplevel")
     if not top or not root.samefile(top):
         return __version__

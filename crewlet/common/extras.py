@@ -22,7 +22,7 @@ def extra_command(extra: str) -> str:
         lines = []
     marker = re.compile(rf"""extra *== *['"]{extra}['"]""")
     packages = [line.partition(";")[0].strip() for line in lines if marker.search(line)]
-    return install_command(*packages or [f"{Path(__file__).parents[1]}[{extra}]"])
+    return install_command(*packages or [f"{Path(__file__).parents[2]}[{extra}]"])
 
 
 def install_command(*arguments: str) -> str:
