@@ -41,8 +41,8 @@ class _Request(BaseHTTPRequestHandler):
 async def _measure(report: Report, model: _Model, folder: Path) -> None:
     from crewlet import Node
     from crewlet.company import parse_company
-    from crewlet.features.domains.parts import Access
     from crewlet.features.tracker import arguments, operations
+    from crewlet.framework.domains.parts import Access
     from crewlet.storage.statelog.envelope import OPERATOR, Author
 
     url = f"http://127.0.0.1:{model.server_port}/v1"

@@ -17,7 +17,6 @@ from crewlet.agents.services import agents_of
 from crewlet.agents.session import agent_session
 from crewlet.broker.coordination.store import MEMORY
 from crewlet.company import parse_company
-from crewlet.features.domains.parts import Access
 from crewlet.features.learning.lesson import MAX_LESSONS, MAX_TEXT, Version
 from crewlet.features.learning.lessons import Lessons
 from crewlet.features.learning.opening import Opening
@@ -26,6 +25,7 @@ from crewlet.features.pages.hooks import PageHooks
 from crewlet.features.pages.operations import create
 from crewlet.features.pages.questions import SEARCH
 from crewlet.features.prefetch.feature import HEADING as PAGES_HEADING
+from crewlet.framework.domains.parts import Access
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 
 FIRST_MESSAGE: Final = "first message"

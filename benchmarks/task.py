@@ -28,7 +28,7 @@ from benchmarks.task_projects import Project, Registry, projects, serving, sh
 from crewlet import Node
 from crewlet.agents.models.scripted import Step
 from crewlet.agents.workspaces.sandbox import why_unavailable
-from crewlet.features.feature import Host, Parts
+from crewlet.framework.feature import Host, Parts
 from crewlet.testing.local_company import LocalCompany
 
 ROUNDS: Final = 15

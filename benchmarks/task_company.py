@@ -13,7 +13,7 @@ from typing import Final
 from crewlet import Node
 from crewlet.agents.models.scripted import URL, ModelRequest, ScriptedModel, Step, standing_in
 from crewlet.company import parse_company
-from crewlet.features.feature import Feature
+from crewlet.framework.feature import Feature
 from crewlet.testing.local_company import LocalCompany
 
 WITHIN_S: Final = 3600.0

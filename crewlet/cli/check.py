@@ -20,7 +20,7 @@ from crewlet.cli.terminal import visible
 if TYPE_CHECKING:
     from crewlet.company import Company, NodeSettings, Problem
     from crewlet.company.load import CompanyFile
-    from crewlet.features.domains.register import StateLog
+    from crewlet.framework.domains.register import StateLog
 
 EPILOG = """\b
 Examples:
@@ -77,7 +77,7 @@ def check(
     from crewlet.company import env_file
     from crewlet.company.node_file import read_node_settings
     from crewlet.company.problems import Mark, Report
-    from crewlet.features.domains.register import storage_fault
+    from crewlet.framework.domains.register import storage_fault
 
     if imports and file_only:
         raise Failed("--import and --file-only exclude each other; give one of them", USAGE)

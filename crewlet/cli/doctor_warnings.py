@@ -18,7 +18,7 @@ from crewlet.common import last_start
 from crewlet.company import Company, env_file
 from crewlet.company.node_file import read_node_settings
 from crewlet.company.problems import Report
-from crewlet.features.people import Person
+from crewlet.framework.people import Person
 from crewlet.node.doctor import Finding
 from crewlet.node.unseated import unseated
 

@@ -23,7 +23,7 @@ DONE: Final = columns_of("target node changed note")
 
 
 def page_options(what: str) -> tuple[click.Option, ...]:
-    """The options of `crewlet.features.paging.Paged`. Use them with `prepared=given_only`."""
+    """The options of `crewlet.framework.paging.Paged`. Use them with `prepared=given_only`."""
     return (
         click.Option(
             ["-n", "--last", "limit"],

@@ -11,7 +11,7 @@ from crewlet.agents.tools.folders import wants_checkout
 from crewlet.company import Company
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.checks.turn.claims import has_checkout
-from crewlet.features.domains.seats import is_agent_or_program
+from crewlet.framework.domains.seats import is_agent_or_program
 
 _FIX_COMMAND: Final = (
     "if it should write in the company file's folder, without a sandbox, give its role no "

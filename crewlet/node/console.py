@@ -22,8 +22,8 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, types
 from crewlet.events.bodies import WorkChecked
 from crewlet.events.phases import Spend
-from crewlet.features.domains.verbs import READ, DomainCall
-from crewlet.features.todo import as_shown
+from crewlet.framework.domains.verbs import READ, DomainCall
+from crewlet.framework.todo import as_shown
 from crewlet.node.node import Node
 from crewlet.sources import vendors
 from crewlet.turns.runs.actions import action_of

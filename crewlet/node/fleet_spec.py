@@ -17,8 +17,8 @@ from actors.machines.lease_cache import LeaseCache
 from actors.machines.placement import WORKERS, Demand, Strategy
 from crewlet.company import Company, NodeSettings
 from crewlet.company.node_file import NODE_ROLES
-from crewlet.features.domains.register import StateLog
-from crewlet.features.feature import Companion, Singleton
+from crewlet.framework.domains.register import StateLog
+from crewlet.framework.feature import Companion, Singleton
 from crewlet.node.core import NodeCore
 from crewlet.node.pauses import PauseWatch
 from crewlet.node.router_takeover import RouterTakeover

@@ -18,7 +18,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from crewlet.company import Company
-from crewlet.features.feature import Host, Parts
+from crewlet.framework.feature import Host, Parts
 
 EVERY_S: Final = 600.0
 """Interval between full collections."""

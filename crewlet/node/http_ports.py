@@ -12,7 +12,7 @@ from crewlet.common import disk
 from crewlet.company import NodeSettings
 from crewlet.company.node_file import DASHBOARD_PORT, DashboardSettings
 from crewlet.errors import NodeRefused
-from crewlet.features.people import lower
+from crewlet.framework.people import lower
 from crewlet.web import WebServer
 from crewlet.web.api.origins import WILDCARDS
 from crewlet.web.api.tokens import UNBOUND, Grant, Holder, Role, Tokens

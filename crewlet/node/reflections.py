@@ -16,7 +16,7 @@ from crewlet.agents.handlers.reflect import ReflectFunction
 from crewlet.broker.queue.decode import event_of, read_alone
 from crewlet.company.sections.handler import TURN_TIMEOUT_S
 from crewlet.events import Event
-from crewlet.features.feature import Reflector
+from crewlet.framework.feature import Reflector
 from crewlet.logs import traceback_of
 from crewlet.turns.contract.outcomes import raised
 from crewlet.turns.running_reflection import RunningReflection

@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 
 from crewlet import topics
 from crewlet.company import Company
-from crewlet.features.removed_seat import DELAYED_TASK, MESSAGE, RUN, RemovedSeat, way_out
+from crewlet.framework.removed_seat import DELAYED_TASK, MESSAGE, RUN, RemovedSeat, way_out
 from crewlet.node.core import NodeCore
 from crewlet.node.revisions.retirement import SeatRecord, is_due
 from crewlet.node.revisions.roster import Roster

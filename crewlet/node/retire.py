@@ -28,7 +28,7 @@ from crewlet.errors import CrewletError
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import SeatRetired, SeatRetirementScheduled
 from crewlet.events.ids import derived_id
-from crewlet.features.removed_seat import MESSAGE, way_out
+from crewlet.framework.removed_seat import MESSAGE, way_out
 from crewlet.node.core import NodeCore
 from crewlet.node.fleet import FleetService
 from crewlet.node.reconcile import RevisionReconciler

@@ -23,7 +23,7 @@ from crewlet.broker.port import CompanyBroker
 from crewlet.company import Contact, Seat
 from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import decode, types
-from crewlet.features.removed_seat import RemovedSeat
+from crewlet.framework.removed_seat import RemovedSeat
 from crewlet.node.core import NodeCore
 from crewlet.node.dead_letters import by_seat
 from crewlet.node.fleet import FleetService

@@ -15,11 +15,11 @@ from crewlet.broker.port import CompanyBroker
 from crewlet.broker.settings import StreamSettings
 from crewlet.company import Company
 from crewlet.errors import ConfigError
-from crewlet.features.domains.parts import Access, DomainParts
-from crewlet.features.domains.register import Domains, StateLog, storage_fault
-from crewlet.features.domains.tools import SeatTools
-from crewlet.features.domains.verbs import state_verbs
-from crewlet.features.feature import Parts
+from crewlet.framework.domains.parts import Access, DomainParts
+from crewlet.framework.domains.register import Domains, StateLog, storage_fault
+from crewlet.framework.domains.tools import SeatTools
+from crewlet.framework.domains.verbs import state_verbs
+from crewlet.framework.feature import Parts
 from crewlet.node.core import NodeCore
 from crewlet.node.fleet_spec import has_data
 from crewlet.storage.statelog.domain import Domain

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from crewlet.common.wording import argument
 from crewlet.company import Company
-from crewlet.features.domains.seats import is_person
-from crewlet.features.people import Person
+from crewlet.framework.domains.seats import is_person
+from crewlet.framework.people import Person
 
 
 class Unseated(NamedTuple):

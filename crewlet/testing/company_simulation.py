@@ -27,7 +27,7 @@ from crewlet.common.user_code import is_async, load
 from crewlet.company import Company, HandlerSpec
 from crewlet.errors import ConfigError, CrewletError
 from crewlet.events import Event, types
-from crewlet.features.feature import Parts
+from crewlet.framework.feature import Parts
 from crewlet.node import Node
 from crewlet.node.dead_letters import event_of
 from crewlet.testing.offline import FunctionTools, loaded, node_of, offline

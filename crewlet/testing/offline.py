@@ -21,8 +21,8 @@ from crewlet.company.sections.agent import AgentSpec
 from crewlet.company.sections.endpoint import ModelEndpoint
 from crewlet.company.sections.models import ModelSpec, Price
 from crewlet.errors import ConfigError
-from crewlet.features.feature import Host, Parts
 from crewlet.features.polling import feature as polling
+from crewlet.framework.feature import Host, Parts
 from crewlet.node import Node
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from actors.admin import Refused, Verb
-from crewlet.features.operation import OfSeat
+from crewlet.framework.operation import OfSeat
 from tests.api.served import client, refusal, token
 from tests.node.operated import on_nodes
 

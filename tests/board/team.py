@@ -7,7 +7,7 @@ import asyncio
 from actors.system import LoopClock, run_virtual
 from crewlet.agents.models.scripted import ScriptedModel, Step, standing_in
 from crewlet.company import NodeIdentity, NodeSettings
-from crewlet.features.feature import Parts
+from crewlet.framework.feature import Parts
 from crewlet.node import Node
 from crewlet.turns.contract.tool import Tool, ToolResult
 from tests.node.operated import Operated, settled

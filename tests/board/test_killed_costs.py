@@ -4,7 +4,7 @@ from asyncio import sleep
 
 import pytest
 
-from crewlet.features.feature import Parts
+from crewlet.framework.feature import Parts
 from crewlet.turns.hooks import TurnHooks
 from tests.board.team import COMPANY, Team, in_team, writes
 

@@ -11,7 +11,7 @@ from actors.system import LoopClock, run_virtual
 from crewlet.agents.models.scripted import ModelRequest, ScriptedModel, _completion, standing_in
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
-from crewlet.features.feature import Parts
+from crewlet.framework.feature import Parts
 from crewlet.testing import Step
 from crewlet.testing.offline import node_of
 from crewlet.turns.hooks import TurnHooks

@@ -10,7 +10,7 @@ from actors.system import SystemClock
 from crewlet import Node
 from crewlet.agents.workspaces.sandbox import why_unavailable
 from crewlet.broker.memory import MemoryBroker
-from crewlet.features.feature import Parts
+from crewlet.framework.feature import Parts
 from tests.checks import shop
 
 

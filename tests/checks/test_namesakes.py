@@ -3,8 +3,8 @@
 import pytest
 
 from actors.admin import Caller
-from crewlet.features.domains.calls import author_of
 from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
+from crewlet.framework.domains.calls import author_of
 from tests.checks.embedded import embedded
 from tests.checks.shop import work
 

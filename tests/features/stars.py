@@ -5,10 +5,10 @@ It has a state log with two verbs and a tool for seats, a verb of its own, and a
 import msgspec
 from msgspec import Struct
 
-from crewlet.features.domains.parts import DomainParts, DomainTool
-from crewlet.features.domains.register import StateLog, log_spec
-from crewlet.features.feature import Host, Parts, with_log
-from crewlet.features.operation import Nothing, Operation, Verbs
+from crewlet.framework.domains.parts import DomainParts, DomainTool
+from crewlet.framework.domains.register import StateLog, log_spec
+from crewlet.framework.feature import Host, Parts, with_log
+from crewlet.framework.operation import Nothing, Operation, Verbs
 from crewlet.storage.statelog.domain import Applied, Command, Domain, Draft, Question
 from crewlet.turn import Ack
 from crewlet.turns.hooks import TurnHooks

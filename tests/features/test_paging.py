@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from crewlet.features.paging import Paged
+from crewlet.framework.paging import Paged
 
 
 def test_pages_have_each_thing_once_and_the_first_has_all_open_ones():

@@ -15,8 +15,8 @@ from actors.admin import AdminClient
 from crewlet.broker.settings import StreamSettings
 from crewlet.company import DashboardSettings, NodeSettings, parse_company
 from crewlet.errors import ConfigError
-from crewlet.features.domains.parts import DomainParts
-from crewlet.features.operation import ACT, Nothing, Operation, the_handle
+from crewlet.framework.domains.parts import DomainParts
+from crewlet.framework.operation import ACT, Nothing, Operation, the_handle
 from crewlet.node import Node
 from tests.features import stars
 

@@ -8,7 +8,7 @@ from structlog.testing import capture_logs
 
 from actors.admin import Caller, Refused
 from crewlet.company import Company, Seat
-from crewlet.features.people import Person
+from crewlet.framework.people import Person
 from crewlet.web.api.authenticator import Authenticator
 from crewlet.web.api.bindings import Bindings
 from crewlet.web.api.tokens import MACHINE, UNBOUND, Holder, holder_of

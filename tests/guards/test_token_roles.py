@@ -5,7 +5,7 @@ from itertools import product
 from unittest.mock import AsyncMock, Mock
 
 from crewlet.company import Company
-from crewlet.features.people import Person
+from crewlet.framework.people import Person
 from crewlet.web.api.bindings import Bindings
 from crewlet.web.api.tokens import Grant
 from tests.guards.virtual import virtual

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager, suppress
 import pytest
 
 from actors.admin import Caller, Refused
-from crewlet.features.people import ROLES, includes
+from crewlet.framework.people import ROLES, includes
 from crewlet.node.features import logs_of
 from crewlet.node.verbs import callers, dispatcher, operations_of
 from crewlet.web.api.table import Endpoint

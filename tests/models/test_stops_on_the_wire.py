@@ -10,7 +10,7 @@ from crewlet.agents.models.ending import Arrival
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.company.model_names import CURRENT
-from crewlet.features.feature import Parts
+from crewlet.framework.feature import Parts
 from crewlet.testing.offline import node_of
 from tests.clocks import within
 from tests.doubles import Answer

@@ -8,8 +8,8 @@ import pytest
 from actors.system import LoopClock, run_virtual
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
-from crewlet.features.feature import Parts, Singleton
-from crewlet.features.operation import Nothing, Operation
+from crewlet.framework.feature import Parts, Singleton
+from crewlet.framework.operation import Nothing, Operation
 from crewlet.node import Node
 from tests.node.operated import Operated
 

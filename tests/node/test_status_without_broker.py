@@ -13,7 +13,7 @@ from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.errors import NodeRefused, StoreUnavailable
-from crewlet.features.failures import explained
+from crewlet.framework.failures import explained
 from crewlet.turn import Turn
 from tests.node.operated import Operated, Row, on_nodes, settled
 

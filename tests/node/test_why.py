@@ -15,7 +15,7 @@ from actors.messages import BoxState
 from actors.ports import MailboxState
 from crewlet import topics
 from crewlet.broker.port import DeadLetter, Waiting
-from crewlet.features.todo import Todo
+from crewlet.framework.todo import Todo
 from crewlet.node.pauses import PAUSED, Pause
 from crewlet.node.verbs.why_rules import Facts, Reflecting, reasons
 from crewlet.turns.context import OpenQuestion

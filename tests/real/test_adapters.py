@@ -13,7 +13,7 @@ from crewlet import adapters, testing
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.errors import SeatBlocked, TaskFailed
-from crewlet.features.feature import Parts
+from crewlet.framework.feature import Parts
 from crewlet.testing.offline import FunctionTools, node_of, offline
 from tests.docs.pages import section
 from tests.doubles import Answer, Failure, Vendor

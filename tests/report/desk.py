@@ -14,8 +14,8 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.errors import TaskFailed
 from crewlet.events import Trace
-from crewlet.features.feature import Parts
 from crewlet.features.outbound import Poster, hook
+from crewlet.framework.feature import Parts
 from crewlet.turns.hooks import TurnHooks
 from crewlet.web import make_app
 from tests.checks.shop import make_repository

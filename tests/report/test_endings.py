@@ -9,7 +9,7 @@ import pytest
 
 from crewlet.agents.models.scripted import Step
 from crewlet.events.bodies import Guard
-from crewlet.features.unfinished import How
+from crewlet.framework.unfinished import How
 from crewlet.turns.contract.turn import Outcome
 from tests.report.desk import FILTERED, WRITE, following, play
 

@@ -12,7 +12,7 @@ from crewlet import AsyncClient, Client
 from crewlet.agents.models.scripted import Step
 from crewlet.errors import StoreUnavailable, TaskFailed
 from crewlet.features.report import results, text
-from crewlet.features.unfinished import UnfinishedStore
+from crewlet.framework.unfinished import UnfinishedStore
 from crewlet.turn import Abandon
 from tests.checks import shop as work
 from tests.checks.embedded import embedded

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from crewlet.features.domains.tools import AssistantTools
+from crewlet.framework.domains.tools import AssistantTools
 from tests.agents.sessions import call
 from tests.domains.tracker.test_on_a_node import in_a_turn
 from tests.statelog.served import USING, on_fleet

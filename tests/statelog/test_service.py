@@ -16,8 +16,8 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.broker.settings import StreamSettings
 from crewlet.company import NodeSettings, check_text, parse_company
 from crewlet.errors import ConfigError
-from crewlet.features.domains.replies import MAX_TOOL_BYTES, tool_text
-from crewlet.features.domains.tools import AssistantTools, SeatTools
+from crewlet.framework.domains.replies import MAX_TOOL_BYTES, tool_text
+from crewlet.framework.domains.tools import AssistantTools, SeatTools
 from crewlet.node import Node
 from crewlet.node.features import logs_of
 from crewlet.node.revisions.difference import difference

@@ -5,7 +5,7 @@ import json
 import jsonschema
 import pytest
 
-from crewlet.features.domains.tools import described
+from crewlet.framework.domains.tools import described
 from crewlet.node.features import logs_of
 from tests.doubles import Vendor
 from tests.loop.rig import Rig

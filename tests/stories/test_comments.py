@@ -9,8 +9,8 @@ from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals import answers
 from crewlet.features.checks import lander
 from crewlet.features.checks.machine.hint import BY_COMMENT, BY_REVIEW, NOT_YET
-from crewlet.features.domains.calls import operator
 from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
+from crewlet.framework.domains.calls import operator
 from tests.checks.embedded import embedded
 from tests.checks.shop import call, claim, work
 from tests.forge.team import working

@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 from crewlet.broker.memory import MemoryBroker
-from crewlet.features.feature import Parts
+from crewlet.framework.feature import Parts
 from crewlet.testing.offline import node_of
 from tests.doubles import Answer
 from tests.doubles.stalling import Stalling

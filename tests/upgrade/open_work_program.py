@@ -16,7 +16,7 @@ from crewlet.agents.transcripts.sweeper import Sweeper
 from crewlet.broker.coordination.store import LEDGER, TASKS
 from crewlet.company import parse_company
 from crewlet.events.ids import named_id
-from crewlet.features.feature import Parts
+from crewlet.framework.feature import Parts
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, Timer
 from crewlet.turns.contract.tool import Tool, ToolResult

@@ -8,7 +8,7 @@ from collections import Counter
 from crewlet import Nak, Node
 from crewlet.agents.models.reply import Call
 from crewlet.agents.session import agent_session
-from crewlet.features.feature import Parts
+from crewlet.framework.feature import Parts
 from crewlet.turns.contract.tool import Tool, ToolResult
 
 SEAT = "clerk"

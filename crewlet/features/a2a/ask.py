@@ -23,7 +23,7 @@ from crewlet.features.a2a import events as wakes
 from crewlet.features.a2a.channel import Channel, Withdrawn, channel_id
 from crewlet.features.a2a.closing import ChannelCloser
 from crewlet.features.a2a.store import ChannelStore
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.turns.context import AskOrigin, OpenQuestion, Sending
 from crewlet.turns.contract.turn import SeatView
 

@@ -8,8 +8,8 @@ from msgspec.structs import asdict
 
 from crewlet.features.a2a.events import request_id
 from crewlet.features.a2a.store import ChannelStore
-from crewlet.features.feature import Host
-from crewlet.features.todo import Todo, as_shown, has_lost_its_seat, request_row
+from crewlet.framework.feature import Host
+from crewlet.framework.todo import Todo, as_shown, has_lost_its_seat, request_row
 from crewlet.turns.inquiry import Inquiry, reply_id
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.runs.state_machine import Run, RunState

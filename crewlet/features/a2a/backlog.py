@@ -12,7 +12,7 @@ from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import decode
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.turns.runs.events import triggers_of
 
 

@@ -11,8 +11,8 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events import types
 from crewlet.features.a2a.maintenance_rules import IDLE
 from crewlet.features.a2a.store import ChannelStore
-from crewlet.features.feature import Host
-from crewlet.features.skipping import skip_message
+from crewlet.framework.feature import Host
+from crewlet.framework.skipping import skip_message
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.steps import AGAIN_S
 

@@ -19,9 +19,9 @@ from crewlet.features.a2a.expired import drop_expired
 from crewlet.features.a2a.maintenance import ChannelMaintenance
 from crewlet.features.a2a.replies import ReplyOutbox
 from crewlet.features.a2a.store import ChannelStore
-from crewlet.features.feature import Host, Parts, Singleton
-from crewlet.features.operation import SHOWN, Rows, Verbs, agent_of
-from crewlet.features.paging import Paged
+from crewlet.framework.feature import Host, Parts, Singleton
+from crewlet.framework.operation import SHOWN, Rows, Verbs, agent_of
+from crewlet.framework.paging import Paged
 from crewlet.turns.hooks import TurnHooks
 from crewlet.turns.inquiry import reply_id
 

@@ -37,7 +37,7 @@ from crewlet.features.a2a.maintenance_rules import (
 )
 from crewlet.features.a2a.replies import ReplyOutbox
 from crewlet.features.a2a.store import ChannelStore, StoredChannel
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.runs.store import RunStore
 

@@ -21,7 +21,7 @@ from crewlet.errors import CrewletError
 from crewlet.events import types
 from crewlet.features.alarms.facts import Backlog, DeadLetters, FleetFacts, NodeFacts, Refusal
 from crewlet.features.alarms.rules import UNPOSTED, may_stall
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.inbound.refusals import UNKNOWN_SOURCE
 from crewlet.storage.record.rows import EventRow, Filter
 from crewlet.turns.outage import Outage

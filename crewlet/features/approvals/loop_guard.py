@@ -25,7 +25,7 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, types
 from crewlet.features.approvals.answers import decide
 from crewlet.features.approvals.approvals import run_id_of
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.inbound.acts import act_of
 from crewlet.inbound.followers import FIRST
 from crewlet.inbound.last_comment import last_comment

@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 
 from actors.admin import Refused
-from crewlet.features.feature import Host
-from crewlet.features.people import People
+from crewlet.framework.feature import Host
+from crewlet.framework.people import People
 
 
 async def namesake_of(host: Host, handle: str) -> str:

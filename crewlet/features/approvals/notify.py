@@ -17,8 +17,8 @@ from crewlet.agents.processes.process import ChildProcess
 from crewlet.agents.processes.stderr import Lines
 from crewlet.company import Company, Seat
 from crewlet.features.approvals import wording
-from crewlet.features.domains.seats import is_agent
 from crewlet.features.outbound import Poster, Receipt
+from crewlet.framework.domains.seats import is_agent
 from crewlet.inbound.disabled import DisabledSeats
 from crewlet.sources.native import FOLLOWED, TRACKER, Change, Delivery, is_native
 from crewlet.turns.runs.publication import MERGE

@@ -17,7 +17,7 @@ from actors.tasks import cancel_and_wait
 from crewlet.errors import CrewletError
 from crewlet.features.approvals.answers import decide
 from crewlet.features.approvals.notify import Notifier
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.turns.runs.actions import Raise
 from crewlet.turns.runs.repeats import asking_about, is_repeat, raise_in
 from crewlet.turns.runs.request import Request, Verdict

@@ -25,7 +25,7 @@ from crewlet.features.artifact_data.reading import NO_KEY, Options, Sheet, read_
 from crewlet.features.artifact_data.results import DataRows
 from crewlet.features.artifact_data.spelling import DayOrder, Mark
 from crewlet.features.artifact_data.writing import as_csv
-from crewlet.features.domains.parts import Access
+from crewlet.framework.domains.parts import Access
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.operation_id import new_op_id

@@ -21,8 +21,8 @@ from crewlet.features.artifact_data.arguments import (
 from crewlet.features.artifact_data.columns import MAX_WRITE_BYTES, store_name
 from crewlet.features.artifact_data.conditions import separated
 from crewlet.features.artifact_data.results import DataRows, StoreList
-from crewlet.features.domains.parts import Access, DomainParts, DomainTool, Run
-from crewlet.features.operation import Operation
+from crewlet.framework.domains.parts import Access, DomainParts, DomainTool, Run
+from crewlet.framework.operation import Operation
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
 

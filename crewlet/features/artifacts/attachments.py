@@ -21,9 +21,9 @@ from crewlet.features.artifacts.arguments import (
     ShowArtifact,
 )
 from crewlet.features.artifacts.names import ATTACHMENT, MIB
-from crewlet.features.domains.parts import Access
 from crewlet.features.tracker.arguments import Purge
 from crewlet.features.tracker.attachments import UNSHARED, Purging
+from crewlet.framework.domains.parts import Access
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.turns.contract.tool import Image
 

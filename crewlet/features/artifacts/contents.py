@@ -19,7 +19,7 @@ from crewlet.features.artifacts.arguments import Names
 from crewlet.features.artifacts.hosting import Hosting
 from crewlet.features.artifacts.records import Content, Stage
 from crewlet.features.artifacts.results import Contents
-from crewlet.features.domains.parts import Access
+from crewlet.framework.domains.parts import Access
 from crewlet.storage.statelog.answers import Written
 from crewlet.storage.statelog.domain import Rejected
 

@@ -12,9 +12,9 @@ from actors.fleet.lease import SeatLease
 from crewlet.broker.blobs import HasBlobs
 from crewlet.errors import CrewletError
 from crewlet.features.artifacts.hosting import Hosting
-from crewlet.features.domains.parts import Access, DomainParts
-from crewlet.features.domains.register import StateLog, log_spec
-from crewlet.features.feature import Host, Parts, Singleton, with_log
+from crewlet.framework.domains.parts import Access, DomainParts
+from crewlet.framework.domains.register import StateLog, log_spec
+from crewlet.framework.feature import Host, Parts, Singleton, with_log
 
 FIRST_ROUND_S: Final = 60.0
 ROUND_S: Final = 3600.0

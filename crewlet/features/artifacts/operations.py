@@ -32,9 +32,9 @@ from crewlet.features.artifacts.arguments import (
 from crewlet.features.artifacts.hosting import Hosting
 from crewlet.features.artifacts.records import Content
 from crewlet.features.artifacts.results import ArtifactDetail, ArtifactList, Located, ShareView
-from crewlet.features.domains.parts import Access
-from crewlet.features.domains.seats import known_handle
-from crewlet.features.people import includes
+from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.seats import known_handle
+from crewlet.framework.people import includes
 from crewlet.sources.compose import bounded
 from crewlet.storage.statelog.answers import Answer, Freshness, Level, Written
 from crewlet.storage.statelog.domain import Rejected

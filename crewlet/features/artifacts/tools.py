@@ -25,7 +25,7 @@ from crewlet.features.artifacts.arguments import (
     ShowArtifact,
 )
 from crewlet.features.artifacts.folder import read_folder
-from crewlet.features.domains.parts import Access, DomainTool
+from crewlet.framework.domains.parts import Access, DomainTool
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected

@@ -9,8 +9,8 @@ from crewlet.features.artifacts import arguments, commands, names, operations
 from crewlet.features.artifacts.domain import ARTIFACTS
 from crewlet.features.artifacts.results import ArtifactDetail, ArtifactList
 from crewlet.features.artifacts.tools import TOOLS
-from crewlet.features.domains.parts import DomainParts, Run, write_verb
-from crewlet.features.operation import Operation
+from crewlet.framework.domains.parts import DomainParts, Run, write_verb
+from crewlet.framework.operation import Operation
 
 REQUEST_BYTES: Final = 2 * names.PART_BYTES
 

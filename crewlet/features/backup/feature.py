@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from crewlet.features.backup.verbs import VERBS, Backups
-from crewlet.features.feature import Host, Parts
 from crewlet.features.retention.keepers import NodeRetention
+from crewlet.framework.feature import Host, Parts
 
 
 async def setup(host: Host) -> Parts:

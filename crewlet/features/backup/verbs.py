@@ -20,9 +20,9 @@ from crewlet.common.version import __version__
 from crewlet.company import Company
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import BackupRequested
-from crewlet.features.feature import Host
-from crewlet.features.operation import Rows, Verbs, this_node
 from crewlet.features.retention.keepers import NodeRetention
+from crewlet.framework.feature import Host
+from crewlet.framework.operation import Rows, Verbs, this_node
 from crewlet.storage.statelog.retention.rows import OF_NODES, LastBackup, now_us
 
 if TYPE_CHECKING:

@@ -6,11 +6,11 @@ from actors.admin import Caller, Refused
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.errors import CrewletError
 from crewlet.features.approvals.on_items import ItemQuestions
-from crewlet.features.domains.calls import author_of
-from crewlet.features.domains.verbs import refused
-from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import read_item
 from crewlet.features.tracker.requesters import people_to_ask
+from crewlet.framework.domains.calls import author_of
+from crewlet.framework.domains.verbs import refused
+from crewlet.framework.feature import Host
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author

@@ -6,9 +6,9 @@ from crewlet.agents.insiders import from_insiders
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.errors import AskRefused, StoreUnavailable
 from crewlet.features.board.board import Board
-from crewlet.features.feature import Host
 from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.features.tracker.requesters import people_to_ask
+from crewlet.framework.feature import Host
 from crewlet.sources.native import ASK_PERSON
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SEAT, Author

@@ -20,8 +20,8 @@ from crewlet.broker.queue.decode import event_of
 from crewlet.company import Company
 from crewlet.errors import CrewletError
 from crewlet.features.board.answering import Answering
-from crewlet.features.domains.seats import is_agent_or_program
-from crewlet.features.feature import Host, Parts
+from crewlet.framework.domains.seats import is_agent_or_program
+from crewlet.framework.feature import Host, Parts
 from crewlet.sources.native import TRACKER
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.build import charge_of

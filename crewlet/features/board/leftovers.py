@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from crewlet.agents.services import agents_of
 from crewlet.agents.session import AgentSession, events_text
 from crewlet.agents.workspaces.checkout import UNFINISHED
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.turns.context import NodeTurnContext, conversation_in
 from crewlet.turns.contract.turn import Conversation, Nak, Turn
 

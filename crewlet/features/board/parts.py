@@ -11,11 +11,11 @@ from crewlet.errors import CrewletError
 from crewlet.features.board import wording
 from crewlet.features.board.board import Board
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.feature import Host
 from crewlet.features.stalls.seats import states_of
 from crewlet.features.tracker.lookup import read_surroundings
 from crewlet.features.tracker.queries import Show
 from crewlet.features.tracker.questions import SHOW
+from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.domain import Rejected
 

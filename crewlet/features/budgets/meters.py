@@ -14,7 +14,7 @@ from crewlet.events.bodies import BudgetMeter, BudgetMeters
 from crewlet.features.budgets.account import Usage
 from crewlet.features.budgets.refusals import number
 from crewlet.features.budgets.reservations import Budgets
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 
 TICK_S: Final = 30.0
 PAUSE_S: Final = 1.0

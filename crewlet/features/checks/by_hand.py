@@ -16,7 +16,7 @@ from crewlet.features.checks.machine import inputs, sentences
 from crewlet.features.checks.machine.row import PAUSED, Landing
 from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.repositories import is_same_repo
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.turns.contract.branch import MergeRecord
 
 _WAITING: Final = ("waiting", "declined", "reviewing")

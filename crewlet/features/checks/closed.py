@@ -14,8 +14,8 @@ from actors.tasks import cancel_and_wait
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.errors import CrewletError
 from crewlet.features.checks.people.items import CLOSED
-from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import read_item
+from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 
 LOOK_S: Final = 60.0

@@ -33,10 +33,10 @@ from crewlet.features.checks.machine.verdict import Finding
 from crewlet.features.checks.people import requests
 from crewlet.features.checks.people.items import ItemWriter
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.feature import Host
 from crewlet.features.outbound.poster import Poster
 from crewlet.features.tracker.reviews import options_for
-from crewlet.features.unfinished import UnfinishedStore, UnfinishedTask
+from crewlet.framework.feature import Host
+from crewlet.framework.unfinished import UnfinishedStore, UnfinishedTask
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.turns.contract.outcomes import reason_of

@@ -19,10 +19,10 @@ from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.people.items import ItemWriter
 from crewlet.features.checks.people.threads import TASK_FIELDS
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.feature import Host
 from crewlet.features.tracker.queries import start_of
 from crewlet.features.tracker.results import Detail
 from crewlet.features.tracker.surroundings import GOAL_STEP, GOAL_YES
+from crewlet.framework.feature import Host
 from crewlet.sources.native import NAMESAKE_OF, NODE, TRACKER, Change, Delivery
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.operation_id import derived_op_id

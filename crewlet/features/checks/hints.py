@@ -22,9 +22,9 @@ from crewlet.features.checks.machine.thread import is_waiting
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.people.threads import Record, is_nodes, thread_of
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.feature import Host
 from crewlet.features.tracker.queries import start_of
 from crewlet.features.tracker.results import Detail
+from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.operation_id import derived_op_id
 

@@ -23,8 +23,8 @@ from crewlet.features.checks.machine.row import NEVER, Landing, new_landing
 from crewlet.features.checks.machine.transitions import stamped
 from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import read_item
+from crewlet.framework.feature import Host
 
 Apply: TypeAlias = Callable[[Input | None], Awaitable[Landing]]
 

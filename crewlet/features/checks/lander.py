@@ -37,7 +37,7 @@ from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.checks.turn import reviewer
 from crewlet.features.checks.turn.claims import can_mend
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import SeatView
 
 LOOK_S: Final = 2.0

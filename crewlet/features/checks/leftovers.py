@@ -18,8 +18,8 @@ from crewlet.features.checks.people import colleagues
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.people.requests import merge_of
 from crewlet.features.checks.repositories import is_same_repo
-from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import read_item
+from crewlet.framework.feature import Host
 
 WATCHED: Final = timedelta(days=1)
 """For this long after a branch is named, the node notices that a person merges or deletes it."""

@@ -11,10 +11,10 @@ from contextlib import suppress
 from crewlet.features.checks.keeper import Keeper
 from crewlet.features.checks.machine.inputs import MovedBack
 from crewlet.features.checks.machine.row import Item, Landing, Move
-from crewlet.features.feature import Host
 from crewlet.features.tracker.gate import UNFINISHED
 from crewlet.features.tracker.schema import STREAM
 from crewlet.features.tracker.standing import STANDING, Act, OfSeat
+from crewlet.framework.feature import Host
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Rejected

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from crewlet.features.checks.machine.row import plain_url
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 
 
 def place_of(host: Host, repo: str) -> str:

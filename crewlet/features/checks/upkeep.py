@@ -29,7 +29,7 @@ from crewlet.features.checks.git.own_checkout import checkouts_of
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.repositories import is_same_repo
 from crewlet.features.checks.store import KEPT, LandingStore
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 
 MERGED_STAYS: Final = timedelta(days=7)
 FIRST_S: Final = 120.0

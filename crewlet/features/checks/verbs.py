@@ -18,10 +18,10 @@ from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.inputs import Decided, Stale
 from crewlet.features.checks.people.views import as_reported, view_of, work_of
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.domains.verbs import refused
-from crewlet.features.feature import Host
-from crewlet.features.operation import ACT, SEAT_ACT, SHOWN, Done, Rows, Verbs, agent_of
 from crewlet.features.tracker.lookup import read_item
+from crewlet.framework.domains.verbs import refused
+from crewlet.framework.feature import Host
+from crewlet.framework.operation import ACT, SEAT_ACT, SHOWN, Done, Rows, Verbs, agent_of
 from crewlet.storage.statelog.refusals import LogRefusal
 from crewlet.turns.runs.publication import MERGE, publication_of
 from crewlet.turns.runs.request import Request

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from crewlet.events import Event
 from crewlet.features.checks.people.items import ItemWriter
-from crewlet.features.feature import Host
 from crewlet.features.forge.board import Board
+from crewlet.framework.feature import Host
 
 
 async def ask_if_dropped(host: Host, seat: str, key: str, unblocking: Event) -> str:

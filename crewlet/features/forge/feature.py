@@ -18,12 +18,12 @@ from crewlet.events import Event, types
 from crewlet.features.alarms.feature import NodeAlarms
 from crewlet.features.alarms.lasting import Lasting
 from crewlet.features.checks.keeper import Keepers
-from crewlet.features.feature import Companion, Host, Parts, Singleton
 from crewlet.features.forge import times
 from crewlet.features.forge.forges import Forges, address_for, reason_of, seats_by_place
 from crewlet.features.forge.threads import LinkedThreads
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.tracker.lookup import read_item
+from crewlet.framework.feature import Companion, Host, Parts, Singleton
 from crewlet.sources.native import TRACKER
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.turn import Outcome, Turn, state_of

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 
 from crewlet.company import Company
 from crewlet.company.sections.forge import Address, address_of
-from crewlet.features.feature import Host
 from crewlet.features.forge import times
 from crewlet.features.forge.links import Links, place_of
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.poster import Poster
+from crewlet.framework.feature import Host
 
 if TYPE_CHECKING:
     from crewlet.features.forge.api import Memory

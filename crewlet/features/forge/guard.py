@@ -12,7 +12,7 @@ from crewlet.features.forge.blockers import ask_if_dropped
 from crewlet.features.forge.board import Board
 from crewlet.features.forge.forges import Forges
 from crewlet.features.forge.resuming import resume
-from crewlet.features.skipping import skip_message
+from crewlet.framework.skipping import skip_message
 from crewlet.sources import Notification
 from crewlet.sources.native import TRACKER
 from crewlet.turns.pending import PendingTurn

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final, TypeAlias
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
-from crewlet.features.people import Lookup, Person, Role
+from crewlet.framework.people import Lookup, Person, Role
 
 MAX_ROWS: Final = 1000
 

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final
 from actors.admin import Caller, Refused
 from crewlet.company import Company
 from crewlet.errors import NodeRefused
-from crewlet.features.domains.parts import Access
-from crewlet.features.domains.verbs import refused
-from crewlet.features.feature import Host
-from crewlet.features.people import Lookup, Person, Teammate, Visitor
+from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.verbs import refused
+from crewlet.framework.feature import Host
+from crewlet.framework.people import Lookup, Person, Teammate, Visitor
 from crewlet.storage.statelog.answers import Surface
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author

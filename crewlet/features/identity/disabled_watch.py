@@ -10,9 +10,9 @@ from actors.admin import Refused
 from actors.tasks import cancel_and_wait
 from crewlet.company import Company
 from crewlet.errors import StoreUnavailable
-from crewlet.features.feature import Host
 from crewlet.features.identity.directory import STREAM, Directory
 from crewlet.features.identity.leaving import disabled_seats
+from crewlet.framework.feature import Host
 
 if TYPE_CHECKING:
     from crewlet.storage.statelog.replica import Replica

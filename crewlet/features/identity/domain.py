@@ -10,8 +10,8 @@ from msgspec import Struct
 
 from crewlet.features.identity import arguments, rows, rules
 from crewlet.features.identity.rules import Effect
-from crewlet.features.operation import Nothing
-from crewlet.features.people import Person
+from crewlet.framework.operation import Nothing
+from crewlet.framework.people import Person
 from crewlet.storage.statelog.domain import (
     Applied,
     Command,

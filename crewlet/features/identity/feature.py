@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from crewlet.features.domains.parts import DomainParts
-from crewlet.features.domains.register import StateLog, log_spec
-from crewlet.features.feature import Host, Parts, with_log
 from crewlet.features.identity.directory import STREAM, Directory
 from crewlet.features.identity.disabled_watch import DisabledWatch
+from crewlet.framework.domains.parts import DomainParts
+from crewlet.framework.domains.register import StateLog, log_spec
+from crewlet.framework.feature import Host, Parts, with_log
 
 
 def _parts() -> DomainParts:

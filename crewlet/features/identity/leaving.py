@@ -6,8 +6,8 @@ from collections.abc import Iterator, Set
 from typing import TYPE_CHECKING, Final
 
 from crewlet.company import Company
-from crewlet.features.domains.seats import is_person
-from crewlet.features.people import Person
+from crewlet.framework.domains.seats import is_person
+from crewlet.framework.people import Person
 
 if TYPE_CHECKING:
     from crewlet.features.identity.arguments import HeldSeats

@@ -17,8 +17,8 @@ from crewlet.features.identity.arguments import (
     TrailEntry,
     TrailPage,
 )
-from crewlet.features.operation import Nothing
-from crewlet.features.people import Lookup, Person
+from crewlet.framework.operation import Nothing
+from crewlet.framework.people import Lookup, Person
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Rejected, Row, Tables
 

@@ -24,7 +24,7 @@ from crewlet.features.identity.arguments import (
     OfPerson,
     SignIn,
 )
-from crewlet.features.people import Lookup, Person
+from crewlet.framework.people import Lookup, Person
 from crewlet.storage.statelog.domain import Rejected, Tables
 
 MAX_PEOPLE: Final = 10_000

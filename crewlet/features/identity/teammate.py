@@ -6,14 +6,14 @@ from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
 from crewlet.common.wording import argument
-from crewlet.features.domains.calls import author_of
-from crewlet.features.domains.parts import Access
-from crewlet.features.feature import Host
 from crewlet.features.identity import domain
 from crewlet.features.identity.arguments import AddPerson, Find
-from crewlet.features.people import Teammate
 from crewlet.features.team.changes import Change
 from crewlet.features.team.editor import Edit, Editor
+from crewlet.framework.domains.calls import author_of
+from crewlet.framework.domains.parts import Access
+from crewlet.framework.feature import Host
+from crewlet.framework.people import Teammate
 
 NOT_IN_THE_FILE = (
     "The new seat is not in your company file, so the next `crewlet apply` of it would remove the "

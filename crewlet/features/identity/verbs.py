@@ -10,7 +10,6 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from actors.admin import Caller
-from crewlet.features.domains.parts import Access, DomainParts, Run, read_verb
 from crewlet.features.identity import domain, leaving
 from crewlet.features.identity.arguments import (
     AddPerson,
@@ -20,8 +19,9 @@ from crewlet.features.identity.arguments import (
     ListPeople,
     PeoplePage,
 )
-from crewlet.features.operation import KNOWN, SHOWN, Nothing, Operation
-from crewlet.features.people import Person, Role, is_admin
+from crewlet.framework.domains.parts import Access, DomainParts, Run, read_verb
+from crewlet.framework.operation import KNOWN, SHOWN, Nothing, Operation
+from crewlet.framework.people import Person, Role, is_admin
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Command, Question, Rejected
 from crewlet.storage.statelog.refusals import LogRefusal, WriteRefused

@@ -20,7 +20,7 @@ from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.features.budgets import refusals
 from crewlet.features.budgets.account import ItemBudget, amount_of
 from crewlet.features.budgets.reservations import STORE_S, Budgets
-from crewlet.features.feature import Host, Parts
+from crewlet.framework.feature import Host, Parts
 from crewlet.sources.native import NODE, TRACKER
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Rejected

@@ -15,7 +15,7 @@ from crewlet.agents.services import AgentServices
 from crewlet.errors import BudgetExhausted, SeatBlocked, StoreUnavailable
 from crewlet.events import Trace
 from crewlet.features.budgets.reservations import Budgets
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.turns.context import NodeTurnContext, asker_of
 from crewlet.turns.contract.turn import Conversation, SeatView, Turn, state_of
 

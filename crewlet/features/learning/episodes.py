@@ -15,8 +15,8 @@ from msgspec import Struct
 from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import MEMORY, Conflict, Entry
 from crewlet.events.bodies import Signal
-from crewlet.features.feature import Host
 from crewlet.features.learning.lesson import digest
+from crewlet.framework.feature import Host
 from crewlet.storage.statelog.search.one_off import ranked
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from crewlet.events import Event, Trace
 from crewlet.events.event_type import Body
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import Turn
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 
 from crewlet.features.approvals.notify import Notifier
-from crewlet.features.feature import Host, Parts
 from crewlet.features.learning import stats, verbs
 from crewlet.features.learning.auxiliary import Auxiliary
 from crewlet.features.learning.episodes import Episodes
@@ -14,6 +13,7 @@ from crewlet.features.learning.lessons import Lessons, erase_memory
 from crewlet.features.learning.opening import Opening
 from crewlet.features.learning.reflection import Reflection
 from crewlet.features.learning.reminder import reminding
+from crewlet.framework.feature import Host, Parts
 from crewlet.turns.hooks import TurnHooks
 
 

@@ -13,7 +13,6 @@ from actors.admin import Refused
 from crewlet.agents.exposure import words_of_verdict
 from crewlet.agents.memory.handover import PROGRAM_SESSION
 from crewlet.company import Company
-from crewlet.features.feature import Host
 from crewlet.features.learning.lesson import (
     MAX_KEY,
     MAX_QUOTE,
@@ -29,6 +28,7 @@ from crewlet.features.learning.lesson import (
 from crewlet.features.learning.lessons import Lessons
 from crewlet.features.learning.opening import Part
 from crewlet.features.learning.teaching import WITHOUT_BLOCK, paragraphs_in, teachings
+from crewlet.framework.feature import Host
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.outsiders import OUTSIDER

@@ -24,9 +24,9 @@ from crewlet.broker.coordination.store import MEMORY, Conflict, Entry, Store, de
 from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies import CounterpartyProfileUpdated, LessonChanged, SkillRefined
 from crewlet.events.event_type import Body
-from crewlet.features.feature import Host
 from crewlet.features.learning.events import publish
 from crewlet.features.learning.lesson import Lesson, Version, check_limits, digest, key_of
+from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import Turn
 
 MAX_CLOSED: Final = 100

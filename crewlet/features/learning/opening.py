@@ -8,8 +8,8 @@ from msgspec import Struct
 
 from crewlet.agents.prompt import Told
 from crewlet.events.bodies import PrefetchSummary
-from crewlet.features.feature import Host
 from crewlet.features.learning.events import publish
+from crewlet.framework.feature import Host
 from crewlet.storage.statelog.search.text import MAX_QUERY_CHARS
 from crewlet.turns.contract.turn import Turn, TurnEvent
 

@@ -23,7 +23,6 @@ from crewlet.events.bodies import (
     Skipped,
     TurnCompleted,
 )
-from crewlet.features.feature import Host
 from crewlet.features.learning import judgement
 from crewlet.features.learning.auxiliary import Auxiliary
 from crewlet.features.learning.episodes import MAX_CALLS, MAX_CHARS, Episode, Episodes, learns
@@ -33,6 +32,7 @@ from crewlet.features.learning.lessons import Lessons
 from crewlet.features.learning.signals import Evidence, Record, evidence_in
 from crewlet.features.learning.tally import Tally, Week, count
 from crewlet.features.learning.turn_record import record_of
+from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import Turn
 
 PRUNE_EVERY: Final = 20

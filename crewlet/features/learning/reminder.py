@@ -16,8 +16,8 @@ from crewlet.common.wording import counted
 from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.budgets.windows import windows_at
-from crewlet.features.feature import Host
 from crewlet.features.learning.lessons import Lessons
+from crewlet.framework.feature import Host
 
 LOOK_S: Final = 900.0
 

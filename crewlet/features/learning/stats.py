@@ -7,10 +7,10 @@ from typing import Final
 from msgspec import Struct
 
 from actors.admin import Caller
-from crewlet.features.feature import Host
 from crewlet.features.learning.episodes import Episode, Episodes, learns
 from crewlet.features.learning.tally import tally_of
-from crewlet.features.operation import OfSeat, Rows, Verbs, agent_of
+from crewlet.framework.feature import Host
+from crewlet.framework.operation import OfSeat, Rows, Verbs, agent_of
 
 VERBS: Final = Verbs[Host]()
 

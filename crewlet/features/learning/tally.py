@@ -10,7 +10,7 @@ from msgspec import Struct, field
 
 from crewlet.broker.coordination.store import MEMORY, Entry, update_row
 from crewlet.features.budgets.windows import windows_at
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 
 KEPT_WEEKS: Final = 26
 

@@ -16,9 +16,9 @@ from crewlet.agents.transcripts.listing import turns_back
 from crewlet.agents.transcripts.service import Transcripts
 from crewlet.agents.turn_steps import steps_of
 from crewlet.events.bodies import TurnCompleted
-from crewlet.features.feature import Host
 from crewlet.features.learning.signals import Record, calls_in
 from crewlet.features.learning.teaching import without_teachings
+from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.outsiders import OUTSIDER
 

@@ -9,7 +9,6 @@ from typing import Annotated, Any, Final, Literal, NamedTuple
 from msgspec import Meta, Struct, structs
 
 from actors.admin import Caller, Refused
-from crewlet.features.feature import Host
 from crewlet.features.learning.lesson import (
     DRAFT,
     MAX_DRAFT,
@@ -24,9 +23,10 @@ from crewlet.features.learning.lesson import (
     scoped,
 )
 from crewlet.features.learning.lessons import Change, Lessons
-from crewlet.features.operation import ACT, SHOWN, Done, Rows, Verbs, agent_of, the_handle
-from crewlet.features.people import speaks_as_person
-from crewlet.features.todo import Todo
+from crewlet.framework.feature import Host
+from crewlet.framework.operation import ACT, SHOWN, Done, Rows, Verbs, agent_of, the_handle
+from crewlet.framework.people import speaks_as_person
+from crewlet.framework.todo import Todo
 
 
 class Subject(NamedTuple):

@@ -8,11 +8,11 @@ from typing import Final
 from crewlet.agents.threads import CHATS, Post, Thread, ThreadUnreadable
 from crewlet.common.redaction import redacted
 from crewlet.company.sections.answers import ACCOUNTS
-from crewlet.features.feature import Host
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.place import place_of, posts_in
 from crewlet.features.outbound.poster import Poster
 from crewlet.features.outbound.thread import Comment
+from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import Turn
 
 _EVER: Final = datetime.fromtimestamp(0, UTC)

@@ -8,11 +8,11 @@ from crewlet.agents.posting import posts_answer, posts_result
 from crewlet.agents.services import agents_of
 from crewlet.company import Company
 from crewlet.errors import StoreUnavailable
-from crewlet.features.feature import Host, Parts
 from crewlet.features.outbound.earlier_posts import earlier_posts
 from crewlet.features.outbound.line_comments import with_line_comments
 from crewlet.features.outbound.poster import Items, Poster
 from crewlet.features.outbound.unanswered import Unanswered
+from crewlet.framework.feature import Host, Parts
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import node_context
 from crewlet.turns.contract.outcomes import PostDelayed

@@ -21,11 +21,11 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, decode, types
 from crewlet.events.bodies import DeadLetterStored
 from crewlet.events.ids import derived_id
-from crewlet.features.feature import Host
 from crewlet.features.outbound.answer_place import answer_place
 from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.poster import Poster
-from crewlet.features.retrying import Retrying
+from crewlet.framework.feature import Host
+from crewlet.framework.retrying import Retrying
 from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.turn import Nak, Turn
 from crewlet.turns.ending import Ending, bare_turn

@@ -7,10 +7,10 @@ from functools import partial
 
 from crewlet.agents.insiders import from_insiders
 from crewlet.agents.prompt import Told
-from crewlet.features.feature import Host, Parts
 from crewlet.features.outsiders.first_time import FirstTimes
-from crewlet.features.retrying import Retrying
 from crewlet.features.tracker.lookup import strangers_copy
+from crewlet.framework.feature import Host, Parts
+from crewlet.framework.retrying import Retrying
 from crewlet.sources.native import TRACKER
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.turn import Outcome, Turn, state_of

@@ -11,8 +11,8 @@ import msgspec
 from msgspec import Struct
 
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict
-from crewlet.features.feature import Host
 from crewlet.features.outsiders.settings import private_keys
+from crewlet.framework.feature import Host
 
 WITHHELD: Final = Bucket("withheld", log=OWNERSHIP)
 """One row for each seat, by its handle."""

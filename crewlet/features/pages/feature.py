@@ -5,12 +5,12 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from crewlet.features.domains.parts import DomainParts
-from crewlet.features.domains.register import StateLog, log_spec
-from crewlet.features.feature import Host, Parts, with_log
 from crewlet.features.pages.hooks import PageHooks
 from crewlet.features.pages.reviews import watch_reviews
 from crewlet.features.wakes.singleton import WakeSingleton
+from crewlet.framework.domains.parts import DomainParts
+from crewlet.framework.domains.register import StateLog, log_spec
+from crewlet.framework.feature import Host, Parts, with_log
 
 
 def _parts() -> DomainParts:

@@ -11,13 +11,13 @@ from crewlet.common.redaction import redacted
 from crewlet.company import Company
 from crewlet.events import Event, Trace
 from crewlet.events.bodies.learning import KnowledgeRead, PageRead, Via
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.turns.contract.turn import Turn, state_of
 
 if TYPE_CHECKING:  # a company without a space imports neither
-    from crewlet.features.domains.parts import Access
     from crewlet.features.pages.results import PagePreview
+    from crewlet.framework.domains.parts import Access
 
 QUERY_BYTES: Final = 200
 

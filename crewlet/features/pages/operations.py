@@ -7,8 +7,6 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from crewlet.features.domains.parts import Access
-from crewlet.features.domains.seats import handle_of, known_handle
 from crewlet.features.pages import commands, names, questions
 from crewlet.features.pages.arguments import (
     Arguments,
@@ -21,6 +19,8 @@ from crewlet.features.pages.arguments import (
 )
 from crewlet.features.pages.hooks import Guard, PageHooks, is_person
 from crewlet.features.pages.results import KnownNames, PageHits, PageList, PagePreview
+from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.seats import handle_of, known_handle
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author

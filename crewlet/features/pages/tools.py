@@ -8,7 +8,6 @@ from typing import Annotated, Any, Final
 from msgspec import UNSET, Meta, UnsetType
 from msgspec.structs import asdict
 
-from crewlet.features.domains.parts import Access, DomainTool
 from crewlet.features.pages import operations, questions
 from crewlet.features.pages.arguments import (
     Arguments,
@@ -29,6 +28,7 @@ from crewlet.features.pages.arguments import (
 )
 from crewlet.features.pages.edits import Edit
 from crewlet.features.pages.hooks import PageHooks
+from crewlet.framework.domains.parts import Access, DomainTool
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from crewlet.features.domains.parts import DomainParts, Run, read_verb, write_verb
-from crewlet.features.operation import Operation
 from crewlet.features.pages import arguments, commands, names, operations, questions
 from crewlet.features.pages.domain import PAGES
 from crewlet.features.pages.tools import TOOLS
+from crewlet.framework.domains.parts import DomainParts, Run, read_verb, write_verb
+from crewlet.framework.operation import Operation
 
 REQUEST_BYTES: Final = 7 * names.MAX_BODY_BYTES
 """A client may write each byte of a body as a JSON escape of six."""

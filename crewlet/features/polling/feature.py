@@ -19,9 +19,9 @@ from crewlet.errors import CrewletError
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import NotificationSkipped, RawWebhook
 from crewlet.events.ids import derived_id
-from crewlet.features.feature import Host, Parts, Singleton
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.polling.cursors import forget_unpolled
+from crewlet.framework.feature import Host, Parts, Singleton
 from crewlet.sources.body import RECEIVED
 from crewlet.sources.skip_reasons import SOURCE_DISCONNECTED
 

@@ -18,9 +18,9 @@ from actors.admin import Refused
 from crewlet import topics
 from crewlet.broker.retained import Retaining
 from crewlet.events import types
-from crewlet.features.feature import Host
 from crewlet.features.polling.deliveries import Delivery, seconds
 from crewlet.features.polling.poller import OVERLAP_S
+from crewlet.framework.feature import Host
 from crewlet.sources import fields, github_rules, registry
 from crewlet.sources.body import Unreadable, field_of, is_form
 from crewlet.sources.fields import Payload

@@ -9,9 +9,9 @@ from typing import Final
 import structlog
 
 from crewlet.company.sections.tool_settings import PRIVATE
-from crewlet.features.feature import Host, Parts
 from crewlet.features.learning.opening import Opening, Part
 from crewlet.features.pages.hooks import PageHooks
+from crewlet.framework.feature import Host, Parts
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
 from crewlet.turns.contract.turn import Turn

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import datetime
 
-from crewlet.features.feature import Host
 from crewlet.features.report.results import LastAnswer
 from crewlet.features.schedule.results import LastResults
 from crewlet.features.schedule.state import ScheduleStateStore
 from crewlet.features.tracker.progress import Closed
+from crewlet.framework.feature import Host
 
 
 async def of_schedules(host: Host, since: datetime) -> list[LastAnswer]:

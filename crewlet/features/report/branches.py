@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from crewlet.common.wording import argument
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.feature import Host
 from crewlet.features.report.results import Need
+from crewlet.framework.feature import Host
 
 CODE: Final = "branch_unmerged"
 MAX_BRANCHES: Final = 100

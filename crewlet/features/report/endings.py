@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from crewlet.events import types
 from crewlet.features.report import text
 from crewlet.features.report.results import Need
-from crewlet.features.unfinished import MAX_COUNTED, How, Start, Tally
+from crewlet.framework.unfinished import MAX_COUNTED, How, Start, Tally
 from crewlet.turns.contract.branch import shown
 from crewlet.turns.contract.outcomes import reason_of
 from crewlet.turns.contract.turn import Abandon, Ack, Turn

@@ -14,9 +14,9 @@ from crewlet.company import Company
 from crewlet.features.alarms import Alarm
 from crewlet.features.report.results import Need
 from crewlet.features.stalls import questions, rules
-from crewlet.features.todo import Todo, command_of
 from crewlet.features.tracker.items import OPEN_STATES
 from crewlet.features.tracker.progress import OpenItem
+from crewlet.framework.todo import Todo, command_of
 from crewlet.sources.native import TRACKER
 
 _HOLDS: Final = {

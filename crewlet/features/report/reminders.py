@@ -7,11 +7,11 @@ from typing import Final, TypeAlias
 
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.approvals.reminders import wait_after
-from crewlet.features.feature import Host
 from crewlet.features.stalls import questions, survey
-from crewlet.features.todo import command_of
 from crewlet.features.tracker.progress import OpenItem
 from crewlet.features.tracker.results import OpenQuestion
+from crewlet.framework.feature import Host
+from crewlet.framework.todo import command_of
 
 MAX_AT_ONCE: Final = 5
 """The others follow with the next sweep, so that a slow `notify` delays no alarm for long."""

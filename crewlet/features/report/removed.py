@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from crewlet.common.wording import argument
 from crewlet.company import Company
-from crewlet.features.removed_seat import RUN, RemovedSeat, way_out
 from crewlet.features.report.results import Need
+from crewlet.framework.removed_seat import RUN, RemovedSeat, way_out
 
 
 def of_seats(seats: Sequence[RemovedSeat], now: datetime) -> Iterator[Need]:

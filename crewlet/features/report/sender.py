@@ -16,12 +16,12 @@ from crewlet.broker.coordination.store import CONFIG
 from crewlet.company import cron
 from crewlet.features.alarms.feature import NodeAlarms
 from crewlet.features.approvals.notify import Notifier
-from crewlet.features.feature import Host
 from crewlet.features.report import text, troubles
 from crewlet.features.report.reader import Reader
 from crewlet.features.report.reminders import Reminded, remind
 from crewlet.features.report.troubles import Told, Trouble
 from crewlet.features.stalls.survey import UNREADABLE
+from crewlet.framework.feature import Host
 
 SWEEP_S: Final = 60.0
 KEY: Final = "report.sent"

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from crewlet.features.feature import Host, Parts, Singleton
 from crewlet.features.retention.keepers import NodeRetention
 from crewlet.features.retention.verbs import VERBS, RetentionVerbs
+from crewlet.framework.feature import Host, Parts, Singleton
 
 
 async def setup(host: Host) -> Parts:

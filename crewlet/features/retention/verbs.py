@@ -12,9 +12,9 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
-from crewlet.features.domains.verbs import refused
-from crewlet.features.operation import ACT, SHOWN, Done, Nothing, Rows, Verbs, the_node
 from crewlet.features.retention.keepers import NodeRetention
+from crewlet.framework.domains.verbs import refused
+from crewlet.framework.operation import ACT, SHOWN, Done, Nothing, Rows, Verbs, the_node
 from crewlet.storage.statelog import writes
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.derived import MAX_RECORD_BYTES

@@ -24,7 +24,6 @@ from crewlet.broker.port import Waiting
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import decode, types
-from crewlet.features.feature import Host
 from crewlet.features.schedule import skipped_times
 from crewlet.features.schedule.events import REGULAR, SENDER, is_task
 from crewlet.features.schedule.fires import ActiveEntry
@@ -36,7 +35,8 @@ from crewlet.features.schedule.stale import (
     waiting_fire,
 )
 from crewlet.features.schedule.state import ScheduleState, ScheduleStateStore
-from crewlet.features.skipping import skip_message
+from crewlet.framework.feature import Host
+from crewlet.framework.skipping import skip_message
 from crewlet.storage.history.arguments import EventsArgs, SeriesArgs
 from crewlet.storage.history.reader import FleetHistory
 from crewlet.turns.context import log_of_event

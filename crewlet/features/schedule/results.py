@@ -24,9 +24,9 @@ from crewlet.company.schedule_entry import Schedule
 from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import Event, Trace, decode, types
 from crewlet.events.bodies import AgentTurnCompleted
-from crewlet.features.feature import Host
 from crewlet.features.schedule.events import SentTask, task_of_fire, time_of
 from crewlet.features.schedule.state import SKEW, EntryState
+from crewlet.framework.feature import Host
 from crewlet.storage.history.arguments import MAX_PAGE, EventsArgs
 from crewlet.turns.contract.turn import Turn
 

@@ -17,9 +17,9 @@ from crewlet.events.bodies import (
     SkillStaled,
     SkillTelemetryWriteFailed,
 )
-from crewlet.features.feature import Host
 from crewlet.features.learning.events import publish
 from crewlet.features.skills.shelf import Skill
+from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import Turn
 
 STALE_AFTER: Final = timedelta(days=30)

@@ -19,7 +19,6 @@ from crewlet.agents.turn_steps import Step, page_of
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies import SkillPromoted, SkillSynthesized
-from crewlet.features.feature import Host
 from crewlet.features.learning.auxiliary import Auxiliary
 from crewlet.features.learning.events import publish
 from crewlet.features.learning.lesson import (
@@ -37,6 +36,7 @@ from crewlet.features.skills.editor import Editor
 from crewlet.features.skills.folder import SKILL_MD
 from crewlet.features.skills.shelf import Library, checked, refusals
 from crewlet.features.skills.skill_file import TOOLS, BadSkill, SkillFile
+from crewlet.framework.feature import Host
 from crewlet.storage.history.arguments import ById
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 

@@ -8,8 +8,6 @@ from actors.admin import Refused
 from crewlet.company import Company
 from crewlet.company.problems import nearest
 from crewlet.events.bodies import SkillPromoted
-from crewlet.features.domains.parts import Access
-from crewlet.features.feature import Host
 from crewlet.features.learning.events import publish
 from crewlet.features.pages import operations
 from crewlet.features.pages.arguments import ChangePage, CreatePage
@@ -19,6 +17,8 @@ from crewlet.features.skills import skill_file
 from crewlet.features.skills.folder import SKILL_MD, is_reference
 from crewlet.features.skills.shelf import Library, checked, refusals
 from crewlet.features.skills.skill_file import SEATS, BadSkill, SkillFile
+from crewlet.framework.domains.parts import Access
+from crewlet.framework.feature import Host
 from crewlet.storage.statelog.answers import Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import Author

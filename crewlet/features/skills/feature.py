@@ -9,20 +9,20 @@ from typing import TYPE_CHECKING, Any, Final
 from actors.admin import Refused
 from actors.tasks import Tasks
 from crewlet.company import Company
-from crewlet.features.feature import Host, Parts
 from crewlet.features.learning.lesson import Lesson, Version
 from crewlet.features.learning.lessons import Lessons
 from crewlet.features.learning.opening import Opening, Part
 from crewlet.features.pages.hooks import PageHooks
 from crewlet.features.skills.tool_rules import Rule, ToolRules
 from crewlet.features.skills.verbs import VERBS
+from crewlet.framework.feature import Host, Parts
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn
 
 if TYPE_CHECKING:
-    from crewlet.features.domains.parts import Access
     from crewlet.features.pages.results import PagePreview
     from crewlet.features.skills.service import Service
+    from crewlet.framework.domains.parts import Access
 
 SKILL_LOAD: Final = Tool(
     name="skill_load",

@@ -9,7 +9,6 @@ from typing import Any, Final
 from crewlet.agents.memory.log_state import shortened
 from crewlet.company.problems import nearest
 from crewlet.events.bodies import SkillUsed
-from crewlet.features.feature import Host
 from crewlet.features.learning.events import publish
 from crewlet.features.learning.in_turn import lines_of
 from crewlet.features.learning.lessons import Lessons
@@ -20,6 +19,7 @@ from crewlet.features.skills.folder import SKILL_MD
 from crewlet.features.skills.shelf import Library, Skill
 from crewlet.features.skills.skill_file import SkillFile
 from crewlet.features.skills.tool_rules import Rule, ToolRules, matches
+from crewlet.framework.feature import Host
 from crewlet.inbound.quotes import own_and_quoted
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import LogRefusal

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import get_args
 
 from actors.admin import Refused
-from crewlet.features.feature import Host
-from crewlet.features.operation import agent_of
 from crewlet.features.skills import ageing
 from crewlet.features.skills.folder import SKILL_MD
 from crewlet.features.skills.rows import SkillRow, SkillText
 from crewlet.features.skills.shelf import Library, Skill, refusals
+from crewlet.framework.feature import Host
+from crewlet.framework.operation import agent_of
 
 
 class Listing:

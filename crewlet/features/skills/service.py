@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from crewlet.features.feature import Host
 from crewlet.features.skills.drafts import Drafts
 from crewlet.features.skills.editor import Editor
 from crewlet.features.skills.in_turn import TurnSkills
 from crewlet.features.skills.listing import Listing
 from crewlet.features.skills.shelf import Library
 from crewlet.features.skills.tool_rules import ToolRules
+from crewlet.framework.feature import Host
 
 
 class Service:

@@ -14,8 +14,6 @@ from msgspec import Struct
 from actors.admin import Refused
 from crewlet.company.problems import nearest
 from crewlet.errors import StoreUnavailable
-from crewlet.features.domains.verbs import refused
-from crewlet.features.feature import Host
 from crewlet.features.pages import questions
 from crewlet.features.pages.arguments import MAX_ROWS, GetPage, ListPages, OfSpace
 from crewlet.features.pages.domain import PAGES
@@ -24,6 +22,8 @@ from crewlet.features.pages.results import PageDetail, PageSummary
 from crewlet.features.skills import skill_file
 from crewlet.features.skills.folder import file_of
 from crewlet.features.skills.skill_file import BadSkill, SkillFile
+from crewlet.framework.domains.verbs import refused
+from crewlet.framework.feature import Host
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Question, Rejected
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal

@@ -14,12 +14,12 @@ from crewlet.agents.memory.handover import PROGRAM_HAS_READ
 from crewlet.agents.ports import ToolCall
 from crewlet.agents.rows import Message
 from crewlet.events.bodies import ToolSkillBlocked
-from crewlet.features.feature import Host
 from crewlet.features.learning.events import publish
 from crewlet.features.learning.in_turn import lines_of
 from crewlet.features.learning.lesson import digest
 from crewlet.features.learning.lessons import Lessons
 from crewlet.features.pages.hooks import PageHooks
+from crewlet.framework.feature import Host
 from crewlet.turns.contract.tool import ToolResult
 from crewlet.turns.contract.turn import Turn, state_of
 

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, TypeAlias
 from msgspec import Meta, Struct
 
 from actors.admin import Caller
-from crewlet.features.domains.calls import author_of
-from crewlet.features.operation import ACT, Done, Rows, Verbs
 from crewlet.features.skills.rows import SkillRow, SkillText
+from crewlet.framework.domains.calls import author_of
+from crewlet.framework.operation import ACT, Done, Rows, Verbs
 
 if TYPE_CHECKING:
     from crewlet.features.skills.service import Service

@@ -17,11 +17,11 @@ from crewlet.agents.transcripts.listing import turns_back
 from crewlet.agents.transcripts.service import Transcripts
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.broker.port import COUNTED
-from crewlet.features.feature import Host
 from crewlet.features.stalls import questions, rules, survey
 from crewlet.features.stalls.rules import Chase
 from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.features.tracker.progress import CHASE, CHASE_MARK, OpenItem
+from crewlet.framework.feature import Host
 from crewlet.sources.native import NODE, TRACKER
 from crewlet.storage.history.arguments import EventsArgs
 from crewlet.storage.statelog.domain import Rejected

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from actors.fleet.lease import SeatLease
-from crewlet.features.feature import Host, Parts
 from crewlet.features.stalls.seats import VERBS
 from crewlet.features.stalls.status import ItemStatuses
 from crewlet.features.wakes.singleton import WakeSingleton
+from crewlet.framework.feature import Host, Parts
 
 
 async def setup(host: Host) -> Parts:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from crewlet.agents import safety_stop
 from crewlet.common.wording import argument
 from crewlet.features.checks.people.items import ItemWriter
-from crewlet.features.feature import Host
 from crewlet.features.tracker.progress import CHASE_MARK
+from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.turns.ending import Ending

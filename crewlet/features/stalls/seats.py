@@ -12,9 +12,9 @@ from msgspec import Struct
 
 from actors.admin import Caller
 from crewlet.common.redaction import redacted
-from crewlet.features.feature import Host
-from crewlet.features.operation import Rows, Verbs
-from crewlet.features.peers import ask_peer
+from crewlet.framework.feature import Host
+from crewlet.framework.operation import Rows, Verbs
+from crewlet.framework.peers import ask_peer
 
 ITSELF: Final = Caller(0, "crewlet")
 """The caller of what a node asks by itself."""

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from crewlet.features.feature import Host
 from crewlet.features.tracker.statuses import Statuses
+from crewlet.framework.feature import Host
 
 READ_S: Final = 5.0
 

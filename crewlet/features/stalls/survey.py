@@ -20,12 +20,12 @@ from crewlet.features.a2a.store import ChannelStore
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.machine.thread import is_waiting, was_shown
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.feature import Host
 from crewlet.features.stalls.rules import Facts, Wait
 from crewlet.features.stalls.seats import states_of
-from crewlet.features.todo import FAILED_SHOWN, as_shown, failure_row
 from crewlet.features.tracker.arguments import Arguments
 from crewlet.features.tracker.progress import OPEN, OpenItem, OpenItems
+from crewlet.framework.feature import Host
+from crewlet.framework.todo import FAILED_SHOWN, as_shown, failure_row
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Question

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from crewlet.company.sections.agent import AgentSpec
 from crewlet.events.bodies import SubagentBatched
-from crewlet.features.feature import Host, Parts
 from crewlet.features.learning.events import publish
+from crewlet.framework.feature import Host, Parts
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn

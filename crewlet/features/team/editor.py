@@ -19,11 +19,11 @@ from crewlet.common.wording import argument
 from crewlet.company import Company, company_file
 from crewlet.company.problems import FileRefused, Problem, shown
 from crewlet.errors import ConfigError
-from crewlet.features.feature import Revisions
 from crewlet.features.team.changes import IN_THE_FILE, Change, changed
 from crewlet.features.team.levels import NESTED, Variables
 from crewlet.features.team.rewrite import NotRewritten
 from crewlet.features.team.rules import violations
+from crewlet.framework.feature import Revisions
 
 MOST_CHANGES: Final = 20
 LISTED: Final = 5

@@ -14,11 +14,11 @@ from actors.admin import Caller, Refused
 from crewlet.common.redaction import redacted
 from crewlet.company import env_file
 from crewlet.errors import CrewletError
-from crewlet.features.feature import Host, Parts
-from crewlet.features.operation import Nothing, Rows, Verbs, this_node
-from crewlet.features.people import includes, is_local
 from crewlet.features.team.chart import Chart, chart_of
 from crewlet.features.team.editor import Edit, Edited, Editor, diff_of
+from crewlet.framework.feature import Host, Parts
+from crewlet.framework.operation import Nothing, Rows, Verbs, this_node
+from crewlet.framework.people import includes, is_local
 
 BODY_BYTES: Final = 1024 * 1024
 NAMED_ITEMS: Final = 20

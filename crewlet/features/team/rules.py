@@ -19,9 +19,9 @@ from crewlet.company import Company, Seat
 from crewlet.company.environment import has_reference
 from crewlet.company.sections.handler import KINDS, HandlerSpec
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.domains.seats import is_agent_or_program
 from crewlet.features.team.levels import NESTED, Level, Variables, levels_of, roles_of
 from crewlet.features.team.spans import Data, data_of
+from crewlet.framework.domains.seats import is_agent_or_program
 
 _BUDGET: Final = ("budget.day", "budget.week", "budget.month")
 _HANDLER: Final = (

@@ -18,10 +18,10 @@ from opentelemetry import trace as otel
 from crewlet.common.extras import extra_command
 from crewlet.events.trace import root_samplers
 from crewlet.features.alarms.feature import NodeAlarms
-from crewlet.features.feature import Host, Parts
 from crewlet.features.telemetry.gauges import NodeMetrics
 from crewlet.features.telemetry.tracing import SCOPE, Tracing
 from crewlet.features.telemetry.variables import Signal, captures_content, export_of
+from crewlet.framework.feature import Host, Parts
 
 if TYPE_CHECKING:
     from opentelemetry.metrics import Meter

@@ -20,9 +20,9 @@ from crewlet.common.version import __version__
 from crewlet.features.alarms import CODES
 from crewlet.features.alarms.facts import Backlog, FleetFacts
 from crewlet.features.alarms.feature import NodeAlarms
-from crewlet.features.feature import Fleet, Host
 from crewlet.features.telemetry import instruments as names
 from crewlet.features.telemetry.metrics import Counts, Values
+from crewlet.framework.feature import Fleet, Host
 from crewlet.storage.statelog.status import CopyStatus
 
 if TYPE_CHECKING:

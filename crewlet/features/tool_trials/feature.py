@@ -5,7 +5,7 @@ from __future__ import annotations
 from crewlet.agents.services import AgentServices
 from crewlet.agents.tools.caller import Scope
 from crewlet.company import Seat
-from crewlet.features.feature import Host, Parts
+from crewlet.framework.feature import Host, Parts
 
 
 async def setup(host: Host) -> Parts:

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.company import Company
 from crewlet.errors import CrewletError, StoreUnavailable
-from crewlet.features.domains.seats import is_agent, is_agent_or_program
 from crewlet.features.outbound.failure import PostFailed
+from crewlet.framework.domains.seats import is_agent, is_agent_or_program
 from crewlet.sources import native
 from crewlet.storage.statelog.envelope import SEAT, SYSTEM, Author
 from crewlet.storage.statelog.operation_id import derived_op_id, renewed

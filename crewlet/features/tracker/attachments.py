@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, Protocol, runtime_checkable
 
-from crewlet.features.domains.parts import Access
 from crewlet.features.tracker.arguments import Purge
 from crewlet.features.tracker.items import by_key, check_version
 from crewlet.features.tracker.schema import NAME
+from crewlet.framework.domains.parts import Access
 from crewlet.storage.statelog.domain import Question, Tables
 
 _LINK: Final = re.compile(r"\]\(#/artifacts/([0-9a-f]{16})\)")

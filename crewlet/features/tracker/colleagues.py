@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from crewlet.company import Company
-from crewlet.features.domains.seats import MAX_LISTED
+from crewlet.framework.domains.seats import MAX_LISTED
 from crewlet.sources.mentions import mentions
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import Author

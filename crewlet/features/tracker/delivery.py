@@ -12,12 +12,12 @@ from msgspec.structs import replace
 
 from crewlet.common.wording import argument
 from crewlet.company import Company
-from crewlet.features.domains.seats import is_agent_or_program, is_person
 from crewlet.features.tracker.items import OPEN_STATES, Item, by_id
 from crewlet.features.tracker.schema import NAME, packed
 from crewlet.features.tracker.standing import STOPPED
 from crewlet.features.tracker.wakes import answer_call, metadata_of, subject_of
 from crewlet.features.wakes.delivery import taker_of
+from crewlet.framework.domains.seats import is_agent_or_program, is_person
 from crewlet.sources.native import (
     BY_MACHINE,
     COMMENT_NUMBER,

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from crewlet.agents.threads import Post, Thread, ThreadUnreadable
 from crewlet.company import Company
 from crewlet.errors import CrewletError
-from crewlet.features.domains.seats import is_agent
+from crewlet.framework.domains.seats import is_agent
 from crewlet.sources.native import COMMENT_NUMBER, NODE, TRACKER
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.service import StateLogService

@@ -8,10 +8,10 @@ from typing import Any
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from crewlet.features.domains.parts import Access, Run
 from crewlet.features.tracker.arguments import Create, ListEdit, Update
 from crewlet.features.tracker.lookup import read_item, strangers_copy
 from crewlet.features.tracker.queries import ListItems
+from crewlet.framework.domains.parts import Access, Run
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.inbound.disabled import whom_to_ask
 
 

@@ -9,7 +9,6 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from crewlet.features.domains.parts import Access, DomainTool
 from crewlet.features.tracker import operations
 from crewlet.features.tracker.arguments import Comment, Create, Update
 from crewlet.features.tracker.attachments import attachments_of, linked_in
@@ -18,6 +17,7 @@ from crewlet.features.tracker.own_item import confined
 from crewlet.features.tracker.queries import ListItems, OneItem, Show
 from crewlet.features.tracker.results import Summary
 from crewlet.features.tracker.statuses import Statuses
+from crewlet.framework.domains.parts import Access, DomainTool
 from crewlet.storage.statelog.answers import Answer
 from crewlet.storage.statelog.domain import Rejected
 

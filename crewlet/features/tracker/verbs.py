@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from crewlet.features.domains.parts import DomainParts, Run, read_verb
-from crewlet.features.operation import Operation
 from crewlet.features.tracker import operations
 from crewlet.features.tracker.arguments import (
     Arguments,
@@ -20,6 +18,8 @@ from crewlet.features.tracker.queries import Changes, ItemHistory, ListItems, Lo
 from crewlet.features.tracker.questions import LABELS
 from crewlet.features.tracker.results import Detail, History, Listing, Load, Projects
 from crewlet.features.tracker.tools import TOOLS
+from crewlet.framework.domains.parts import DomainParts, Run, read_verb
+from crewlet.framework.operation import Operation
 
 VERBS: Final[Mapping[str, Operation[Run]]] = {
     "work.ls": Operation(

@@ -9,12 +9,12 @@ from actors.admin import Caller, Refused
 from actors.tasks import cancel_and_wait
 from crewlet.broker.logs import HasStateLogs
 from crewlet.features.alarms.feature import NodeAlarms
-from crewlet.features.domains.register import log_spec
-from crewlet.features.domains.verbs import refused
-from crewlet.features.feature import Host, Parts
-from crewlet.features.operation import Rows, Verbs
 from crewlet.features.usage.answers import UsageArgs, UsageReport
 from crewlet.features.usage.service import Usage
+from crewlet.framework.domains.register import log_spec
+from crewlet.framework.domains.verbs import refused
+from crewlet.framework.feature import Host, Parts
+from crewlet.framework.operation import Rows, Verbs
 from crewlet.storage.statelog.derived import DerivedLog
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
 

@@ -9,12 +9,12 @@ from typing import Final
 from actors.tasks import Tasks
 from crewlet.errors import CrewletError
 from crewlet.features.alarms.lasting import Lasting
-from crewlet.features.feature import Host
-from crewlet.features.operation import agent_of
 from crewlet.features.usage.answers import UsageArgs, UsageReport
 from crewlet.features.usage.days import ONE_DAY, first_kept, zone_of
 from crewlet.features.usage.publisher import UsagePublisher
 from crewlet.features.usage.table import UsageTable
+from crewlet.framework.feature import Host
+from crewlet.framework.operation import agent_of
 from crewlet.storage.statelog.derived import DerivedCopy, DerivedLog
 from crewlet.storage.statelog.refusals import BadParams
 

@@ -25,8 +25,8 @@ from crewlet.events.bodies import AuxiliarySpend
 from crewlet.events.ids import new_id
 from crewlet.events.phases import Count, Round, Spend
 from crewlet.features.budgets.reservations import Budgets
-from crewlet.features.feature import Host
 from crewlet.features.vectors.embedder import MAX_NUMBERS, NotEmbedded, TextRefused
+from crewlet.framework.feature import Host
 
 REQUEST_S: Final = 60.0
 PURPOSE: Final = "embeddings"

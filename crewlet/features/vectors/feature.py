@@ -6,10 +6,10 @@ from typing import Final
 
 from actors.admin import Caller
 from crewlet.broker.logs import HasStateLogs
-from crewlet.features.domains.register import log_spec
-from crewlet.features.feature import Host, Parts, Singleton
-from crewlet.features.operation import Nothing, Rows, Verbs
 from crewlet.features.vectors.service import DUTY, Coverage, Vectors
+from crewlet.framework.domains.register import log_spec
+from crewlet.framework.feature import Host, Parts, Singleton
+from crewlet.framework.operation import Nothing, Rows, Verbs
 from crewlet.storage.statelog.derived import DerivedLog
 
 SPEC: Final = log_spec("vectors", "CREWLET_TRACKER_VECTORS", "each value derives from another log")

@@ -20,8 +20,8 @@ from crewlet.company.sections.search import Embeddings, missing_extra
 from crewlet.errors import CrewletError
 from crewlet.features.alarms.feature import NodeAlarms
 from crewlet.features.budgets.reservations import Budgets
-from crewlet.features.feature import Host
 from crewlet.features.vectors.embedder import Embedder
+from crewlet.framework.feature import Host
 from crewlet.storage.statelog.corpus import Ranking
 from crewlet.storage.statelog.derived import DerivedLog
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence, Set
 
 from crewlet.company import Company
-from crewlet.features.domains.seats import NAMESAKE, is_agent_or_program
+from crewlet.framework.domains.seats import NAMESAKE, is_agent_or_program
 from crewlet.inbound.disabled import whom_to_ask
 from crewlet.sources.native import (
     ASK_PERSON,

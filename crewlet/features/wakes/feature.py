@@ -7,9 +7,9 @@ from typing import Final
 
 from actors.fleet.lease import WORKER
 from crewlet.features.approvals.notify import Notifier
-from crewlet.features.feature import Host, Parts, Singleton
 from crewlet.features.wakes.people import PeopleNotices
 from crewlet.features.wakes.singleton import WakeSingleton
+from crewlet.framework.feature import Host, Parts, Singleton
 from crewlet.storage.statelog.position import Position
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.hooks import TurnHooks

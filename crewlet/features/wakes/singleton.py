@@ -13,8 +13,8 @@ from actors.fleet.lease import SeatLease
 from crewlet.broker.coordination.store import Store
 from crewlet.broker.queue import Publisher
 from crewlet.company import Company
-from crewlet.features.feature import Run
 from crewlet.features.wakes.feed import Amend, Listener, WakeFeed
+from crewlet.framework.feature import Run
 from crewlet.sources.native import NAMES, Delivery
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.service import StateLogService

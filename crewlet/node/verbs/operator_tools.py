@@ -15,12 +15,12 @@ from actors.admin import Caller, Failure, Refused
 from actors.admin.protocol import AnyVerb
 from crewlet.agents.mcp_server.listener import McpSocket, load_protocol
 from crewlet.agents.mcp_server.served import ServedTools
-from crewlet.features.domains.calls import author_of
-from crewlet.features.domains.tool_schema import schema_of
-from crewlet.features.domains.tools import AssistantTools
-from crewlet.features.failures import explained
-from crewlet.features.operation import AnyOperation
-from crewlet.features.people import includes, is_local
+from crewlet.framework.domains.calls import author_of
+from crewlet.framework.domains.tool_schema import schema_of
+from crewlet.framework.domains.tools import AssistantTools
+from crewlet.framework.failures import explained
+from crewlet.framework.operation import AnyOperation
+from crewlet.framework.people import includes, is_local
 from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.audit import record_act
 from crewlet.node.verbs.dispatcher import VerbDispatcher

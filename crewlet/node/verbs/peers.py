@@ -10,7 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from actors.admin import Caller
-from crewlet.features.peers import ask_peer
+from crewlet.framework.peers import ask_peer
 from crewlet.node.core import NodeCore
 from crewlet.node.seats import SeatRow
 

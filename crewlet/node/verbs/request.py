@@ -11,7 +11,7 @@ from msgspec import Meta, Struct
 from actors.admin import Caller, Refused
 from actors.ports import Receipt
 from crewlet.events.ids import named_id
-from crewlet.features.operation import Rows
+from crewlet.framework.operation import Rows
 from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.company import Send
 

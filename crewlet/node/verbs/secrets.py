@@ -15,7 +15,7 @@ from crewlet.common.redaction import is_secret_name
 from crewlet.company import Company, Seat, env_file, parse_company
 from crewlet.company.environment import referenced
 from crewlet.company.secret import secrets_in
-from crewlet.features.operation import ACT, Done, Nothing, Rows, Verbs
+from crewlet.framework.operation import ACT, Done, Nothing, Rows, Verbs
 from crewlet.node.parts import NodeParts
 
 

@@ -12,7 +12,7 @@ from actors.admin import Caller, Refused
 from crewlet.common.task_arguments import checked_cursor
 from crewlet.common.task_status import Piece
 from crewlet.errors import NodeRefused, TaskTimeout
-from crewlet.features.operation import Rows, Verbs, agent_of
+from crewlet.framework.operation import Rows, Verbs, agent_of
 from crewlet.node.draft_readers import TooManyReaders
 from crewlet.node.parts import NodeParts
 from crewlet.node.progress import Progress

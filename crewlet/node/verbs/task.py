@@ -11,7 +11,7 @@ from msgspec import Struct
 from actors.admin import Caller, Refused
 from crewlet.common.task_status import DelayedTask, TaskStatus
 from crewlet.errors import NodeRefused
-from crewlet.features.operation import ACT, Done, OfAnySeat, Rows, Verbs, agent_of, the_handle
+from crewlet.framework.operation import ACT, Done, OfAnySeat, Rows, Verbs, agent_of, the_handle
 from crewlet.node.parts import NodeParts
 from crewlet.node.tasks.service import NoOwner
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from actors.admin import Caller
 from actors.consumer.seat import INBOX
-from crewlet.features.operation import OfSeat, Rows, Verbs
+from crewlet.framework.operation import OfSeat, Rows, Verbs
 from crewlet.node.parts import NodeParts
 from crewlet.node.seats import active_holds
 from crewlet.node.verbs.operation import agent_seat, box_of, consumer

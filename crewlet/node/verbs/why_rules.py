@@ -14,8 +14,8 @@ from crewlet.broker.health import Trouble
 from crewlet.broker.port import DeadLetter, Waiting
 from crewlet.common.wording import argument, counted
 from crewlet.company.sections.handler import TURN_TIMEOUT_S
-from crewlet.features.removed_seat import RemovedSeat, way_out
-from crewlet.features.todo import Todo, command_of
+from crewlet.framework.removed_seat import RemovedSeat, way_out
+from crewlet.framework.todo import Todo, command_of
 from crewlet.node.pauses import PAUSED, Pause
 from crewlet.node.reflections import DRAIN_S
 from crewlet.node.revisions.retirement import SeatRecord, due_at

@@ -13,7 +13,7 @@ from starlette.types import Receive, Scope, Send
 from actors.admin import Refused
 from crewlet.common.redaction import redacted
 from crewlet.common.task_status import Piece
-from crewlet.features.operation import Rows
+from crewlet.framework.operation import Rows
 from crewlet.web.api.redact import without_secrets
 from crewlet.web.api.refusals import failure_of
 from crewlet.web.api.sockets import until

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from actors.admin import Refused
 from crewlet.company import Company
-from crewlet.features.operation import KNOWN, SHOWN
+from crewlet.framework.operation import KNOWN, SHOWN
 
 
 def is_person(company: Company, handle: str) -> bool:

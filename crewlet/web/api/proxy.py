@@ -13,7 +13,7 @@ from actors.admin import Refused
 from actors.ports import Clock
 from crewlet.company.secret import Secret
 from crewlet.company.sign_in import PROXY_SECRET_HEADER, JoinSettings, ProxySettings
-from crewlet.features.people import Visitor
+from crewlet.framework.people import Visitor
 from crewlet.web.api.bindings import Bindings
 from crewlet.web.api.tokens import SESSION_S, Grant
 

@@ -8,7 +8,7 @@ import structlog
 from msgspec import UNSET
 
 from actors.admin import Failure, Refused
-from crewlet.features.failures import explained
+from crewlet.framework.failures import explained
 from crewlet.storage.statelog.refusals import READ_REFUSALS, WRITE_REFUSALS
 
 log = structlog.get_logger(__name__)

@@ -21,8 +21,8 @@ from actors.admin import Refused
 from actors.ports import Clock
 from crewlet.broker.coordination.store import TOKENS, Conflict, Entry, Store
 from crewlet.common.redaction import OWN_TOKEN
-from crewlet.features.people import Person
-from crewlet.features.people import Role as Role
+from crewlet.framework.people import Person
+from crewlet.framework.people import Role as Role
 
 Kind: TypeAlias = Literal["token", "link", "session", "proxy"]
 """A grant of the kind `proxy` stands for one request that a proxy vouches for. It has no row."""

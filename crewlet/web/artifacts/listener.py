@@ -21,7 +21,7 @@ from crewlet.common.text_files import NotText, decoded
 from crewlet.features.artifacts import names, operations
 from crewlet.features.artifacts.arguments import OfFile, ShowArtifact
 from crewlet.features.artifacts.hosting import Hosting
-from crewlet.features.domains.parts import Access
+from crewlet.framework.domains.parts import Access
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.web.api.refusals import failure_of, status_of
 from crewlet.web.artifacts.documents import markdown_page, share_page

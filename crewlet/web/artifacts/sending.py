@@ -15,7 +15,7 @@ from actors.admin import Refused
 from crewlet.features.artifacts import contents, questions
 from crewlet.features.artifacts.arguments import OfFile
 from crewlet.features.artifacts.names import MIB
-from crewlet.features.domains.parts import Access
+from crewlet.framework.domains.parts import Access
 
 MAX_WAITING_BYTES: Final = 256 * MIB
 STALLED_S: Final = 60.0

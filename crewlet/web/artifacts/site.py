@@ -21,9 +21,9 @@ from crewlet.features.artifacts import operations
 from crewlet.features.artifacts.arguments import OfFile, ShowArtifact
 from crewlet.features.artifacts.feature import LOG
 from crewlet.features.artifacts.hosting import Hosting
-from crewlet.features.domains.calls import decoded
-from crewlet.features.domains.parts import Access
-from crewlet.features.domains.verbs import refused
+from crewlet.framework.domains.calls import decoded
+from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.verbs import refused
 from crewlet.storage.statelog.answers import Freshness, Surface
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author

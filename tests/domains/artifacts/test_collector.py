@@ -14,7 +14,7 @@ from crewlet.features.artifacts.collector import collect
 from crewlet.features.artifacts.domain import ARTIFACTS
 from crewlet.features.artifacts.hosting import Hosting
 from crewlet.features.artifacts.records import Content, Stage
-from crewlet.features.domains.parts import Access
+from crewlet.framework.domains.parts import Access
 from crewlet.testing.statelog.domain_tester import TESTER, DomainTester
 
 pytestmark = pytest.mark.certifies(235)

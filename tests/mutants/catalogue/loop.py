@@ -8,7 +8,7 @@ from crewlet.agents import calls, compaction, loop
 from crewlet.agents.memory import background, dialogue, folding, history, kept, orders
 from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.session import _Request
-from crewlet.features.domains import tools
+from crewlet.framework.domains import tools
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("loop")

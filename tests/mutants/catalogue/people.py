@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from crewlet.features.domains import calls
 from crewlet.features.forge.people import People
 from crewlet.features.identity.disabled_watch import DisabledWatch
+from crewlet.framework.domains import calls
 from crewlet.inbound import router
 from crewlet.inbound.disabled import DisabledSeats
 from crewlet.node.revisions import undoing

@@ -15,9 +15,9 @@ from crewlet.events.ids import derived_id, new_id
 from crewlet.features.approvals.wording import canonical, outcome
 from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.row import Landing
-from crewlet.features.domains.seats import is_agent_or_program
-from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import read_item
+from crewlet.framework.domains.seats import is_agent_or_program
+from crewlet.framework.feature import Host
 from crewlet.turns.runs.active import NoRun
 from crewlet.turns.runs.events import ended
 from crewlet.turns.runs.finish import PUBLISH_S

@@ -10,7 +10,7 @@ from crewlet.features.checks.machine.evidence import Work
 from crewlet.features.checks.machine.row import Landing
 from crewlet.features.checks.store import LandingStore
 from crewlet.features.checks.upgrade_work import is_newer, read_work
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 
 if TYPE_CHECKING:
     from crewlet.features.tracker.results import Detail

@@ -22,9 +22,9 @@ from crewlet.features.checks.machine.verdict import NO_ITEM, CheckNote
 from crewlet.features.checks.people.items import CLOSED, assigner_of, is_work_of, may_reopen
 from crewlet.features.checks.people.views import work_of
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.feature import Host
 from crewlet.features.tracker.gate import StateGate
 from crewlet.features.tracker.lookup import item_of, read_item
+from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.turns.context import fence_of

@@ -11,8 +11,8 @@ from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.verdict import NO_ITEM
 from crewlet.features.checks.people.colleagues import is_for_item
 from crewlet.features.checks.turn.claims import can_mend, has_checkout, note_claim
-from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import item_of
+from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import conversation_in
 from crewlet.turns.contract.tool import Tool, ToolResult

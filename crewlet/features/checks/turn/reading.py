@@ -13,8 +13,8 @@ from crewlet.features.checks.machine.row import Item
 from crewlet.features.checks.moves import take_moves
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.coding.report import was_sent_back
-from crewlet.features.feature import Host
 from crewlet.features.tracker.lookup import item_of, read_item
+from crewlet.framework.feature import Host
 from crewlet.turns.context import confirm
 from crewlet.turns.contract.turn import Turn
 

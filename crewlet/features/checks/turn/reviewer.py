@@ -19,13 +19,13 @@ from crewlet.features.checks.machine import sentences
 from crewlet.features.checks.machine.row import Landing, Opinion
 from crewlet.features.checks.people.holds import Holds
 from crewlet.features.checks.store import LandingStore
-from crewlet.features.feature import Host
-from crewlet.features.skipping import skip_message
 from crewlet.features.tracker import reviews
 from crewlet.features.tracker.lookup import item_of, read_item
 from crewlet.features.tracker.queries import start_of
 from crewlet.features.tracker.replaced import replaced_texts
 from crewlet.features.tracker.results import CommentView, Detail
+from crewlet.framework.feature import Host
+from crewlet.framework.skipping import skip_message
 from crewlet.sources.native import FOLLOWED, NODE, POSITION, TRACKER
 from crewlet.storage.statelog.position import Position
 from crewlet.turns.constituent import whatever_of

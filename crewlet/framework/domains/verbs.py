@@ -11,11 +11,11 @@ from typing import Any, Final
 from msgspec import Struct, field
 
 from actors.admin import Caller, Refused
-from crewlet.features.domains.calls import author_of, decoded, refusal_of, take_op_id
-from crewlet.features.domains.parts import Access, Run
-from crewlet.features.domains.register import Domains
-from crewlet.features.domains.replies import reply_of
-from crewlet.features.operation import AnyOperation, Operation, Rows
+from crewlet.framework.domains.calls import author_of, decoded, refusal_of, take_op_id
+from crewlet.framework.domains.parts import Access, Run
+from crewlet.framework.domains.register import Domains
+from crewlet.framework.domains.replies import reply_of
+from crewlet.framework.operation import AnyOperation, Operation, Rows
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal

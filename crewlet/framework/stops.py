@@ -5,7 +5,7 @@ from __future__ import annotations
 from actors.delivery import Defer
 from crewlet.broker.coordination.store import PAUSES
 from crewlet.errors import StoreUnavailable
-from crewlet.features.feature import Host, Parts
+from crewlet.framework.feature import Host, Parts
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call, TurnHooks

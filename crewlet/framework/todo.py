@@ -17,7 +17,7 @@ from crewlet.common.wording import argument
 from crewlet.company import Company
 from crewlet.errors import CorruptEvent
 from crewlet.events import decode
-from crewlet.features.people import includes, is_local
+from crewlet.framework.people import includes, is_local
 from crewlet.turns.runs.repeats import is_repeat
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.runs.state_machine import Run, RunState

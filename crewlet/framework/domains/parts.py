@@ -11,7 +11,7 @@ from msgspec import Struct
 from actors.admin import Caller
 from actors.ports import Clock
 from crewlet.company import Company
-from crewlet.features.operation import Operation
+from crewlet.framework.operation import Operation
 from crewlet.storage.statelog.answers import Answer, Freshness, Surface, Written
 from crewlet.storage.statelog.domain import Command, Domain, Question
 from crewlet.storage.statelog.envelope import Author

@@ -24,12 +24,12 @@ from crewlet.broker.queue import Publisher
 from crewlet.company import Company, NodeSettings, Seat
 from crewlet.company.secret import Secret
 from crewlet.events import Event
-from crewlet.features.domains.register import StateLog
-from crewlet.features.domains.seats import is_agent_or_program
-from crewlet.features.operation import AnyOperation
-from crewlet.features.people import People
-from crewlet.features.removed_seat import RemovedSeat
-from crewlet.features.todo import Todo
+from crewlet.framework.domains.register import StateLog
+from crewlet.framework.domains.seats import is_agent_or_program
+from crewlet.framework.operation import AnyOperation
+from crewlet.framework.people import People
+from crewlet.framework.removed_seat import RemovedSeat
+from crewlet.framework.todo import Todo
 from crewlet.inbound.disabled import DisabledSeats, whom_to_ask
 from crewlet.inbound.refusals import Refusals
 from crewlet.inbound.router import ReadRetained

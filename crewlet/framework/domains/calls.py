@@ -14,8 +14,8 @@ from msgspec import Struct, inspect
 from actors.admin import Caller
 from crewlet.agents.processes.owners import turn_of
 from crewlet.company import Company
-from crewlet.features.domains.seats import NAMESAKE, is_agent, is_agent_or_program
-from crewlet.features.people import is_admin, is_local
+from crewlet.framework.domains.seats import NAMESAKE, is_agent, is_agent_or_program
+from crewlet.framework.people import is_admin, is_local
 from crewlet.sources.generic_rule import ANYBODY
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import OPERATOR, Author

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from crewlet.agents.long_results import PAGE_CHARS
 from crewlet.common.redaction import redacted_data
 from crewlet.company.sections.tool_settings import PRIVATE, is_for_insiders
-from crewlet.features.domains.calls import (
+from crewlet.framework.domains.calls import (
     OP_ID,
     OP_ID_SCHEMA,
     decoded,
@@ -20,11 +20,11 @@ from crewlet.features.domains.calls import (
     refusal_of,
     take_op_id,
 )
-from crewlet.features.domains.parts import Access, DomainTool
-from crewlet.features.domains.placeholders import CLEAR, EXACT, with_cleared, without_placeholders
-from crewlet.features.domains.register import Domains, StateLog
-from crewlet.features.domains.replies import for_model, reply_of, tool_text, within_page
-from crewlet.features.domains.tool_schema import offer_of, schema_of
+from crewlet.framework.domains.parts import Access, DomainTool
+from crewlet.framework.domains.placeholders import CLEAR, EXACT, with_cleared, without_placeholders
+from crewlet.framework.domains.register import Domains, StateLog
+from crewlet.framework.domains.replies import for_model, reply_of, tool_text, within_page
+from crewlet.framework.domains.tool_schema import offer_of, schema_of
 from crewlet.sources.native import filed_in_a_row
 from crewlet.storage.statelog.answers import Surface, Written
 from crewlet.storage.statelog.domain import Rejected

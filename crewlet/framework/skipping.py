@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from actors.delivery import ReceivedMessage
 from crewlet.broker.queue.decode import event_of
-from crewlet.features.feature import Host
+from crewlet.framework.feature import Host
 from crewlet.turns.guard_events import trigger_skipped
 from crewlet.turns.pending import PendingTurn
 

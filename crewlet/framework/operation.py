@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from actors.admin import Caller, Refused
 from crewlet.company import Company, Seat
-from crewlet.features.people import Role
+from crewlet.framework.people import Role
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.runs.state_machine import Run
 

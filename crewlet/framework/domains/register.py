@@ -13,7 +13,7 @@ from crewlet.company import Company
 from crewlet.storage.statelog.register import DomainSpec, NoBarrier
 
 if TYPE_CHECKING:  # `crewlet check` needs neither
-    from crewlet.features.domains.parts import DomainParts
+    from crewlet.framework.domains.parts import DomainParts
     from crewlet.storage.statelog.service import StateLogService
 
 

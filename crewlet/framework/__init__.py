@@ -1,0 +1,1 @@
+"""What features are made of: `Host` and `Parts`, verbs, and the declaration of a state log."""
