@@ -41,7 +41,7 @@ class _Request(BaseHTTPRequestHandler):
 async def _measure(report: Report, model: _Model, folder: Path) -> None:
     from crewlet import Node
     from crewlet.company import parse_company
-    from crewlet.features.tracker import arguments, operations
+    from crewlet.features.work.tracker import arguments, operations
     from crewlet.framework.domains.parts import Access
     from crewlet.storage.statelog.envelope import OPERATOR, Author
 

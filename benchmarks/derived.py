@@ -20,10 +20,10 @@ import msgspec
 
 from benchmarks.report import Report
 from crewlet.company.sections.search import Embeddings, missing_extra
-from crewlet.features.pages import arguments, commands, questions
-from crewlet.features.pages.domain import PAGES
-from crewlet.features.usage.records import KEEP_DAYS, Amounts, SeatDay
-from crewlet.features.usage.table import UsageTable
+from crewlet.features.knowledge.pages import arguments, commands, questions
+from crewlet.features.knowledge.pages.domain import PAGES
+from crewlet.features.spending.usage.records import KEEP_DAYS, Amounts, SeatDay
+from crewlet.features.spending.usage.table import UsageTable
 from crewlet.storage.statelog.search.index import SearchIndex
 from crewlet.storage.statelog.search.indexer import with_index
 from crewlet.testing.statelog import DomainTester
@@ -81,7 +81,7 @@ async def _usage(report: Report, seats: int) -> None:
 
 
 async def _search(report: Report, count: int) -> None:
-    from crewlet.features.vectors.matrix import Record, VectorTable, unit
+    from crewlet.features.knowledge.vectors.matrix import Record, VectorTable, unit
 
     random, pages = Random(1), DomainTester(PAGES)
     subject = f"search, {count * WINDOWS_A_PAGE:,} windows"

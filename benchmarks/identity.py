@@ -11,7 +11,7 @@ from typing import Final
 import apsw
 
 from benchmarks.report import Report
-from crewlet.features.identity import arguments, domain
+from crewlet.features.people.identity import arguments, domain
 from crewlet.testing.statelog import DomainTester
 
 ROUNDS: Final = 500

@@ -17,14 +17,14 @@ from crewlet.agents.services import agents_of
 from crewlet.agents.session import agent_session
 from crewlet.broker.coordination.store import MEMORY
 from crewlet.company import parse_company
-from crewlet.features.learning.lesson import MAX_LESSONS, MAX_TEXT, Version
-from crewlet.features.learning.lessons import Lessons
-from crewlet.features.learning.opening import Opening
-from crewlet.features.pages.arguments import CreatePage, SearchPages
-from crewlet.features.pages.hooks import PageHooks
-from crewlet.features.pages.operations import create
-from crewlet.features.pages.questions import SEARCH
-from crewlet.features.prefetch.feature import HEADING as PAGES_HEADING
+from crewlet.features.knowledge.learning.lesson import MAX_LESSONS, MAX_TEXT, Version
+from crewlet.features.knowledge.learning.lessons import Lessons
+from crewlet.features.knowledge.learning.opening import Opening
+from crewlet.features.knowledge.pages.arguments import CreatePage, SearchPages
+from crewlet.features.knowledge.pages.hooks import PageHooks
+from crewlet.features.knowledge.pages.operations import create
+from crewlet.features.knowledge.pages.questions import SEARCH
+from crewlet.features.knowledge.prefetch.feature import HEADING as PAGES_HEADING
 from crewlet.framework.domains.parts import Access
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 

@@ -22,7 +22,7 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.company import Company, parse_company
 from crewlet.errors import ConfigError
 from crewlet.events import Event, Trace
-from crewlet.features.learning.lessons import Lessons
+from crewlet.features.knowledge.learning.lessons import Lessons
 
 WITHIN_S: Final = 600.0
 PLANTED_LABEL: Final = "queue/zebra"

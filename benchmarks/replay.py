@@ -32,7 +32,7 @@ from crewlet.company.projects.patterns import patterns_of
 from crewlet.company.proposals import FOR_NEW
 from crewlet.company.sections.workspace import WorkspaceSpec, is_test
 from crewlet.errors import CrewletError
-from crewlet.features.checks.judging.protect import protected
+from crewlet.features.landing.checks.judging.protect import protected
 from crewlet.testing.local_company import LocalCompany
 
 MERGE_S: Final = 1800.0

@@ -22,7 +22,7 @@ from typing import Final
 from benchmarks.report import OURS, Report
 from crewlet.company import parse_company
 from crewlet.company.sections.search import Embeddings, missing_extra
-from crewlet.features.pages import arguments, commands, names, questions
+from crewlet.features.knowledge.pages import arguments, commands, names, questions
 from crewlet.node import Node
 from crewlet.storage.statelog.corpus import Ranking
 from crewlet.storage.statelog.envelope import SYSTEM, Author

@@ -34,8 +34,8 @@ from crewlet import logs, topics
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.dial import Address
 from crewlet.broker.logs import LogEntry
-from crewlet.features.tracker.domain import TRACKER
-from crewlet.features.tracker.records import (
+from crewlet.features.work.tracker.domain import TRACKER
+from crewlet.features.work.tracker.records import (
     COMMENT,
     ITEM,
     TURN,

@@ -18,7 +18,7 @@ from crewlet.agents.models.scripted import Step
 from crewlet.agents.processes.process import ChildProcess
 from crewlet.agents.workspaces import durable
 from crewlet.common import disk
-from crewlet.features.checks.git import own_checkout
+from crewlet.features.landing.checks.git import own_checkout
 from crewlet.testing.local_company import LocalCompany
 
 NAME: Final = "an empty check"

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from crewlet.common.display_names import WORDS, word
 from crewlet.common.remedies import remedies_in
 from crewlet.events import types
-from crewlet.features.alarms.alarm import CODES
-from crewlet.features.report import branches, endings
+from crewlet.features.monitoring.alarms.alarm import CODES
+from crewlet.features.supervision.report import branches, endings
 from crewlet.node.seats import outage_condition
 from crewlet.turns import attempt
 from crewlet.turns.condition import Condition

@@ -180,7 +180,7 @@ def publish(call: StateCall, out: Output, paths: tuple[Path, ...], **args: Any) 
 
 def attached(call: StateCall, paths: tuple[Path, ...], item: str = "") -> Iterator[str]:
     """Store each file as an attachment, and yield the Markdown that links it."""
-    from crewlet.features.artifacts import names
+    from crewlet.features.artifacts.files import names
 
     upload = replace(call, options={})
     for path, data in _read(paths).items() if paths else ():
@@ -197,7 +197,7 @@ def attached(call: StateCall, paths: tuple[Path, ...], item: str = "") -> Iterat
 
 
 def _read(paths: tuple[Path, ...]) -> Mapping[str, bytes]:
-    from crewlet.features.artifacts import folder, names
+    from crewlet.features.artifacts.files import folder, names
     from crewlet.storage.statelog.domain import Rejected
 
     try:
@@ -212,7 +212,7 @@ def _read(paths: tuple[Path, ...]) -> Mapping[str, bytes]:
 
 def _sent(call: StateCall, path: str, data: bytes) -> Json:
     """A small file travels with the version, and a larger one before it, in parts."""
-    from crewlet.features.artifacts.names import MAX_FILES, PART_BYTES
+    from crewlet.features.artifacts.files.names import MAX_FILES, PART_BYTES
 
     if len(data) <= PART_BYTES // MAX_FILES:
         return {"path": path, "base64": b64encode(data).decode()}

@@ -112,7 +112,7 @@ def check(
 
 def _notes(company: Company, folder: Path, settings: NodeSettings | None) -> list[str]:
     from crewlet.agents import environment_notes, tool_notes
-    from crewlet.features.outsiders import settings as outsiders
+    from crewlet.features.people.outsiders import settings as outsiders
 
     return [
         *environment_notes.notes(company, folder),

@@ -27,7 +27,7 @@ from crewlet.common import disk
 from crewlet.common.wording import counted
 
 if TYPE_CHECKING:
-    from crewlet.features.artifact_data.reading import Sheet
+    from crewlet.features.artifacts.tables.reading import Sheet
 
 KINDS: Final = ("text", "integer", "number", "boolean", "date")
 ALL_ROWS: Final = 10_000
@@ -195,7 +195,7 @@ def import_file(
 
     The delimiter and the types of new columns are recognised. The whole file is
     checked before the first row is written. `-` is standard input."""
-    from crewlet.features.artifact_data.importing import keep_held_ids, lack_of_room
+    from crewlet.features.artifacts.tables.importing import keep_held_ids, lack_of_room
 
     stores = {one["store"]: one for one in call.read("data.ls")["stores"]}
     present = stores.get(store.lower(), {"columns": {}, "row_count": 0})
@@ -217,7 +217,12 @@ def import_file(
 
 
 def _sheet(file: BinaryIO, present: Json, options: Json) -> Sheet:
-    from crewlet.features.artifact_data.reading import MAX_FILE_BYTES, NO_KEY, Options, read_sheet
+    from crewlet.features.artifacts.tables.reading import (
+        MAX_FILE_BYTES,
+        NO_KEY,
+        Options,
+        read_sheet,
+    )
     from crewlet.storage.statelog.domain import Rejected
 
     known = {**present, **_types(options.pop("types"))}
@@ -235,7 +240,7 @@ def _sheet(file: BinaryIO, present: Json, options: Json) -> Sheet:
 
 def _write_rows(call: StateCall, store: str, sheet: Sheet) -> Json:
     """The ids of all writes derive from one, so a repeat with `--op-id` adds no row twice."""
-    from crewlet.features.artifact_data.importing import batches
+    from crewlet.features.artifacts.tables.importing import batches
     from crewlet.storage.statelog.operation_id import new_op_id
 
     op_id = str(call.options.get("op_id") or new_op_id(datetime.now(UTC), SystemRandom()))
@@ -267,7 +272,7 @@ def _write_rows(call: StateCall, store: str, sheet: Sheet) -> Json:
 @read_options
 def export(call: StateCall, out: Output, file: Path | None, form: str | None, **args: Any) -> None:
     """Write a store as CSV or JSON lines, to FILE or to standard output."""
-    from crewlet.features.artifact_data.writing import as_csv, as_json_lines
+    from crewlet.features.artifacts.tables.writing import as_csv, as_json_lines
 
     reply = _selected(call, given(args))
     by_name = file is not None and file.suffix.lower() in (".jsonl", ".ndjson", ".json")

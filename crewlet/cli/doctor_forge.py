@@ -13,13 +13,18 @@ from crewlet.company import Company, Seat
 from crewlet.company.environment import APP_REFERENCE
 from crewlet.company.sections.forge import address_of
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.forge.client import Forge
-from crewlet.features.forge.connection import connect
-from crewlet.features.forge.detection import detect
-from crewlet.features.forge.facts import Repository
-from crewlet.features.forge.missing_roles import contact_of, how_to_add, how_to_add_bot, is_namesake
-from crewlet.features.forge.people import People
-from crewlet.features.forge.workflows import may_stay_silent
+from crewlet.features.landing.forge.client import Forge
+from crewlet.features.landing.forge.connection import connect
+from crewlet.features.landing.forge.detection import detect
+from crewlet.features.landing.forge.facts import Repository
+from crewlet.features.landing.forge.missing_roles import (
+    contact_of,
+    how_to_add,
+    how_to_add_bot,
+    is_namesake,
+)
+from crewlet.features.landing.forge.people import People
+from crewlet.features.landing.forge.workflows import may_stay_silent
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.node.doctor_connections import Line
 

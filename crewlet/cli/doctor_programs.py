@@ -24,7 +24,7 @@ from crewlet.company import Company, HandlerSpec
 from crewlet.company.secret import Secret
 from crewlet.company.sections.confinement import OWN_BRANCHES
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.polling import feature as polling
+from crewlet.features.landing.polling import feature as polling
 from crewlet.node import Node
 from crewlet.node.doctor import WAIT_S, Finding
 from crewlet.node.verbs.answer import Awaited, progress_of

@@ -12,7 +12,7 @@ from actors import syscalls
 from crewlet.agents.turn_workspace import has_sandbox
 from crewlet.company.hosts import LOOPBACK
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.coding.shell import Shell, output_of
+from crewlet.features.coding.tools.shell import Shell, output_of
 from crewlet.node.doctor import WAIT_S, Finding
 
 _SERVE: Final = """\

@@ -37,12 +37,12 @@ from crewlet.company.starter import scalar
 from crewlet.errors import SeatBlocked
 from crewlet.events import Event
 from crewlet.events.bodies import AccessRefused
-from crewlet.features.checks.git.trial import Trials, named, workspaces_of
-from crewlet.features.checks.turn.claims import has_checkout
-from crewlet.features.coding.shell import Shell, last_words, output_of
+from crewlet.features.coding.tools.shell import Shell, last_words, output_of
+from crewlet.features.landing.checks.git.trial import Trials, named, workspaces_of
+from crewlet.features.landing.checks.turn.claims import has_checkout
+from crewlet.features.landing.polling import feature as polling
+from crewlet.features.landing.tool_trials.scope import operator_scope
 from crewlet.features.outbound import Poster
-from crewlet.features.polling import feature as polling
-from crewlet.features.tool_trials.scope import operator_scope
 from crewlet.framework.feature import Feature, Host, Parts
 from crewlet.node import Node
 from crewlet.node.doctor import WAIT_S, Finding

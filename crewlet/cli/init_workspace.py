@@ -35,9 +35,9 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.company.starter import scalar
 from crewlet.company.templates import LABEL, Team
 from crewlet.errors import SeatBlocked
-from crewlet.features.forge.connection import connect
-from crewlet.features.forge.detection import detect
-from crewlet.features.forge.missing_roles import contact_of
+from crewlet.features.landing.forge.connection import connect
+from crewlet.features.landing.forge.detection import detect
+from crewlet.features.landing.forge.missing_roles import contact_of
 from crewlet.features.outbound.failure import PostFailed
 
 _CI_WARNING: Final = (

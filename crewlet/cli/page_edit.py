@@ -171,7 +171,7 @@ def edit(
 
 
 def _save(call: StateCall, base: Json, draft: _Draft, note: Json) -> Json:
-    from crewlet.features.pages.edits import merged
+    from crewlet.features.knowledge.pages.edits import merged
 
     id = base["id"]
     merges = 0

@@ -62,7 +62,7 @@ class Terminal:
 
 @contextmanager
 def _refusals(terminal: Terminal, what: str) -> Iterator[None]:
-    from crewlet.features.pages.folder.state import FolderRefused
+    from crewlet.features.knowledge.pages.folder.state import FolderRefused
 
     try:
         yield
@@ -122,7 +122,7 @@ def import_folder(data: Path, out: Output, folder: Path, dry_run: bool, **option
 
     Subfolders become parents. If any file is bad or conflicts with its page, nothing is imported.
     An import never removes a page."""
-    from crewlet.features.pages.folder.import_export import Import
+    from crewlet.features.knowledge.pages.folder.import_export import Import
 
     terminal = Terminal(data)
     with _refusals(terminal, "imported"):
@@ -140,7 +140,7 @@ def export_folder(data: Path, out: Output, folder: Path, dry_run: bool, **option
     """Write the pages of a space to a folder of Markdown.
 
     A file that you have changed is kept. An unchanged file whose page is gone is removed."""
-    from crewlet.features.pages.folder.import_export import Export
+    from crewlet.features.knowledge.pages.folder.import_export import Export
 
     terminal = Terminal(data)
     with _refusals(terminal, "exported"):

@@ -46,7 +46,10 @@ def _lines(row: bytes) -> Iterator[str]:
     """A command has a line of its own, because people copy it."""
     import msgspec
 
-    from crewlet.features.report import results, text  # too slow for every command's start
+    from crewlet.features.supervision.report import (  # too slow for every command's start
+        results,
+        text,
+    )
 
     found = msgspec.json.decode(row, type=results.CompanyReport)
     sections = text.sections(found)

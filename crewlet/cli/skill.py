@@ -23,7 +23,7 @@ from crewlet.common import disk
 from crewlet.common.wording import counted
 
 if TYPE_CHECKING:
-    from crewlet.features.skills.folder import LocalSkill
+    from crewlet.features.knowledge.skills.folder import LocalSkill
 
 COLUMNS: Final = columns_of("action skill files note", free="note")
 
@@ -60,7 +60,7 @@ def import_skills(data: Path, out: Output, folder: Path, encoding: str) -> int:
 
     A skill's other Markdown files become pages below it; scripts and other files are skipped. A bad
     skill is refused, and the others are imported. An import never removes a page."""
-    from crewlet.features.skills.folder import skills_in
+    from crewlet.features.knowledge.skills.folder import skills_in
 
     _rows(data, "skill.ls")  # one refusal for a company without skills, not one for each
     if not (found := list(skills_in(folder, encoding))):
@@ -148,8 +148,8 @@ def _export(data: Path, folder: Path, skill: Json, force: bool) -> Row:
 
 
 def _texts(data: Path, skill: Json) -> Iterator[tuple[str, bytes]]:
-    from crewlet.features.skills.folder import SKILL_MD
-    from crewlet.features.skills.skill_file import portable
+    from crewlet.features.knowledge.skills.folder import SKILL_MD
+    from crewlet.features.knowledge.skills.skill_file import portable
 
     for file in skill["files"]:
         text = _rows(data, "skill.show", name=skill["name"], file=file)[0]["text"]

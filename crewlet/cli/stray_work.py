@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from crewlet.agents.tools.folders import wants_checkout
 from crewlet.company import Company
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.checks.turn.claims import has_checkout
+from crewlet.features.landing.checks.turn.claims import has_checkout
 from crewlet.framework.domains.seats import is_agent_or_program
 
 _FIX_COMMAND: Final = (

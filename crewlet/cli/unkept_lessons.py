@@ -35,7 +35,7 @@ def lesson_notice(verb: str, args: Mapping[str, Any], ask: Ask) -> str:
     others = "\n".join(str(args.get(name, "")) for name in _OTHER_TEXTS.get(verb, ()))
     if "remember" not in f"{message} {others}".lower():
         return ""
-    from crewlet.features.learning import teaching  # other commands start without it
+    from crewlet.features.knowledge.learning import teaching  # other commands start without it
 
     why = ""
     if teaching.may_teach(others):

@@ -13,7 +13,7 @@ from typing import Final
 from crewlet.agents.models.scripted import ModelRequest, ScriptedModel, Step, serve_at
 from crewlet.common.wording import CHECK_FAILED
 from crewlet.errors import CrewletError
-from crewlet.features.tracker.lookup import read_item
+from crewlet.features.work.tracker.lookup import read_item
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.service import StateLogService
 
@@ -85,7 +85,7 @@ def with_coder(company: str, data: Path) -> str:
 
 async def file_item(logs: StateLogService, data: Path) -> None:
     """Make the repository and file its item, unless an earlier run has."""
-    from crewlet.features.tracker.commands import CREATE, CreateItem
+    from crewlet.features.work.tracker.commands import CREATE, CreateItem
 
     with suppress(CrewletError, OSError, subprocess.SubprocessError):  # the other story goes on
         await asyncio.to_thread(_make_repository, data / REPOSITORY)

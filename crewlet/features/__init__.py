@@ -1,1 +1,1 @@
-"""One folder for each feature. Nothing in a lower layer imports them."""
+"""What a node can do without, grouped as a user would name it. No lower layer imports it."""

@@ -24,7 +24,7 @@ from crewlet.company import Company
 from crewlet.events import Event, types
 from crewlet.events.bodies import AgentTurnCompleted
 from crewlet.events.ids import named_id
-from crewlet.features.wakes.singleton import WakeSingleton
+from crewlet.features.work.wakes.singleton import WakeSingleton
 from crewlet.framework.feature import Parts
 from crewlet.node import Node
 from crewlet.node.seats import why_codes

@@ -21,7 +21,7 @@ from crewlet.company.sections.agent import AgentSpec
 from crewlet.company.sections.endpoint import ModelEndpoint
 from crewlet.company.sections.models import ModelSpec, Price
 from crewlet.errors import ConfigError
-from crewlet.features.polling import feature as polling
+from crewlet.features.landing.polling import feature as polling
 from crewlet.framework.feature import Host, Parts
 from crewlet.node import Node
 from crewlet.turns.contract.tool import Tool, ToolResult

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
 from crewlet.events import Event, types
-from crewlet.features.a2a.channel import Channel
-from crewlet.features.a2a.feature import A2AService
+from crewlet.features.delegation.a2a.channel import Channel
+from crewlet.features.delegation.a2a.feature import A2AService
 from crewlet.turn import Turn
 from tests.node.operated import Operated, on_nodes
 

@@ -11,8 +11,8 @@ from actors.ports import Unavailable
 from crewlet.company import parse_company
 from crewlet.events import types
 from crewlet.events.bodies import A2AChannelClosed
-from crewlet.features.a2a.closing import ChannelCloser
-from crewlet.features.a2a.replies import ReplyOutbox
+from crewlet.features.delegation.a2a.closing import ChannelCloser
+from crewlet.features.delegation.a2a.replies import ReplyOutbox
 from crewlet.turn import Suspend, Turn
 from tests.a2a.scene import Scene, asks_ops, is_task
 from tests.node.operated import COMPANY

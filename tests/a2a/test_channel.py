@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from crewlet.errors import ReplyRefused
 from crewlet.events import Trace
 from crewlet.events.ids import work_key
-from crewlet.features.a2a.channel import (
+from crewlet.features.delegation.a2a.channel import (
     TRANSITIONS,
     Announced,
     Channel,
@@ -27,7 +27,15 @@ from crewlet.features.a2a.channel import (
     over,
     step,
 )
-from crewlet.features.a2a.maintenance_rules import GONE, IDLE, KEPT, Due, Facts, GiveUp, due
+from crewlet.features.delegation.a2a.maintenance_rules import (
+    GONE,
+    IDLE,
+    KEPT,
+    Due,
+    Facts,
+    GiveUp,
+    due,
+)
 
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
 TRACE = Trace(trace_id="1" * 32, span_id="2" * 16)

@@ -15,9 +15,9 @@ from crewlet.broker.settings import StreamSettings
 from crewlet.company import Company, NodeSettings, parse_company
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, Trace, types
-from crewlet.features.a2a import events as wakes
-from crewlet.features.a2a.channel import Channel, ChannelReply, Owed, Told
-from crewlet.features.a2a.feature import A2AService
+from crewlet.features.delegation.a2a import events as wakes
+from crewlet.features.delegation.a2a.channel import Channel, ChannelReply, Owed, Told
+from crewlet.features.delegation.a2a.feature import A2AService
 from crewlet.turns.hooks import CompletedTurn
 from crewlet.turns.runs.state_machine import Origin, Run, RunState
 from crewlet.turns.runs.store import RunStore

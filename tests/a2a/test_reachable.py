@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from crewlet.company import parse_company
-from crewlet.features.a2a.ask import MAX_DEPTH, reachable
+from crewlet.features.delegation.a2a.ask import MAX_DEPTH, reachable
 from crewlet.turn import Turn
 from tests.a2a.scene import Scene
 

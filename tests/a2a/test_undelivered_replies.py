@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.broker.coordination.store import Entry
-from crewlet.features.a2a.maintenance import UndeliveredReplies
-from crewlet.features.a2a.maintenance_rules import LATE_S, LATE_TRIES
+from crewlet.features.delegation.a2a.maintenance import UndeliveredReplies
+from crewlet.features.delegation.a2a.maintenance_rules import LATE_S, LATE_TRIES
 from tests.a2a.test_channel import OPEN
 
 pytestmark = pytest.mark.certifies(214, 219)

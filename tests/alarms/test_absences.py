@@ -13,8 +13,8 @@ from crewlet.broker.replication import Replica, Replication, peer_id
 from crewlet.broker.server.voters import FILE, read_voters
 from crewlet.broker.settings import StreamSettings
 from crewlet.errors import StoreUnavailable
-from crewlet.features.alarms.absences import Absences
-from crewlet.features.telemetry.gauges import NodeMetrics
+from crewlet.features.monitoring.alarms.absences import Absences
+from crewlet.features.monitoring.telemetry.gauges import NodeMetrics
 from tests.alarms.test_fleet import codes
 from tests.alarms.test_rules import NOW
 from tests.node import operated

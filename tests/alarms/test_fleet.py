@@ -10,7 +10,7 @@ from msgspec.structs import force_setattr
 
 from actors.admin import Refused
 from crewlet.broker.settings import ClusterSettings, StreamSettings
-from crewlet.features.telemetry.gauges import NodeMetrics
+from crewlet.features.monitoring.telemetry.gauges import NodeMetrics
 from crewlet.turn import Turn, Unavailable
 from tests.node.operated import COMPANY, Operated, on_nodes
 from tests.node.test_visible_failures import UNTIL_DEAD_S, fails

@@ -4,8 +4,8 @@ import asyncio
 from datetime import timedelta
 
 from actors.system import run_virtual
-from crewlet.features.alarms.facts import NodeFacts
-from crewlet.features.alarms.rules import node_alarms
+from crewlet.features.monitoring.alarms.facts import NodeFacts
+from crewlet.features.monitoring.alarms.rules import node_alarms
 from crewlet.storage.history.arguments import TurnsArgs
 from crewlet.storage.history.coverage import Member
 from crewlet.storage.record.rows import moment

@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from crewlet.broker.health import SERVER_DOWN, STORAGE_FULL, Trouble
-from crewlet.features.alarms import CODES
-from crewlet.features.alarms.facts import (
+from crewlet.features.monitoring.alarms import CODES
+from crewlet.features.monitoring.alarms.facts import (
     Absent,
     Backlog,
     DeadLetters,
@@ -16,7 +16,7 @@ from crewlet.features.alarms.facts import (
     NodeFacts,
     Refusal,
 )
-from crewlet.features.alarms.rules import dated, fleet_alarms, node_alarms
+from crewlet.features.monitoring.alarms.rules import dated, fleet_alarms, node_alarms
 from crewlet.storage.record.rows import EventRow, Gap, RecordHealth
 from crewlet.storage.statelog.status import CopyStatus
 from crewlet.turns.outage import Outage

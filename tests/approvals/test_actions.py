@@ -2,8 +2,8 @@
 
 from datetime import UTC, datetime
 
-from crewlet.features.report.results import Need
-from crewlet.features.report.text import need_line
+from crewlet.features.supervision.report.results import Need
+from crewlet.features.supervision.report.text import need_line
 from crewlet.turns.runs.actions import RAISE, action_of
 
 MORE = '{"from_usd": 0.03, "item": "ENG-7", "to_usd": 12345.67}'

@@ -7,9 +7,9 @@ import pytest
 from benchmarks import statelog_catch_up, statelog_rates
 from benchmarks.peers import etcd, redis_server
 from benchmarks.report import OURS, Report
-from crewlet.features.tracker.domain import TRACKER
-from crewlet.features.tracker.queries import Show
-from crewlet.features.tracker.questions import SHOW
+from crewlet.features.work.tracker.domain import TRACKER
+from crewlet.features.work.tracker.queries import Show
+from crewlet.features.work.tracker.questions import SHOW
 from crewlet.testing.statelog import DomainTester
 
 SHORT = statelog_rates.Rounds(count=1, span_s=0.002)

@@ -10,8 +10,8 @@ import pytest
 
 from actors.admin import Refused
 from crewlet.agents.models.scripted import Step
-from crewlet.features.artifacts.arguments import ListArtifacts
-from crewlet.features.artifacts.operations import list_artifacts
+from crewlet.features.artifacts.files.arguments import ListArtifacts
+from crewlet.features.artifacts.files.operations import list_artifacts
 from tests.board.team import COMPANY, in_team
 
 pytestmark = pytest.mark.slow

@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from crewlet.agents.models.scripted import Step
-from crewlet.features.board import watch
-from crewlet.features.tracker import arguments, operations
+from crewlet.features.supervision.board import watch
+from crewlet.features.work.tracker import arguments, operations
 from crewlet.storage.statelog.envelope import OPERATOR, SEAT, Author
 from crewlet.storage.statelog.refusals import ReadRefused
 from tests.board.team import answers, in_team, writes

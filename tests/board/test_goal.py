@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from crewlet.agents.models.scripted import Step
 from crewlet.cli.work_text import item_text
-from crewlet.features.tracker.answers import NODE
-from crewlet.features.tracker.arguments import ListEdit
+from crewlet.features.work.tracker.answers import NODE
+from crewlet.features.work.tracker.arguments import ListEdit
 from tests.board.team import COMPANY, in_team, writes
 from tests.wakes.scene import ADA, in_scene, seat
 

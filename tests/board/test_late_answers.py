@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from crewlet.features.tracker.answers import ItemComments
+from crewlet.features.work.tracker.answers import ItemComments
 from tests.board.team import in_team
 
 pytestmark = pytest.mark.slow

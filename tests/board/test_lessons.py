@@ -4,7 +4,7 @@ from asyncio import sleep
 
 import pytest
 
-from crewlet.features.learning.lessons import Lessons
+from crewlet.features.knowledge.learning.lessons import Lessons
 from tests.board.team import COMPANY, in_team
 from tests.wakes.scene import ADA
 

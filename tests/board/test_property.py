@@ -14,7 +14,7 @@ from hypothesis.stateful import RuleBasedStateMachine, rule, run_state_machine_a
 from actors.admin import Refused
 from crewlet.agents.models.scripted import Step
 from crewlet.errors import NodeRefused
-from crewlet.features.tracker import arguments, operations
+from crewlet.features.work.tracker import arguments, operations
 from crewlet.framework.domains.parts import Access
 from tests.board.team import COMPANY, in_team
 from tests.wakes.scene import ADA

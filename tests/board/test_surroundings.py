@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from crewlet.agents.models.scripted import Step
-from crewlet.features.tracker.arguments import ListEdit
+from crewlet.features.work.tracker.arguments import ListEdit
 from tests.board.team import COMPANY, in_team
 from tests.wakes.scene import ADA, seat
 

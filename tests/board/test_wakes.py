@@ -8,8 +8,8 @@ import pytest
 
 from crewlet.agents.models.scripted import Step
 from crewlet.company import parse_company
-from crewlet.features.tracker.arguments import ListEdit
-from crewlet.features.wakes import delivery
+from crewlet.features.work.tracker.arguments import ListEdit
+from crewlet.features.work.wakes import delivery
 from tests.board.team import COMPANY, in_team, writes
 from tests.wakes.scene import ADA, seat
 

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from crewlet.company import parse_company
 from crewlet.coordination import Conflict
 from crewlet.errors import StoreUnavailable
-from crewlet.features.budgets import BudgetExhausted, Budgets
+from crewlet.features.spending.budgets import BudgetExhausted, Budgets
 from crewlet.turn import Conversation, SeatView, Turn
 
 COMPANY = parse_company("""

@@ -17,10 +17,10 @@ from crewlet.agents.models import ModelChain
 from crewlet.agents.models.reply import Usage
 from crewlet.agents.models.streams import EventReader
 from crewlet.agents.services import agents_of
-from crewlet.features.budgets import Budgets
-from crewlet.features.budgets.interrupted import Membership
-from crewlet.features.vectors.embedder import NotEmbedded, TextRefused
-from crewlet.features.vectors.endpoint import EndpointEmbedder
+from crewlet.features.knowledge.vectors.embedder import NotEmbedded, TextRefused
+from crewlet.features.knowledge.vectors.endpoint import EndpointEmbedder
+from crewlet.features.spending.budgets import Budgets
+from crewlet.features.spending.budgets.interrupted import Membership
 from tests.node.operated import on_nodes
 
 pytestmark = [pytest.mark.slow, pytest.mark.certifies(354, 369, 900)]

@@ -10,7 +10,7 @@ import pytest
 
 from crewlet import Turn
 from crewlet.errors import StoreUnavailable
-from crewlet.features.budgets.store import AccountStore
+from crewlet.features.spending.budgets.store import AccountStore
 from crewlet.turns.context import node_context
 from tests.node.operated import Operated, on_nodes
 

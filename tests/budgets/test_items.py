@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from crewlet.agents import handler
-from crewlet.features.tracker import arguments, operations
+from crewlet.features.work.tracker import arguments, operations
 from crewlet.storage.statelog.domain import Rejected
 from tests.doubles import Answer, Vendor
 from tests.wakes.scene import in_scene, seat

@@ -9,7 +9,7 @@ import pytest
 from crewlet.company import parse_company
 from crewlet.company.load import check_text
 from crewlet.company.sections.budget import Limit
-from crewlet.features.budgets.windows import windows_at
+from crewlet.features.spending.budgets.windows import windows_at
 from crewlet.node.revisions.difference import difference
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from actors.system import LoopClock, run_virtual
 from crewlet.broker.memory import MemoryBroker
-from crewlet.features.budgets import BudgetExhausted, Remaining
+from crewlet.features.spending.budgets import BudgetExhausted, Remaining
 from tests.budgets.spending import COMPANY, MOST, FaultyStore, budgets_on, spend_all, turn_of
 
 pytestmark = pytest.mark.slow

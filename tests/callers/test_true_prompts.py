@@ -8,9 +8,9 @@ import pytest
 
 from crewlet.agents.programs.prompt import role_text
 from crewlet.company import parse_company
-from crewlet.features.board.wording import result_of
-from crewlet.features.tracker.briefing import item_told
-from crewlet.features.tracker.results import CommentView
+from crewlet.features.supervision.board.wording import result_of
+from crewlet.features.work.tracker.briefing import item_told
+from crewlet.features.work.tracker.results import CommentView
 from crewlet.testing import Step
 from tests.callers.office import COMPANY, Office, ask
 from tests.callers.test_answers import PERSON, say_yes

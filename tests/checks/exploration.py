@@ -12,10 +12,10 @@ from typing import NamedTuple, get_args
 from msgspec.structs import replace
 
 from crewlet.events.bodies import WorkItem
-from crewlet.features.checks.machine import inputs, pull_inputs, rules
-from crewlet.features.checks.machine.evidence import Work
-from crewlet.features.checks.machine.pull import Comparison, Job, PullRequest
-from crewlet.features.checks.machine.row import (
+from crewlet.features.landing.checks.machine import inputs, pull_inputs, rules
+from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.pull import Comparison, Job, PullRequest
+from crewlet.features.landing.checks.machine.row import (
     NEVER,
     Hold,
     Item,
@@ -25,8 +25,8 @@ from crewlet.features.checks.machine.row import (
     State,
     new_landing,
 )
-from crewlet.features.checks.machine.verdict import Finding
-from crewlet.features.checks.machine.yes import Remark
+from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.yes import Remark
 from crewlet.turns.contract.branch import FileChange
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Origin
@@ -44,9 +44,9 @@ HEAD = """\
 
 A landing is one branch on its way to the base ([ADR 32](adr/0032-landing.md)).
 `python -m tests.checks.exploration` prints this page, by giving each input to each row that
-[rules.py](../../crewlet/features/checks/machine/rules.py) can reach.
+[rules.py](../../crewlet/features/landing/checks/machine/rules.py) can reach.
 
-[reason.py](../../crewlet/features/checks/machine/reason.py) has
+[reason.py](../../crewlet/features/landing/checks/machine/reason.py) has
 [the rule](../reference/checks.md#the-rule) that allows a merge.
 The row's `claim` is the commit that was called finished.
 Its `yes` says who approved which commit, and when.

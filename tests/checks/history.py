@@ -9,13 +9,13 @@ from datetime import UTC, datetime, timedelta
 from msgspec.structs import replace
 
 from crewlet.features.approvals.grammar import read_comment
-from crewlet.features.checks.machine import hint, inputs, pull_inputs, rules, stored, thread
-from crewlet.features.checks.machine.pull import Comparison, Job, PullRequest, Review
-from crewlet.features.checks.machine.pull_rules import is_read
-from crewlet.features.checks.machine.row import Ask, Move, Record
-from crewlet.features.checks.machine.thread import Asked, Post, Thread
-from crewlet.features.checks.machine.transitions import stamped
-from crewlet.features.checks.machine.yes import Remark, Taken
+from crewlet.features.landing.checks.machine import hint, inputs, pull_inputs, rules, stored, thread
+from crewlet.features.landing.checks.machine.pull import Comparison, Job, PullRequest, Review
+from crewlet.features.landing.checks.machine.pull_rules import is_read
+from crewlet.features.landing.checks.machine.row import Ask, Move, Record
+from crewlet.features.landing.checks.machine.thread import Asked, Post, Thread
+from crewlet.features.landing.checks.machine.transitions import stamped
+from crewlet.features.landing.checks.machine.yes import Remark, Taken
 from crewlet.turns.runs.request import Verdict
 from tests.checks.exploration import HOLD, ITEM, SOURCE, START, answered, finding, work
 from tests.checks.oracle import APPROVER, MEANINGS, UNKNOWN, WRITER, Event

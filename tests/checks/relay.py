@@ -9,7 +9,7 @@ import re
 
 import pytest
 
-from crewlet.features.checks import lander
+from crewlet.features.landing.checks import lander
 from tests.checks import shop as shops
 from tests.doubles import Answer
 

@@ -19,7 +19,7 @@ from collections import defaultdict
 from functools import partial
 from pathlib import Path
 
-from crewlet.features.checks.machine.sentences import DISCUSSED
+from crewlet.features.landing.checks.machine.sentences import DISCUSSED
 from tests.dashboard.site import ROOT, Site
 from tests.doubles import Answer, Vendor
 from tests.end_to_end.harness import until

@@ -5,13 +5,13 @@ from datetime import timedelta
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import hint
-from crewlet.features.checks.machine.advice import Audience
-from crewlet.features.checks.machine.pull import Objections, ReviewRequest, Veto
-from crewlet.features.checks.machine.snapshot import with_pull
-from crewlet.features.checks.machine.thread import effects
-from crewlet.features.checks.machine.yes import Pass, Taken
-from crewlet.features.forge.status_text import of_open
+from crewlet.features.landing.checks.machine import hint
+from crewlet.features.landing.checks.machine.advice import Audience
+from crewlet.features.landing.checks.machine.pull import Objections, ReviewRequest, Veto
+from crewlet.features.landing.checks.machine.snapshot import with_pull
+from crewlet.features.landing.checks.machine.thread import effects
+from crewlet.features.landing.checks.machine.yes import Pass, Taken
+from crewlet.features.landing.forge.status_text import of_open
 from tests.checks.test_thread import ASKING, ID, IN_CI, REQUEST, approved, at, thread
 
 pytestmark = pytest.mark.quick

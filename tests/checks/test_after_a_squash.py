@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet.features.checks import by_hand, lander
+from crewlet.features.landing.checks import by_hand, lander
 from tests.checks.embedded import embedded
 from tests.checks.shop import call, claim, run, work
 from tests.checks.test_own_work import AUTO, go_on

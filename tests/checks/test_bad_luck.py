@@ -3,7 +3,7 @@
 import pytest
 
 from crewlet.errors import StoreUnavailable
-from crewlet.features.checks.turn.review import AnswerReview
+from crewlet.features.landing.checks.turn.review import AnswerReview
 from tests.checks.embedded import embedded
 from tests.checks.shop import claim, mend, running, work
 

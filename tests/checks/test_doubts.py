@@ -9,10 +9,10 @@ from crewlet.company.load import read_company
 from crewlet.company.problems import Report
 from crewlet.company.proposals import FIRST_CHECK, FOR_NEW
 from crewlet.company.sections.workspace import WorkspaceSpec, is_test
-from crewlet.features.checks.git.skipped import why_skipped
-from crewlet.features.checks.judging.node_files import NodeFiles
-from crewlet.features.checks.judging.protect import protected
-from crewlet.features.checks.judging.weakening import weakening_of
+from crewlet.features.landing.checks.git.skipped import why_skipped
+from crewlet.features.landing.checks.judging.node_files import NodeFiles
+from crewlet.features.landing.checks.judging.protect import protected
+from crewlet.features.landing.checks.judging.weakening import weakening_of
 
 TESTS = (*FOR_NEW.tests, "__tests__", "spec")
 

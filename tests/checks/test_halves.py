@@ -2,8 +2,8 @@
 
 import pytest
 
-from crewlet.features.checks.judging import halves
-from crewlet.features.checks.judging.judge import OLD_GIT
+from crewlet.features.landing.checks.judging import halves
+from crewlet.features.landing.checks.judging.judge import OLD_GIT
 from tests.checks.embedded import embedded
 from tests.checks.shop import mend, work
 from tests.checks.test_after_a_squash import BACK, BRANCH, DEBUG, KEY, settings

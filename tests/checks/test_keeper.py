@@ -9,12 +9,12 @@ from actors.fleet.lease import Fenced
 from actors.system import run_virtual
 from crewlet.broker.memory import MemoryBroker
 from crewlet.errors import StoreUnavailable
-from crewlet.features.checks.keeper import Keepers
-from crewlet.features.checks.machine import inputs
-from crewlet.features.checks.machine.row import Item
-from crewlet.features.checks.people import requests
-from crewlet.features.checks.people.holds import Holds
-from crewlet.features.checks.store import LandingStore
+from crewlet.features.landing.checks.keeper import Keepers
+from crewlet.features.landing.checks.machine import inputs
+from crewlet.features.landing.checks.machine.row import Item
+from crewlet.features.landing.checks.people import requests
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.outbound.poster import Poster, Receipt
 from tests.board.team import COMPANY, in_team
 from tests.checks.exploration import ITEM, SOURCE, START, answered, finding, work

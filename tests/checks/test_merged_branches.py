@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from crewlet.features.checks import upkeep
+from crewlet.features.landing.checks import upkeep
 from tests.checks.embedded import embedded
 from tests.checks.shop import work
 from tests.checks.test_own_work import AUTO, A, go_on, merged

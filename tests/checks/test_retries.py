@@ -7,10 +7,10 @@ import pytest
 from msgspec.structs import replace
 
 from actors.system import run_virtual
-from crewlet.features.checks.bases import Base
-from crewlet.features.checks.machine import retries
-from crewlet.features.checks.machine.row import NEVER
-from crewlet.features.checks.machine.verdict import CheckNote, Finding
+from crewlet.features.landing.checks.bases import Base
+from crewlet.features.landing.checks.machine import retries
+from crewlet.features.landing.checks.machine.row import NEVER
+from crewlet.features.landing.checks.machine.verdict import CheckNote, Finding
 
 PASSED = Finding(verdict="passed", head="h", text="", base="b", settings="s", at=NEVER)
 

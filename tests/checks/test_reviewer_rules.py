@@ -7,11 +7,17 @@ from msgspec.structs import replace
 
 from crewlet.company import parse_company
 from crewlet.errors import ConfigError
-from crewlet.features.checks.machine import inputs, rules
-from crewlet.features.checks.machine.row import AskReviewer, EndReview, Opinion, Source, Wake
-from crewlet.features.checks.turn.reviewer import verdict_in
-from crewlet.features.tracker.results import CommentView
-from crewlet.features.tracker.reviews import options_for
+from crewlet.features.landing.checks.machine import inputs, rules
+from crewlet.features.landing.checks.machine.row import (
+    AskReviewer,
+    EndReview,
+    Opinion,
+    Source,
+    Wake,
+)
+from crewlet.features.landing.checks.turn.reviewer import verdict_in
+from crewlet.features.work.tracker.results import CommentView
+from crewlet.features.work.tracker.reviews import options_for
 from tests.checks.exploration import HOLD, ITEM, START, answered, decided, finding, work
 
 

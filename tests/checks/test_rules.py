@@ -10,8 +10,8 @@ from crewlet.agents.workspaces.pull_requests import is_branch_of
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.company import check_text, parse_company
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.checks.git import diff
-from crewlet.features.checks.judging.protect import protected
+from crewlet.features.landing.checks.git import diff
+from crewlet.features.landing.checks.judging.protect import protected
 from crewlet.turns.runs.publication import MAX_FILES, Publication
 
 MERGING = {"repo": "./app", "check": "make test", "merge": "ask"}

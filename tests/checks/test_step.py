@@ -7,8 +7,8 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import inputs, rules
-from crewlet.features.checks.machine.row import ENDED, EndRequest, Landing, SetState, State
+from crewlet.features.landing.checks.machine import inputs, rules
+from crewlet.features.landing.checks.machine.row import ENDED, EndRequest, Landing, SetState, State
 from tests.checks.exploration import ITEM, START, answered, decided, finding, page, steps, work
 
 pytestmark = pytest.mark.quick

@@ -9,12 +9,12 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from crewlet.features.approvals.grammar import read_comment
-from crewlet.features.checks.machine import hint, inputs, pull_inputs, rules, stored
-from crewlet.features.checks.machine.pull import Head, Pull, PullRequest, Review
-from crewlet.features.checks.machine.row import NEVER
-from crewlet.features.checks.machine.thread import Asked, Post, Thread, effects
-from crewlet.features.checks.machine.verdict import Finding
-from crewlet.features.checks.machine.yes import Pass, Remark, Taken, Yes
+from crewlet.features.landing.checks.machine import hint, inputs, pull_inputs, rules, stored
+from crewlet.features.landing.checks.machine.pull import Head, Pull, PullRequest, Review
+from crewlet.features.landing.checks.machine.row import NEVER
+from crewlet.features.landing.checks.machine.thread import Asked, Post, Thread, effects
+from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.yes import Pass, Remark, Taken, Yes
 from crewlet.turns.runs.request import Verdict
 from tests.approvals.test_grammar import without_command
 from tests.checks.exploration import ITEM, START, work

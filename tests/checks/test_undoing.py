@@ -6,7 +6,7 @@ import pytest
 
 from crewlet.agents.workspaces.clone import BareClone
 from crewlet.agents.workspaces.repository import Repository
-from crewlet.features.checks.judging import undoing
+from crewlet.features.landing.checks.judging import undoing
 from tests.workspaces.conftest import sh
 
 pytestmark = [pytest.mark.real, pytest.mark.certifies(1340)]

@@ -5,9 +5,9 @@ from datetime import timedelta
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import inputs, rules
-from crewlet.features.checks.machine.row import NEVER
-from crewlet.features.checks.machine.yes import Remark, Yes, objection
+from crewlet.features.landing.checks.machine import inputs, rules
+from crewlet.features.landing.checks.machine.row import NEVER
+from crewlet.features.landing.checks.machine.yes import Remark, Yes, objection
 from tests.checks.exploration import ITEM, START, work
 
 pytestmark = pytest.mark.quick

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from crewlet.features.checks.git.own_checkout import checkouts_of
+from crewlet.features.landing.checks.git.own_checkout import checkouts_of
 from tests.cli.test_init_workspace import MAKEFILE, commit, examined, key
 from tests.cli.test_start import company, crewlet, git, plain_machine
 from tests.workspaces.conftest import needs_bwrap

@@ -12,8 +12,8 @@ import pytest
 from crewlet.cli import init as init_module
 from crewlet.cli import init_team
 from crewlet.company import env_file, load_company, parse_company
-from crewlet.features.team.changes import Change, changed
-from crewlet.features.team.rules import violations
+from crewlet.features.people.team.changes import Change, changed
+from crewlet.features.people.team.rules import violations
 from tests.cli.test_check import crewlet  # noqa: F401 - a fixture
 from tests.doubles import Failure, Vendor
 from tests.workspaces.conftest import site  # noqa: F401 - a fixture

@@ -7,7 +7,7 @@ import pytest
 from actors.fleet.lease import ERA, Fence, Fenced
 from actors.system import LoopClock, run_virtual
 from crewlet.broker.coordination.store import LEASES, LEDGER, Conflict
-from crewlet.features.wakes.cursor import Cursor, Superseded
+from crewlet.features.work.wakes.cursor import Cursor, Superseded
 from crewlet.web.api.authenticator import Authenticator
 from tests.coordination.restorable import Restorable
 

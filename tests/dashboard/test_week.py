@@ -8,7 +8,7 @@ import pytest
 
 from crewlet.common.display_names import WORDS
 from crewlet.events import types
-from crewlet.features.alarms.alarm import CODES
+from crewlet.features.monitoring.alarms.alarm import CODES
 from tests.dashboard import week_company
 from tests.dashboard.test_work_pages import button, shows
 from tests.dashboard.work_company import read, write

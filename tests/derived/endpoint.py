@@ -10,7 +10,7 @@ import zlib
 import httpx
 
 from crewlet.agents.models.connections import Connections
-from crewlet.features.vectors import endpoint
+from crewlet.features.knowledge.vectors import endpoint
 
 SAME = {"undo": "rollback", "deployment": "release", "crash": "outage", "login": "signin"}
 

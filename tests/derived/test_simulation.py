@@ -11,8 +11,8 @@ import pytest
 
 from crewlet.broker.logs import LogMissing, LogUnreachable
 from crewlet.broker.memory.state_logs import MemoryStateLogs
-from crewlet.features.usage.feature import SPEC as USAGE
-from crewlet.features.vectors.feature import SPEC as VECTORS
+from crewlet.features.knowledge.vectors.feature import SPEC as VECTORS
+from crewlet.features.spending.usage.feature import SPEC as USAGE
 from tests.derived.endpoint import Endpoint, search_key
 from tests.statelog.served import USING, on_fleet
 

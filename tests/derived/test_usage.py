@@ -11,10 +11,10 @@ import pytest
 from actors.system import LoopClock, run_virtual
 from crewlet.broker.memory import MemoryBroker
 from crewlet.events import Event, Trace
-from crewlet.features.usage import counting
-from crewlet.features.usage.feature import SPEC
-from crewlet.features.usage.publisher import UsagePublisher
-from crewlet.features.usage.table import UsageTable
+from crewlet.features.spending.usage import counting
+from crewlet.features.spending.usage.feature import SPEC
+from crewlet.features.spending.usage.publisher import UsagePublisher
+from crewlet.features.spending.usage.table import UsageTable
 from crewlet.storage.record.store import EventStore
 from crewlet.storage.statelog.derived import MAX_RECORD_BYTES, DerivedCopy, DerivedLog
 from tests.node.operated import COMPANY

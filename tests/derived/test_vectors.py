@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from crewlet.company import check_text, parse_company
 from crewlet.company.node_file import SearchSettings
 from crewlet.company.sections import search as section
-from crewlet.features.vectors.feature import SPEC
-from crewlet.features.vectors.windows import MAX_WINDOWS, SIZE, windows
+from crewlet.features.knowledge.vectors.feature import SPEC
+from crewlet.features.knowledge.vectors.windows import MAX_WINDOWS, SIZE, windows
 from tests.derived.endpoint import Endpoint, search_key
 from tests.statelog.served import USING, Fleet, on_fleet
 

@@ -7,10 +7,10 @@ import pytest
 
 from actors.system import SystemClock
 from crewlet.broker.memory import MemoryBroker
-from crewlet.features.pages import commands as pages
-from crewlet.features.pages.domain import PAGES
-from crewlet.features.tracker import commands as work
-from crewlet.features.tracker.domain import TRACKER
+from crewlet.features.knowledge.pages import commands as pages
+from crewlet.features.knowledge.pages.domain import PAGES
+from crewlet.features.work.tracker import commands as work
+from crewlet.features.work.tracker.domain import TRACKER
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.position import NEVER
 from crewlet.storage.statelog.replica import Replica

@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 
 from actors.admin import CallFailed, NoAnswer
-from crewlet.features.alarms.absences import AFTER_S, LOOK_S
+from crewlet.features.monitoring.alarms.absences import AFTER_S, LOOK_S
 from tests.end_to_end.example_fleet import ALL, fleet  # noqa: F401
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(1200)]

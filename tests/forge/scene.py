@@ -10,7 +10,7 @@ from actors.system import LoopClock, run_virtual
 from crewlet.agents.models.scripted import standing_in
 from crewlet.company import parse_company
 from crewlet.features.outbound.poster import Poster
-from crewlet.features.tracker import queries, questions
+from crewlet.features.work.tracker import queries, questions
 from crewlet.framework.feature import Parts
 from crewlet.turns.contract.tool import Tool
 from tests.board import team

@@ -7,11 +7,11 @@ import pytest
 
 from actors.system import LoopClock, run_virtual
 from crewlet.company.sections.forge import address_of
-from crewlet.features.checks.machine.pull import Job
-from crewlet.features.checks.machine.row import Ask, Wake
-from crewlet.features.forge import results
-from crewlet.features.forge.api import Memory
-from crewlet.features.forge.connection import connect
+from crewlet.features.landing.checks.machine.pull import Job
+from crewlet.features.landing.checks.machine.row import Ask, Wake
+from crewlet.features.landing.forge import results
+from crewlet.features.landing.forge.api import Memory
+from crewlet.features.landing.forge.connection import connect
 from tests.forge.actions import ALLOWED, NO_MINUTES, Event, Workflow
 from tests.forge.github import TOKENS
 from tests.forge.scene import VirtualRig, played

@@ -8,12 +8,12 @@ from unittest.mock import AsyncMock
 import pytest
 
 from actors.system import run_virtual
-from crewlet.features.checks.machine.pull import Pull
-from crewlet.features.forge.client import Forge
-from crewlet.features.forge.posts import unread
-from crewlet.features.forge.reading import _past_approvals
-from crewlet.features.polling.deliveries import of_gitea
-from crewlet.features.polling.history import Histories
+from crewlet.features.landing.checks.machine.pull import Pull
+from crewlet.features.landing.forge.client import Forge
+from crewlet.features.landing.forge.posts import unread
+from crewlet.features.landing.forge.reading import _past_approvals
+from crewlet.features.landing.polling.deliveries import of_gitea
+from crewlet.features.landing.polling.history import Histories
 
 pytestmark = [pytest.mark.quick, pytest.mark.certifies(1534)]
 

@@ -5,14 +5,14 @@ from asyncio import sleep
 import httpx
 import pytest
 
-from crewlet.features.checks.keeper import Keepers
-from crewlet.features.checks.machine import inputs
-from crewlet.features.checks.machine.evidence import Work
-from crewlet.features.checks.machine.pull import Comparison, Pull
-from crewlet.features.checks.machine.row import Item, Landing
-from crewlet.features.checks.machine.verdict import Finding
-from crewlet.features.checks.merge import settings_of
-from crewlet.features.checks.store import LandingStore
+from crewlet.features.landing.checks.keeper import Keepers
+from crewlet.features.landing.checks.machine import inputs
+from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.pull import Comparison, Pull
+from crewlet.features.landing.checks.machine.row import Item, Landing
+from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.merge import settings_of
+from crewlet.features.landing.checks.store import LandingStore
 from tests.forge.github import BOT, PERMISSIONS
 from tests.forge.scene import played
 from tests.wakes.scene import seat

@@ -5,9 +5,9 @@ from asyncio import sleep
 import httpx
 import pytest
 
-from crewlet.features.forge import connection, markup  # noqa: F401 - imported before a test patches
-from crewlet.features.forge.inert import as_markdown
-from crewlet.features.forge.shown import as_shown
+from crewlet.features.landing.forge import connection, markup  # noqa: F401 - imported before a test patches
+from crewlet.features.landing.forge.inert import as_markdown
+from crewlet.features.landing.forge.shown import as_shown
 from tests.forge.scene import played
 
 

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from crewlet.features.forge import bot_reviews, issues
+from crewlet.features.landing.forge import bot_reviews, issues
 from tests.forge.github import BOT
 from tests.forge.test_ci import with_client
 from tests.forge.test_rules import Story

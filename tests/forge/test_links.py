@@ -7,9 +7,9 @@ from unittest.mock import AsyncMock
 import pytest
 
 from crewlet.errors import StoreUnavailable
-from crewlet.features.forge import times
-from crewlet.features.forge.board import Board
-from crewlet.features.forge.links import LINKS, Links
+from crewlet.features.landing.forge import times
+from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.links import LINKS, Links
 from tests.forge.scene import played
 from tests.forge.test_following import submit
 from tests.forge.test_long_pauses import (

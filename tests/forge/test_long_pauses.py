@@ -8,11 +8,11 @@ import pytest
 from structlog.testing import capture_logs
 
 from crewlet.company import parse_company
-from crewlet.features.forge.board import Board
-from crewlet.features.forge.forges import Forges
-from crewlet.features.forge.intake import Intake
-from crewlet.features.forge.links import LINKS
-from crewlet.features.polling.failures import ThreadFailures
+from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.forges import Forges
+from crewlet.features.landing.forge.intake import Intake
+from crewlet.features.landing.forge.links import LINKS
+from crewlet.features.landing.polling.failures import ThreadFailures
 from tests.forge.scene import COMPANY, TOKENS, played
 from tests.forge.test_following import submit
 from tests.wakes.scene import ADA

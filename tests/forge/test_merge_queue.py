@@ -5,7 +5,7 @@ from asyncio import sleep
 import httpx
 import pytest
 
-from crewlet.features.checks.machine.snapshot import head_of
+from crewlet.features.landing.checks.machine.snapshot import head_of
 from tests.forge.scene import played
 from tests.forge.test_following import rows, submit
 

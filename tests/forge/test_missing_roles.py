@@ -5,7 +5,7 @@ import re
 import pytest
 
 from crewlet.company import parse_company
-from crewlet.features.forge.missing_roles import how_to_add
+from crewlet.features.landing.forge.missing_roles import how_to_add
 
 pytestmark = pytest.mark.certifies(1592)
 

@@ -8,8 +8,8 @@ import pytest
 
 from crewlet.agents.workspaces.clone import BareClone
 from crewlet.agents.workspaces.repository import Repository
-from crewlet.features.checks.git.trial import Tips
-from crewlet.features.forge import comparison
+from crewlet.features.landing.checks.git.trial import Tips
+from crewlet.features.landing.forge import comparison
 from tests.checks.shop import make_repository
 from tests.workspaces.conftest import sh
 

@@ -5,10 +5,10 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.forge.board import Board
-from crewlet.features.forge.links import Links
-from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
-from crewlet.features.tracker.requesters import people_to_ask
+from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.links import Links
+from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
+from crewlet.features.work.tracker.requesters import people_to_ask
 from crewlet.storage.statelog.envelope import SEAT, Author
 from tests.forge.scene import played
 

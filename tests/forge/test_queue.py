@@ -6,9 +6,9 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import pull_inputs, queue
-from crewlet.features.checks.machine.pull import MergeResult
-from crewlet.features.checks.machine.row import Ask, AskForHelp, Wake
+from crewlet.features.landing.checks.machine import pull_inputs, queue
+from crewlet.features.landing.checks.machine.pull import MergeResult
+from crewlet.features.landing.checks.machine.row import Ask, AskForHelp, Wake
 from tests.forge.test_rules import APPROVAL, CANCELLED, GREEN, RED, RUNNING, Story
 
 

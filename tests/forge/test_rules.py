@@ -7,10 +7,16 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import inputs, pull_inputs, rules, sentences, snapshot
-from crewlet.features.checks.machine.evidence import Work
-from crewlet.features.checks.machine.pull import Comparison, Job, MergeResult, PullRequest, Review
-from crewlet.features.checks.machine.row import (
+from crewlet.features.landing.checks.machine import inputs, pull_inputs, rules, sentences, snapshot
+from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.pull import (
+    Comparison,
+    Job,
+    MergeResult,
+    PullRequest,
+    Review,
+)
+from crewlet.features.landing.checks.machine.row import (
     Ask,
     AskForHelp,
     Hold,
@@ -19,10 +25,10 @@ from crewlet.features.checks.machine.row import (
     Wake,
     new_landing,
 )
-from crewlet.features.checks.machine.transitions import with_check
-from crewlet.features.checks.machine.verdict import Finding
-from crewlet.features.checks.machine.yes import Remark
-from crewlet.features.forge.description import END, body_of
+from crewlet.features.landing.checks.machine.transitions import with_check
+from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.yes import Remark
+from crewlet.features.landing.forge.description import END, body_of
 from crewlet.turns.runs.request import Verdict
 
 GREEN, RED, RUNNING, CANCELLED = (

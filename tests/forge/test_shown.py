@@ -5,9 +5,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 
-from crewlet.features.forge import issues
-from crewlet.features.forge.shown import as_shown
-from crewlet.features.forge.shown.page import LEFT_OUT
+from crewlet.features.landing.forge import issues
+from crewlet.features.landing.forge.shown import as_shown
+from crewlet.features.landing.forge.shown.page import LEFT_OUT
 from tests.forge.scene import played
 
 pytestmark = pytest.mark.certifies(1041, 1573)

@@ -5,7 +5,7 @@ from asyncio import sleep
 import httpx
 import pytest
 
-from crewlet.features.polling.deliveries import seconds
+from crewlet.features.landing.polling.deliveries import seconds
 from tests.forge.scene import played
 from tests.forge.test_ci import with_client
 
@@ -123,7 +123,7 @@ def test_an_item_that_was_filed_before_a_failure_is_linked_despite_an_edit(monke
             raise TimeoutError
 
         with monkeypatch.context() as patch:
-            patch.setattr("crewlet.features.forge.links.Links.attach", fail)
+            patch.setattr("crewlet.features.landing.forge.links.Links.attach", fail)
             await handed_over(forge)
             await scene.polled()
         await scene.polled()

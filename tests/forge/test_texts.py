@@ -9,11 +9,11 @@ from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine.row import NEVER, new_landing
-from crewlet.features.checks.machine.yes import Yes
-from crewlet.features.forge.description import message_of
-from crewlet.features.forge.inert import as_markdown
-from crewlet.features.forge.markup import as_title
+from crewlet.features.landing.checks.machine.row import NEVER, new_landing
+from crewlet.features.landing.checks.machine.yes import Yes
+from crewlet.features.landing.forge.description import message_of
+from crewlet.features.landing.forge.inert import as_markdown
+from crewlet.features.landing.forge.markup import as_title
 
 ACTIVE = [
     *("@reviewer", "\\@reviewer", "&#64;reviewer", "&commat;reviewer", "_@reviewer_"),

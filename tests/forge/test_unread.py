@@ -8,8 +8,8 @@ from unittest.mock import AsyncMock
 import httpx
 import pytest
 
-from crewlet.features.forge import posts
-from crewlet.features.forge.board import Board
+from crewlet.features.landing.forge import posts
+from crewlet.features.landing.forge.board import Board
 from crewlet.features.outbound import lists
 from crewlet.storage.statelog.domain import Rejected
 from tests.forge.scene import played

@@ -16,11 +16,18 @@ from crewlet.company.sections.budget import Budget, Limit
 from crewlet.errors import StoreUnavailable, TooExpensive
 from crewlet.events import Trace, types
 from crewlet.events.phases import Round
-from crewlet.features.budgets import BudgetExhausted, Budgets, Remaining
-from crewlet.features.budgets.account import KEPT, Account, Claim, ItemBudget, Spender, Total
-from crewlet.features.budgets.interrupted import Membership
-from crewlet.features.budgets.refusals import ItemFull
-from crewlet.features.budgets.windows import TOTAL, windows_at
+from crewlet.features.spending.budgets import BudgetExhausted, Budgets, Remaining
+from crewlet.features.spending.budgets.account import (
+    KEPT,
+    Account,
+    Claim,
+    ItemBudget,
+    Spender,
+    Total,
+)
+from crewlet.features.spending.budgets.interrupted import Membership
+from crewlet.features.spending.budgets.refusals import ItemFull
+from crewlet.features.spending.budgets.windows import TOTAL, windows_at
 from tests.budgets.spending import COMPANY, FaultyStore, turn_of
 from tests.guards.virtual import now, virtual
 from tests.inbound.inbound_bench import START, Bench

@@ -5,11 +5,11 @@ from types import SimpleNamespace
 import pytest
 
 from crewlet.errors import StoreUnavailable
-from crewlet.features.checks.machine import sentences
-from crewlet.features.checks.machine.evidence import Work
-from crewlet.features.checks.machine.row import Item, Landing, Source
-from crewlet.features.checks.people.holds import Holds
-from crewlet.features.tracker.surroundings import Surroundings
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.row import Item, Landing, Source
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.work.tracker.surroundings import Surroundings
 from tests.guards.test_changed_task import COMPANY, WORDS
 from tests.guards.virtual import virtual
 

@@ -5,12 +5,12 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from crewlet.company import parse_company
-from crewlet.features.checks.machine.evidence import Work
-from crewlet.features.checks.machine.row import Landing
-from crewlet.features.checks.machine.yes import Yes
-from crewlet.features.checks.people.changed_task import after_drops, after_words
-from crewlet.features.tracker.standing import Act
-from crewlet.features.tracker.surroundings import Addition, Drop, Surroundings
+from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.yes import Yes
+from crewlet.features.landing.checks.people.changed_task import after_drops, after_words
+from crewlet.features.work.tracker.standing import Act
+from crewlet.features.work.tracker.surroundings import Addition, Drop, Surroundings
 from tests.board.team import COMPANY as TEXT
 
 COMPANY = parse_company(TEXT)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from crewlet.features.checks.machine.pull import Job
-from crewlet.features.checks.machine.troubles import covers, troubles_of, waiver_of
+from crewlet.features.landing.checks.machine.pull import Job
+from crewlet.features.landing.checks.machine.troubles import covers, troubles_of, waiver_of
 
 
 def troubles(text):

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 
 from crewlet.agents.workspaces.pointers import Pointer
-from crewlet.features.coding.commit import commit_all
-from crewlet.features.coding.files import Refusal
+from crewlet.features.coding.tools.commit import commit_all
+from crewlet.features.coding.tools.files import Refusal
 from tests.guards.commands import INIT, run_in, sh
 
 pytestmark = [pytest.mark.real, pytest.mark.quick]

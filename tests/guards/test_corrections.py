@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.people.holds import Holds
+from crewlet.features.landing.checks.people.holds import Holds
 from tests.checks.test_keeper import in_shop, keeper_of, offer
 from tests.wakes.scene import ADA, seat
 

@@ -4,8 +4,8 @@ from datetime import timedelta
 
 import pytest
 
-from crewlet.features.board.rules import Cause, Rules, sentence_of
-from crewlet.features.tracker.standing import Act, DroppedGoal, Standing
+from crewlet.features.supervision.board.rules import Cause, Rules, sentence_of
+from crewlet.features.work.tracker.standing import Act, DroppedGoal, Standing
 from tests.inbound.inbound_bench import START
 
 ACTS = {

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from crewlet.company import parse_company
 from crewlet.errors import StoreUnavailable
-from crewlet.features.identity.arguments import HeldSeats
-from crewlet.features.identity.leaving import disabled_seats, warnings
+from crewlet.features.people.identity.arguments import HeldSeats
+from crewlet.features.people.identity.leaving import disabled_seats, warnings
 from crewlet.framework.people import Person
 from crewlet.inbound.disabled import DisabledSeats
 from tests.guards.virtual import now, virtual

@@ -6,14 +6,14 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.company import parse_company
-from crewlet.features.alarms import Alarm
-from crewlet.features.report import needs
-from crewlet.features.stalls import rules
-from crewlet.features.stalls.rules import Facts, Wait
-from crewlet.features.stalls.seats import SeatState
-from crewlet.features.tracker.progress import OpenItem
-from crewlet.features.tracker.results import OpenQuestion, Summary
-from crewlet.features.tracker.standing import Act
+from crewlet.features.landing.stalls import rules
+from crewlet.features.landing.stalls.rules import Facts, Wait
+from crewlet.features.landing.stalls.seats import SeatState
+from crewlet.features.monitoring.alarms import Alarm
+from crewlet.features.supervision.report import needs
+from crewlet.features.work.tracker.progress import OpenItem
+from crewlet.features.work.tracker.results import OpenQuestion, Summary
+from crewlet.features.work.tracker.standing import Act
 from tests.board.team import COMPANY
 from tests.inbound.inbound_bench import START
 

@@ -6,7 +6,7 @@ import pytest
 
 from actors.ports import Unavailable
 from crewlet import topics
-from crewlet.features.schedule.scheduler import PEEK_S
+from crewlet.features.work.schedule.scheduler import PEEK_S
 from tests.schedule.schedule_bench import in_a_world
 from tests.schedule.test_scheduler import NINE, at
 

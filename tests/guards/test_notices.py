@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from crewlet.features.report.troubles import MAX_NOTICE_BYTES, Trouble, due, remembered
+from crewlet.features.supervision.report.troubles import MAX_NOTICE_BYTES, Trouble, due, remembered
 
 START = datetime(2027, 1, 1, tzinfo=UTC)
 

@@ -9,7 +9,7 @@ import pytest
 from crewlet.cli import open_requests
 from crewlet.cli.exits import Failed
 from crewlet.cli.open_requests import SHOWN, OpenRequests, lines_of
-from crewlet.features.a2a import awaited
+from crewlet.features.delegation.a2a import awaited
 from crewlet.turns.runs.state_machine import RunState
 from tests.guards.virtual import virtual
 

@@ -10,8 +10,8 @@ from crewlet.agents.gateway import turn_gateway
 from crewlet.agents.job import Job
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
-from crewlet.features.checks.git import trial
-from crewlet.features.coding import preparation
+from crewlet.features.coding.tools import preparation
+from crewlet.features.landing.checks.git import trial
 from tests.guards.commands import ended
 from tests.guards.virtual import virtual
 

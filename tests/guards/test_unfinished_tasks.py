@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from crewlet.agents import tasks
 from crewlet.events import types
-from crewlet.features.report import branches, turn_end
+from crewlet.features.supervision.report import branches, turn_end
 from crewlet.framework.unfinished import Start, UnfinishedStore
 from crewlet.turn import Abandon, Ack
 from crewlet.turns.contract.attempt_state import AttemptState

@@ -12,12 +12,12 @@ from crewlet.agents.insiders import from_insiders
 from crewlet.company import parse_company
 from crewlet.events import Trace
 from crewlet.features.approvals.notify import NotifyHook
-from crewlet.features.forge.board import Board
-from crewlet.features.identity import domain
-from crewlet.features.identity.arguments import HeldSeats
-from crewlet.features.identity.leaving import disabled_seats
-from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
-from crewlet.features.tracker.requesters import people_to_ask
+from crewlet.features.landing.forge.board import Board
+from crewlet.features.people.identity import domain
+from crewlet.features.people.identity.arguments import HeldSeats
+from crewlet.features.people.identity.leaving import disabled_seats
+from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
+from crewlet.features.work.tracker.requesters import people_to_ask
 from crewlet.sources import sample_headers, samples
 from crewlet.storage.statelog.envelope import SEAT, Author
 from crewlet.storage.statelog.refusals import ReadRefused

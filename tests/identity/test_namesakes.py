@@ -9,7 +9,7 @@ import pytest
 from actors.admin import Caller
 from crewlet.company import parse_company
 from crewlet.features.approvals.answers import _may_answer
-from crewlet.features.tracker.commands import ADD_COMMENT, CREATE, AddComment, CreateItem
+from crewlet.features.work.tracker.commands import ADD_COMMENT, CREATE, AddComment, CreateItem
 from crewlet.framework.domains.calls import author_of
 from tests.board.team import COMPANY, in_team
 from tests.wakes.scene import in_scene

@@ -112,7 +112,7 @@ def test_it_takes_only_a_token_and_a_body_within_the_limit():
 
 def test_a_stream_closes_when_its_person_is_disabled_or_the_node_cannot_tell(monkeypatch):
     monkeypatch.setattr("crewlet.web.api.guard.PERSON_CHECK_S", 0.05)
-    monkeypatch.setattr("crewlet.features.identity.directory.CACHE_S", 0.05)
+    monkeypatch.setattr("crewlet.features.people.identity.directory.CACHE_S", 0.05)
 
     async def test(one, two):
         url, tabs = f"ws{two.node.api.url[4:]}/ws/stream", {}

@@ -12,7 +12,7 @@ from msgspec import Raw
 from actors.admin import Caller, Refused
 from crewlet.company import parse_company
 from crewlet.errors import ConfigError
-from crewlet.features.identity import domain, rules
+from crewlet.features.people.identity import domain, rules
 from crewlet.framework.people import ROLES, Visitor, includes
 from crewlet.node.verbs import dispatcher, operations_of
 from crewlet.node.verbs.operator_tools import assistant_tools

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from actors.admin import Refused
-from crewlet.features.identity.directory import STREAM
+from crewlet.features.people.identity.directory import STREAM
 from crewlet.framework.failures import explained
 from crewlet.web.api import bindings
 from tests.api.served import bearer, client

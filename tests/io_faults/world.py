@@ -19,8 +19,8 @@ from crewlet.broker.coordination.leases import BucketLeases
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import NodeIdentity, NodeSettings, parse_company
 from crewlet.errors import PublishUnknown, StoreUnavailable
-from crewlet.features.budgets.account import Account
-from crewlet.features.budgets.store import BUDGETS
+from crewlet.features.spending.budgets.account import Account
+from crewlet.features.spending.budgets.store import BUDGETS
 from crewlet.node.timer_rows import TIMERS
 from tests.io_faults.calls import Calls, Fault
 

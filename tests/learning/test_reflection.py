@@ -11,7 +11,7 @@ from crewlet import topics
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import TurnCompleted
 from crewlet.features.approvals.notify import Notifier
-from crewlet.features.learning import episodes
+from crewlet.features.knowledge.learning import episodes
 from crewlet.turn import Turn
 from tests.doubles import Answer, Failure
 
@@ -262,5 +262,5 @@ def test_notify_hears_of_open_proposals_once_a_day(monkeypatch):
         assert "dev proposes 1 lesson" in notice["text"] and "STRANGE" not in str(notice)
 
     monkeypatch.setattr(Notifier, "_run_command", run_command)
-    monkeypatch.setattr("crewlet.features.learning.reminder.LOOK_S", 10.0)
+    monkeypatch.setattr("crewlet.features.knowledge.learning.reminder.LOOK_S", 10.0)
     attend(test, REVIEWED + "notify: {command: [tell]}\n")

@@ -13,11 +13,17 @@ from actors.admin import Refused
 from actors.system import LoopClock
 from crewlet.broker.coordination.store import MEMORY
 from crewlet.company import parse_company
-from crewlet.features.learning import lesson as lesson_module
-from crewlet.features.learning import lessons as lessons_module
-from crewlet.features.learning.lesson import MAX_LESSONS, Lesson, Version, digest, one_line
-from crewlet.features.learning.lessons import Lessons, erase_memory
-from crewlet.features.learning.upgrade import CONVERT_NOTES, Note
+from crewlet.features.knowledge.learning import lesson as lesson_module
+from crewlet.features.knowledge.learning import lessons as lessons_module
+from crewlet.features.knowledge.learning.lesson import (
+    MAX_LESSONS,
+    Lesson,
+    Version,
+    digest,
+    one_line,
+)
+from crewlet.features.knowledge.learning.lessons import Lessons, erase_memory
+from crewlet.features.knowledge.learning.upgrade import CONVERT_NOTES, Note
 from tests.broker.real import connected
 from tests.upgrade.steps import mark_as_old, run_step
 

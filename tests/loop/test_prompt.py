@@ -7,7 +7,7 @@ import pytest
 
 from crewlet.agents.models.markup import calls_in, is_call_markup
 from crewlet.company import parse_company
-from crewlet.features.coding.briefing import state_told
+from crewlet.features.coding.tools.briefing import state_told
 from crewlet.framework.domains.replies import for_model
 from crewlet.testing import ScriptedModel, Step, company, run_virtual
 from crewlet.turn import Ack

@@ -5,7 +5,7 @@ import pytest
 from crewlet.agents.memory.history import request_messages
 from crewlet.agents.memory.log_state import LogState
 from crewlet.agents.rows import End, Said
-from crewlet.features.tracker.commands import UPDATE, UpdateItem
+from crewlet.features.work.tracker.commands import UPDATE, UpdateItem
 from crewlet.storage.statelog.envelope import SEAT, Author
 from tests.loop.rig import unfenced
 from tests.memory.talks import play

@@ -8,7 +8,7 @@ import pytest
 from crewlet.agents.memory import orders
 from crewlet.agents.threads import Thread
 from crewlet.agents.transcripts.service import logs_of
-from crewlet.features.tracker.commands import (
+from crewlet.features.work.tracker.commands import (
     ADD_COMMENT,
     CREATE,
     UPDATE,

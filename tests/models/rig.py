@@ -14,7 +14,7 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import TaskAssigned
-from crewlet.features.budgets import Budgets
+from crewlet.features.spending.budgets import Budgets
 from crewlet.turn import Conversation, SeatView, Turn
 
 KEY = "sk-not-a-real-key-0123456789"

@@ -8,8 +8,8 @@ import pytest
 from crewlet.company.load import read_company
 from crewlet.company.model_names import CURRENT, retired_on
 from crewlet.company.problems import Report
-from crewlet.features.telemetry import instruments
-from crewlet.features.telemetry.metrics import Counts
+from crewlet.features.monitoring.telemetry import instruments
+from crewlet.features.monitoring.telemetry.metrics import Counts
 from tests.models.rig import company_of
 
 ROOT = Path(__file__).parents[2]

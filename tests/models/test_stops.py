@@ -10,8 +10,8 @@ from crewlet.agents.models import ModelChain
 from crewlet.agents.models.connections import Connections
 from crewlet.agents.models.scripted import ScriptedModel, Step
 from crewlet.company import NodeIdentity, NodeSettings
-from crewlet.features.budgets import Budgets
-from crewlet.features.budgets.store import BUDGETS
+from crewlet.features.spending.budgets import Budgets
+from crewlet.features.spending.budgets.store import BUDGETS
 from crewlet.node import Node
 from tests.board import team as board
 from tests.learning import school

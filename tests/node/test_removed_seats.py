@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from crewlet.features.learning.lesson import Version
-from crewlet.features.learning.lessons import Lessons
+from crewlet.features.knowledge.learning.lesson import Version
+from crewlet.features.knowledge.learning.lessons import Lessons
 from crewlet.turn import Suspend
 from tests.node.revised import FIRST
 from tests.node.test_retirement import (  # noqa: F401

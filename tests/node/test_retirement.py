@@ -17,7 +17,7 @@ from crewlet import topics
 from crewlet.broker.coordination.store import CONFIG, SEATS
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.errors import StoreUnavailable
-from crewlet.features.schedule.scheduler import Scheduler
+from crewlet.features.work.schedule.scheduler import Scheduler
 from crewlet.node.retire import OWNER, SWEEP_S
 from crewlet.node.revisions.retirement import SeatRecord
 from crewlet.node.revisions.revision import revision_of

@@ -8,9 +8,9 @@ import pytest
 
 from crewlet.agents.models.scripted import Step
 from crewlet.agents.ports import Amount
-from crewlet.features.budgets.account import Account, Total
-from crewlet.features.budgets.store import BUDGETS, key_of
-from crewlet.features.budgets.windows import windows_at
+from crewlet.features.spending.budgets.account import Account, Total
+from crewlet.features.spending.budgets.store import BUDGETS, key_of
+from crewlet.features.spending.budgets.windows import windows_at
 from tests.board.team import COMPANY, in_team
 
 pytestmark = pytest.mark.certifies(2752)

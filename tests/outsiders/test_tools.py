@@ -6,7 +6,7 @@ import re
 import pytest
 
 from crewlet.company import parse_company
-from crewlet.features.outsiders.settings import notes
+from crewlet.features.people.outsiders.settings import notes
 from crewlet.turn import Suspend
 from tests.learning.school import COMPANY, attend, calls, text_of
 from tests.outbound.scene import github, play

@@ -6,7 +6,7 @@ import pytest
 
 from crewlet.company import env_file
 from crewlet.company.company_file import replace_text
-from crewlet.features.pages.folder.state import write_file
+from crewlet.features.knowledge.pages.folder.state import write_file
 from tests.dashboard.site import QUIET, ROOT, Site
 from tests.workspaces.conftest import sh
 

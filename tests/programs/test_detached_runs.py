@@ -15,7 +15,7 @@ import pytest
 from crewlet.agents.programs import turn_run
 from crewlet.agents.programs.run_folder import RunFolder
 from crewlet.agents.programs.start import PROTOCOLS, Start
-from crewlet.features.checks.machine.sentences import FINISH
+from crewlet.features.landing.checks.machine.sentences import FINISH
 from tests.doubles import Answer, Failure
 from tests.programs.company import until
 from tests.programs.detached import (
@@ -326,7 +326,7 @@ async def test_an_acp_agent_that_cannot_work_holds_its_seat(start, program, args
 @pytest.mark.parametrize("gone", ["runner", "messages"])
 @in_loop
 async def test_a_run_that_no_turn_will_adopt_is_ended(start, model, gone, monkeypatch):
-    monkeypatch.setattr("crewlet.features.runs.feature.SWEEP_S", 0.05)
+    monkeypatch.setattr("crewlet.features.coding.runners.feature.SWEEP_S", 0.05)
     model.steps = [shell(WAIT)]
     async with start() as acme:
         await acme.node.send("dev", "fix it")
@@ -429,7 +429,7 @@ async def test_a_sleep_uses_none_of_a_runs_time(start, model, monkeypatch):
 async def test_a_note_that_the_model_never_got_expires_and_auto_asks(
     start, model, origin, monkeypatch
 ):
-    monkeypatch.setattr("crewlet.features.runs.feature.SWEEP_S", 0.05)
+    monkeypatch.setattr("crewlet.features.coding.runners.feature.SWEEP_S", 0.05)
     workspace = {"repo": str(origin), "check": "true", "merge": "auto"}
     async with start(workspace=workspace) as acme:
         finish = Answer(calls=[(FINISH, {})])

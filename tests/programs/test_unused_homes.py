@@ -10,7 +10,7 @@ from crewlet.agents.programs.home import clear_home
 from crewlet.agents.programs.places import place_for
 from crewlet.agents.workspaces.checkout import Origin
 from crewlet.agents.workspaces.service import Record
-from crewlet.features.runs.homes import delete_unused_homes
+from crewlet.features.coding.runners.homes import delete_unused_homes
 
 NOW = datetime(2026, 6, 2, tzinfo=UTC)
 

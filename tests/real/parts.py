@@ -19,7 +19,7 @@ from pathlib import Path
 
 import pytest
 
-from crewlet.features.vectors.local_model import FILES, REPOSITORY, REVISION, model_files
+from crewlet.features.knowledge.vectors.local_model import FILES, REPOSITORY, REVISION, model_files
 
 ROOT = Path(__file__).parents[2]
 FOLDER = Path(os.environ.get("CREWLET_REAL") or ROOT / ".real").resolve()

@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from actors.system.clock import SystemClock
 from crewlet.company.sections.forge import address_of
-from crewlet.features.checks.machine.pull import Review
-from crewlet.features.forge.connection import connect
-from crewlet.features.forge.facts import Protection, Repository
+from crewlet.features.landing.checks.machine.pull import Review
+from crewlet.features.landing.forge.connection import connect
+from crewlet.features.landing.forge.facts import Protection, Repository
 from crewlet.features.outbound.failure import PostFailed
 from tests.end_to_end.harness import until
 from tests.forge import description

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from crewlet.features.learning.auxiliary import Answer, Auxiliary
+from crewlet.features.knowledge.learning.auxiliary import Answer, Auxiliary
 from tests.programs.company import until
 from tests.real.test_programs import answer, in_loop, model, start  # noqa: F401
 from tests.real.vendor_server import call, shell

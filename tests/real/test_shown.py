@@ -4,7 +4,7 @@ import httpx
 import pytest
 from hypothesis import given, settings
 
-from crewlet.features.forge.shown import as_shown, page
+from crewlet.features.landing.forge.shown import as_shown, page
 from tests.forge.test_shown import reports
 from tests.real.gitea import gitea, gitea_server  # noqa: F401 - fixtures
 

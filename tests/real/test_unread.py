@@ -8,9 +8,9 @@ import pytest
 
 from actors.system.clock import SystemClock
 from crewlet.company.sections.forge import address_of
-from crewlet.features.forge.connection import connect
+from crewlet.features.landing.forge.connection import connect
+from crewlet.features.landing.polling.history import Histories
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.polling.history import Histories
 from tests.checks.shop import claim, work
 from tests.dashboard.browser import chromium, chromium_path
 from tests.forge.rig import SMALL_PAGE

@@ -10,13 +10,18 @@ import pytest
 
 from crewlet.agents.models.scripted import Step
 from crewlet.cli.history import parse_moment
-from crewlet.features.checks.machine.evidence import Work
-from crewlet.features.checks.machine.row import Landing
-from crewlet.features.checks.machine.verdict import Finding
-from crewlet.features.report import text
-from crewlet.features.report.finished import finished, last_checks
-from crewlet.features.report.results import CompanyReport, LastAnswer, Need, ReportCoverage
-from crewlet.features.tracker.progress import Closed
+from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.supervision.report import text
+from crewlet.features.supervision.report.finished import finished, last_checks
+from crewlet.features.supervision.report.results import (
+    CompanyReport,
+    LastAnswer,
+    Need,
+    ReportCoverage,
+)
+from crewlet.features.work.tracker.progress import Closed
 from tests.report.night import COMPANY, play
 from tests.report.test_report import EVERY_FIVE, checked, worded
 from tests.wakes.scene import seat

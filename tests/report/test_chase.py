@@ -7,8 +7,8 @@ import pytest
 from crewlet.agents.models.scripted import Step
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.errors import StoreUnavailable
-from crewlet.features.stalls import chaser, survey
-from crewlet.features.tracker.arguments import ListEdit
+from crewlet.features.landing.stalls import chaser, survey
+from crewlet.features.work.tracker.arguments import ListEdit
 from crewlet.storage.statelog.envelope import OPERATOR, SEAT, Author
 from tests.report.night import COMPANY, NOTIFY, idle, play
 from tests.wakes.scene import ADA, seat

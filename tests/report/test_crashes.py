@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import OperatorActed, OrgStarted, OrgStopped
-from crewlet.features.report.crashes import crashes_since
+from crewlet.features.supervision.report.crashes import crashes_since
 
 BEGIN = datetime(2030, 1, 1, tzinfo=UTC)
 

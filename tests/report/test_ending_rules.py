@@ -7,7 +7,7 @@ from msgspec import defstruct
 
 from crewlet.events import Event, Trace, types
 from crewlet.features.outbound.unanswered import asks
-from crewlet.features.report.endings import how_badly, row_of, start_of
+from crewlet.features.supervision.report.endings import how_badly, row_of, start_of
 from crewlet.framework.unfinished import Start, Tally, UnfinishedTask, mended, with_task
 from crewlet.turn import Abandon, Ack, Nak, Suspend
 from crewlet.turns.contract.attempt_state import AttemptState

@@ -11,8 +11,8 @@ from actors.system import LoopClock
 from crewlet import sources
 from crewlet.agents.insiders import _only_insiders_push
 from crewlet.company import parse_company
+from crewlet.features.landing.stalls import chaser
 from crewlet.features.outbound import api
-from crewlet.features.stalls import chaser
 from crewlet.inbound.recipients import recipients
 from tests.doubles import github_issues
 from tests.report import night

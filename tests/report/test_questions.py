@@ -4,7 +4,7 @@ from asyncio import sleep
 
 import pytest
 
-from crewlet.features.tracker import wakes
+from crewlet.features.work.tracker import wakes
 from tests.report.night import NOTIFY, play
 from tests.wakes.scene import ADA, seat
 

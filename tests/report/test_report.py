@@ -14,17 +14,17 @@ from crewlet.company.secret import Secret
 from crewlet.errors import ConfigError, StoreUnavailable
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import WorkChecked
-from crewlet.features.alarms import feature as alarms
-from crewlet.features.checks.machine.evidence import Work
-from crewlet.features.checks.machine.row import Item, Landing
-from crewlet.features.checks.machine.verdict import Finding
-from crewlet.features.checks.store import LandingStore
+from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.row import Item, Landing
+from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.maintenance.retention.keepers import NodeRetention
+from crewlet.features.monitoring.alarms import feature as alarms
 from crewlet.features.outbound.hook import post_notice
-from crewlet.features.report import text, troubles
-from crewlet.features.report.feature import VERBS
-from crewlet.features.report.reader import Reader
-from crewlet.features.report.results import CompanyReport
-from crewlet.features.retention.keepers import NodeRetention
+from crewlet.features.supervision.report import text, troubles
+from crewlet.features.supervision.report.feature import VERBS
+from crewlet.features.supervision.report.reader import Reader
+from crewlet.features.supervision.report.results import CompanyReport
 from crewlet.node.console import Console, Progress
 from crewlet.storage.statelog.retention.rows import LastBackup, now_us
 from tests.report.night import COMPANY, NOTIFY, idle, play

@@ -9,8 +9,8 @@ import pytest
 from crewlet import Client
 from crewlet.agents.models.scripted import Step
 from crewlet.features.approvals import wording
-from crewlet.features.report import text
-from crewlet.features.report.results import CompanyReport
+from crewlet.features.supervision.report import text
+from crewlet.features.supervision.report.results import CompanyReport
 from tests.board.team import in_team
 from tests.checks import shop as work
 from tests.checks.embedded import embedded

@@ -11,7 +11,7 @@ import pytest
 from crewlet import AsyncClient, Client
 from crewlet.agents.models.scripted import Step
 from crewlet.errors import StoreUnavailable, TaskFailed
-from crewlet.features.report import results, text
+from crewlet.features.supervision.report import results, text
 from crewlet.framework.unfinished import UnfinishedStore
 from crewlet.turn import Abandon
 from tests.checks import shop as work

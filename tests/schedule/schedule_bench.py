@@ -14,7 +14,7 @@ from crewlet.broker.memory.client import MemoryClient
 from crewlet.company import Company, parse_company
 from crewlet.events import Event, decode
 from crewlet.events.bodies import ScheduledTask, ScheduledTaskFired
-from crewlet.features.schedule.scheduler import TICK_S, Scheduler
+from crewlet.features.work.schedule.scheduler import TICK_S, Scheduler
 from crewlet.queue import Publisher
 from crewlet.testing import MemoryBroker, run_virtual
 

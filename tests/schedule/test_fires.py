@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from crewlet.company.cron import instants
 from crewlet.company.schedule_entry import Schedule
-from crewlet.features.schedule.fires import (
+from crewlet.features.work.schedule.fires import (
     MOST_MISSED,
     ActiveEntry,
     Agenda,

@@ -10,8 +10,8 @@ from crewlet import Node
 from crewlet.broker.coordination.store import SCHEDULES
 from crewlet.company import parse_company
 from crewlet.errors import StoreUnavailable
-from crewlet.features.schedule.claims import FIRE_CLAIMS
-from crewlet.features.schedule.state import ScheduleStateStore
+from crewlet.features.work.schedule.claims import FIRE_CLAIMS
+from crewlet.features.work.schedule.state import ScheduleStateStore
 from tests.node.operated import Operated
 from tests.schedule.schedule_bench import in_a_world
 

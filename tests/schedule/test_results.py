@@ -8,7 +8,7 @@ from asyncio import sleep
 import pytest
 
 from crewlet.agents.models.scripted import Step
-from crewlet.features.schedule import results
+from crewlet.features.work.schedule import results
 from crewlet.turn import Abandon
 from tests.report.night import play
 from tests.schedule.test_stale import entry, pause, scheduled, time_in

@@ -12,9 +12,9 @@ import pytest
 from crewlet import topics
 from crewlet.broker.coordination.store import SCHEDULES
 from crewlet.events.bodies import ScheduledTask
-from crewlet.features.schedule.claims import FIRE_CLAIMS
-from crewlet.features.schedule.scheduler import PEEK_S, TICK_S
-from crewlet.features.schedule.state import ScheduleStateStore
+from crewlet.features.work.schedule.claims import FIRE_CLAIMS
+from crewlet.features.work.schedule.scheduler import PEEK_S, TICK_S
+from crewlet.features.work.schedule.state import ScheduleStateStore
 from tests.schedule.schedule_bench import Worker, World, in_a_world
 
 NINE = """

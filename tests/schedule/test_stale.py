@@ -11,7 +11,7 @@ from crewlet.agents.loop import ModelLoop
 from crewlet.agents.models.scripted import Step
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.errors import StoreUnavailable
-from crewlet.features.schedule import guard, skipped_times
+from crewlet.features.work.schedule import guard, skipped_times
 from crewlet.storage.history.reader import FleetHistory
 from crewlet.turn import Nak
 from tests.report.night import COMPANY, play

@@ -6,10 +6,10 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.company.schedule_entry import Schedule
-from crewlet.features.schedule import events
-from crewlet.features.schedule.claims import Claim, key_of
-from crewlet.features.schedule.fires import ActiveEntry, Fire
-from crewlet.features.schedule.stale import follows, is_same_day, pass_start, waiting_fire
+from crewlet.features.work.schedule import events
+from crewlet.features.work.schedule.claims import Claim, key_of
+from crewlet.features.work.schedule.fires import ActiveEntry, Fire
+from crewlet.features.work.schedule.stale import follows, is_same_day, pass_start, waiting_fire
 from crewlet.turns.outage import Outage
 
 pytestmark = [pytest.mark.quick, pytest.mark.certifies(2021)]

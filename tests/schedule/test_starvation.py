@@ -12,7 +12,7 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from crewlet.features.schedule import feature
+from crewlet.features.work.schedule import feature
 from tests.report.night import play
 from tests.schedule.test_stale import entry, scheduled, time_in
 

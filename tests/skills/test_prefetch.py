@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from crewlet.features.pages.results import PageHit, PageHits
-from crewlet.features.prefetch.search import Search, _all_words, _subject
+from crewlet.features.knowledge.pages.results import PageHit, PageHits
+from crewlet.features.knowledge.prefetch.search import Search, _all_words, _subject
 from tests.learning.school import COMPANY, REVIEWED, attend, calls, text_of
 from tests.node.operated import Operated
 

@@ -7,8 +7,8 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from crewlet.features.skills.folder import file_of, skills_in
-from crewlet.features.skills.skill_file import BadSkill, SkillFile, parse, portable
+from crewlet.features.knowledge.skills.folder import file_of, skills_in
+from crewlet.features.knowledge.skills.skill_file import BadSkill, SkillFile, parse, portable
 
 from .shelf import skill
 

@@ -9,7 +9,7 @@ import pytest
 
 from crewlet.company import parse_company
 from crewlet.errors import ConfigError, StoreUnavailable
-from crewlet.features.skills import ageing, editor
+from crewlet.features.knowledge.skills import ageing, editor
 from tests.learning.school import COMPANY, attend, calls, text_of
 from tests.node.operated import Operated
 from tests.outbound.scene import slack

@@ -11,8 +11,8 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.errors import NodeRefused
-from crewlet.features.usage import feature as usage
-from crewlet.features.vectors import feature as vectors
+from crewlet.features.knowledge.vectors import feature as vectors
+from crewlet.features.spending.usage import feature as usage
 from crewlet.node.features import logs_of
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.floors import Floors

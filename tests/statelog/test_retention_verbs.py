@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from crewlet.company.node_file import RetentionSettings
-from crewlet.features.retention.keepers import NodeRetention
+from crewlet.features.maintenance.retention.keepers import NodeRetention
 from crewlet.storage.statelog.surfaces import LAG_UNKNOWN
 from tests.statelog.served import LOG, on_fleet
 

@@ -1,6 +1,6 @@
 import pytest
 
-from crewlet.features.checks import lander
+from crewlet.features.landing.checks import lander
 from tests.checks import shop
 
 

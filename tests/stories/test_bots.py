@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet.features.forge.links import Links
+from crewlet.features.landing.forge.links import Links
 from tests.checks.shop import work
 from tests.forge.github import BOT, COPILOT
 from tests.forge.team import working

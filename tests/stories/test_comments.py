@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals import answers
-from crewlet.features.checks import lander
-from crewlet.features.checks.machine.hint import BY_COMMENT, BY_REVIEW, NOT_YET
-from crewlet.features.tracker.commands import ADD_COMMENT, AddComment
+from crewlet.features.landing.checks import lander
+from crewlet.features.landing.checks.machine.hint import BY_COMMENT, BY_REVIEW, NOT_YET
+from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.framework.domains.calls import operator
 from tests.checks.embedded import embedded
 from tests.checks.shop import call, claim, work

@@ -3,8 +3,8 @@
 # ruff: noqa: F401, F811 - fixtures of other files
 import pytest
 
-from crewlet.features.checks.machine.hint import BY_COMMENT
-from crewlet.features.checks.store import LandingStore
+from crewlet.features.landing.checks.machine.hint import BY_COMMENT
+from crewlet.features.landing.checks.store import LandingStore
 from tests.checks.embedded import embedded
 from tests.checks.shop import call, claim, mend, work
 from tests.forge.team import working

@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet.features.checks import lander
+from crewlet.features.landing.checks import lander
 from tests.checks.embedded import embedded
 from tests.checks.shop import mend
 from tests.checks.test_lander import ASK, offered

@@ -6,7 +6,7 @@ import time
 import httpx
 import pytest
 
-from crewlet.features.forge import times
+from crewlet.features.landing.forge import times
 from tests.checks.shop import claim, finished, unclaimed, work
 from tests.forge.team import working
 from tests.stories.test_pull_requests import forge, stays_open

@@ -6,8 +6,8 @@ import threading
 import pytest
 
 from crewlet.agents.log_store import digest_of
-from crewlet.features.forge.links import LINKS
-from crewlet.features.polling import poller
+from crewlet.features.landing.forge.links import LINKS
+from crewlet.features.landing.polling import poller
 from tests.checks.shop import claim, work
 from tests.forge.team import working
 from tests.stories.test_latest_word import hide_from_polls, next_second, opened

@@ -5,8 +5,8 @@ from datetime import timedelta
 import httpx
 import pytest
 
-from crewlet.features.checks.machine import snapshot
-from crewlet.features.forge import times
+from crewlet.features.landing.checks.machine import snapshot
+from crewlet.features.landing.forge import times
 from tests.checks.embedded import EmbeddedShop
 from tests.checks.shop import work
 from tests.forge.rig import on_github

@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet.features.checks import lander
+from crewlet.features.landing.checks import lander
 from tests.checks.embedded import embedded
 from tests.checks.shop import FINISH, PUSH, call, claim, finished, run, running, unclaimed, work
 from tests.stories.test_comments import ada_says

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from crewlet.features.checks import upkeep
+from crewlet.features.landing.checks import upkeep
 from tests.checks.shop import claim, work
 from tests.forge import reopening
 from tests.forge.team import working

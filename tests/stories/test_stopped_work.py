@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from crewlet.features.tracker.progress import CHASE
+from crewlet.features.work.tracker.progress import CHASE
 from tests.checks.embedded import embedded
 from tests.checks.shop import WITHIN_S, claim, mend, unclaimed, work
 from tests.forge.team import working

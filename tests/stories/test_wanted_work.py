@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from crewlet.features.checks import lander
+from crewlet.features.landing.checks import lander
 from tests.checks.embedded import embedded
 from tests.checks.shop import call, run, work
 from tests.forge.team import working

@@ -6,10 +6,10 @@ import re
 import pytest
 
 from crewlet.features.approvals.wording import STILL_OPEN, still_waits
-from crewlet.features.checks import lander
-from crewlet.features.checks.machine import sentences
-from crewlet.features.checks.machine.hint import BY_COMMENT
-from crewlet.features.checks.people import chats
+from crewlet.features.landing.checks import lander
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.hint import BY_COMMENT
+from crewlet.features.landing.checks.people import chats
 from tests.checks.embedded import embedded
 from tests.checks.shop import FINISH, PUSH, call, claim, finished, run, work
 from tests.stories.test_chats import chatting

@@ -3,7 +3,7 @@
 # ruff: noqa: F401, F811 - a fixture of another file
 import pytest
 
-from crewlet.features.checks.machine.hint import BY_COMMENT
+from crewlet.features.landing.checks.machine.hint import BY_COMMENT
 from tests.checks.shop import claim, finished, work
 from tests.forge.team import working
 from tests.stories.test_comments import told

@@ -6,10 +6,10 @@ from contextlib import suppress
 import pytest
 
 from crewlet.events.ids import named_id
-from crewlet.features.a2a.events import request_id
-from crewlet.features.a2a.store import ChannelStore
-from crewlet.features.checks.machine.row import Landing, Source, Work
-from crewlet.features.checks.people.holds import Holds
+from crewlet.features.delegation.a2a.events import request_id
+from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.features.landing.checks.machine.row import Landing, Source, Work
+from crewlet.features.landing.checks.people.holds import Holds
 from crewlet.turns.context import log_of_event
 from crewlet.turns.inquiry import reply_id
 from tests.tasks import fleet as fleets

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from crewlet.features.checks.machine import sentences
-from crewlet.features.checks.machine.row import Landing, Work
-from crewlet.features.checks.people.holds import Holds
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.row import Landing, Work
+from crewlet.features.landing.checks.people.holds import Holds
 from tests.tasks.fleet import play
 
 

@@ -3,8 +3,8 @@
 import pytest
 
 from crewlet.company import parse_company
-from crewlet.features.team.changes import Change, changed
-from crewlet.features.team.rules import violations
+from crewlet.features.people.team.changes import Change, changed
+from crewlet.features.people.team.rules import violations
 from tests.team.test_routes import FILE, patch, row, with_file
 
 COMPANY = """\

@@ -8,10 +8,10 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from crewlet.features.team.changes import Change, changed
-from crewlet.features.team.editor import diff_of
-from crewlet.features.team.rewrite import rewritten
-from crewlet.features.team.spans import data_of
+from crewlet.features.people.team.changes import Change, changed
+from crewlet.features.people.team.editor import diff_of
+from crewlet.features.people.team.rewrite import rewritten
+from crewlet.features.people.team.spans import data_of
 
 FILE = """\
 # Acme, since 2024

@@ -4,8 +4,8 @@ import pytest
 
 from actors.admin import Refused
 from crewlet.company import parse_company
-from crewlet.features.team.changes import Change, changed
-from crewlet.features.team.rules import violations
+from crewlet.features.people.team.changes import Change, changed
+from crewlet.features.people.team.rules import violations
 
 FILE = """\
 name: Acme

@@ -18,10 +18,10 @@ from crewlet import topics
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import AuxiliarySpend
 from crewlet.events.phases import Round, Spend
-from crewlet.features.alarms import CODES
-from crewlet.features.telemetry import instruments
-from crewlet.features.telemetry.gauges import NodeMetrics
-from crewlet.features.telemetry.metrics import MAX_NAMES, Counts
+from crewlet.features.monitoring.alarms import CODES
+from crewlet.features.monitoring.telemetry import instruments
+from crewlet.features.monitoring.telemetry.gauges import NodeMetrics
+from crewlet.features.monitoring.telemetry.metrics import MAX_NAMES, Counts
 from tests.alarms.test_fleet import UNPLACEABLE
 from tests.node.operated import COMPANY, Operated, on_nodes
 from tests.node.test_visible_failures import UNTIL_DEAD_S, fails
@@ -137,7 +137,7 @@ def test_a_meter_gets_the_same_metrics_also_from_a_second_node_of_the_process(mo
     reader = InMemoryMetricReader()
     provider = MeterProvider([reader], shutdown_on_exit=False)
     monkeypatch.setattr(
-        "crewlet.features.telemetry.feature._global_meter_provider", lambda: provider
+        "crewlet.features.monitoring.telemetry.feature._global_meter_provider", lambda: provider
     )
 
     def read():

@@ -15,15 +15,15 @@ import pytest
 from opentelemetry import trace as otel
 from structlog.testing import capture_logs
 
-import crewlet.features.telemetry
+import crewlet.features.monitoring.telemetry
 from actors.system import LoopClock, run_virtual
 from crewlet import topics
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.events import Event, Trace, types
-from crewlet.features.telemetry import feature as telemetry
-from crewlet.features.telemetry.feature import Telemetry
-from crewlet.features.telemetry.variables import CAPTURE_CONTENT, export_of
+from crewlet.features.monitoring.telemetry import feature as telemetry
+from crewlet.features.monitoring.telemetry.feature import Telemetry
+from crewlet.features.monitoring.telemetry.variables import CAPTURE_CONTENT, export_of
 from crewlet.node import Node
 from tests.end_to_end.harness import Company, comment, until
 from tests.telemetry.collector import collecting
@@ -261,8 +261,8 @@ def test_without_a_provider_every_event_has_its_own_span():
 
 
 def test_a_missing_extra_is_a_warning_with_the_way_out(collector, monkeypatch):
-    monkeypatch.delattr(crewlet.features.telemetry, "otlp", raising=False)
-    monkeypatch.setitem(sys.modules, "crewlet.features.telemetry.otlp", None)
+    monkeypatch.delattr(crewlet.features.monitoring.telemetry, "otlp", raising=False)
+    monkeypatch.setitem(sys.modules, "crewlet.features.monitoring.telemetry.otlp", None)
     with capture_logs() as lines:
         run_virtual(one_task)
     reasons = [line["reason"] for line in lines if line["event"] == "otlp_export_off"]

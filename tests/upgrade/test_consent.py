@@ -3,7 +3,7 @@
 import pytest
 
 from crewlet.features.approvals.wording import STILL_OPEN
-from crewlet.features.checks.machine.sentences import DISCUSSED
+from crewlet.features.landing.checks.machine.sentences import DISCUSSED
 from tests.checks.shop import FINISH, PUSH, run, running, work
 from tests.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.forge.rig import HURRIED, on_github

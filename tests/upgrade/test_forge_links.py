@@ -7,9 +7,9 @@ import pytest
 from actors.system import run_virtual
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket
 from crewlet.broker.memory import MemoryBroker
-from crewlet.features.forge.links import LINKS
-from crewlet.features.forge.upgrade import KEEP_LINKS
-from crewlet.features.polling.upgrade import POLLS
+from crewlet.features.landing.forge.links import LINKS
+from crewlet.features.landing.forge.upgrade import KEEP_LINKS
+from crewlet.features.landing.polling.upgrade import POLLS
 from tests.forge.rig import HURRIED, on_github
 from tests.forge.scene import played
 from tests.forge.team import working

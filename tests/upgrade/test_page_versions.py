@@ -7,7 +7,7 @@ import sys
 import apsw
 import pytest
 
-from crewlet.features.pages import versions
+from crewlet.features.knowledge.pages import versions
 from crewlet.storage.statelog.schema import Reading
 from tests.released.checkout import RELEASE_WITH_AGENTS, checkout, environment
 
@@ -31,8 +31,8 @@ with apsw.Connection("pages.db").backup("main", copy.db, "main") as backup:
 MIGRATE = """
 import os, sys
 from pathlib import Path
-from crewlet.features.pages import versions
-from crewlet.features.pages.domain import PAGES
+from crewlet.features.knowledge.pages import versions
+from crewlet.features.knowledge.pages.domain import PAGES
 from crewlet.storage import sqlite
 from crewlet.storage.statelog import upgrade as migration
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from crewlet.broker.jetstream import names
-from crewlet.features.polling.cursors import CURSORS
-from crewlet.features.polling.upgrade import COPY_CURSORS, POLLS
+from crewlet.features.landing.polling.cursors import CURSORS
+from crewlet.features.landing.polling.upgrade import COPY_CURSORS, POLLS
 from tests.broker.real import connected
 from tests.upgrade.steps import run_step
 

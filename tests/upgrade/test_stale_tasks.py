@@ -20,8 +20,8 @@ from types import SimpleNamespace as Stub
 from crewlet import Node
 from crewlet.agents.models.scripted import ScriptedModel, standing_in
 from crewlet.company import parse_company
-from crewlet.features.schedule.feature import RunNow, run_now
-from crewlet.features.schedule.scheduler import Scheduler
+from crewlet.features.work.schedule.feature import RunNow, run_now
+from crewlet.features.work.schedule.scheduler import Scheduler
 
 DAY = datetime.fromisoformat(sys.argv[2])
 

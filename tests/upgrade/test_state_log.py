@@ -11,10 +11,10 @@ import apsw
 import pytest
 
 from crewlet.broker.logs import LogEntry
-from crewlet.features.pages import questions as pages
-from crewlet.features.pages.domain import PAGES
-from crewlet.features.tracker import questions as work
-from crewlet.features.tracker.domain import TRACKER
+from crewlet.features.knowledge.pages import questions as pages
+from crewlet.features.knowledge.pages.domain import PAGES
+from crewlet.features.work.tracker import questions as work
+from crewlet.features.work.tracker.domain import TRACKER
 from crewlet.storage.statelog import envelope, fold, schema, store
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import WriteRefused

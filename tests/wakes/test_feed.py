@@ -12,9 +12,9 @@ from actors.system import run_virtual
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.broker.memory import MemoryBroker
 from crewlet.errors import CrewletError
-from crewlet.features.tracker import comments
-from crewlet.features.wakes import feed
-from crewlet.features.wakes.cursor import Cursor, Superseded, read_cursor
+from crewlet.features.work.tracker import comments
+from crewlet.features.work.wakes import feed
+from crewlet.features.work.wakes.cursor import Cursor, Superseded, read_cursor
 from crewlet.storage.statelog.position import NEVER
 from tests.wakes.scene import COMPANY, in_scene, seat
 

@@ -11,9 +11,9 @@ import pytest
 from crewlet.agents.insiders import from_insiders
 from crewlet.events import Trace
 from crewlet.features.approvals.notify import Notifier
-from crewlet.features.pages import operations as pages
-from crewlet.features.pages.arguments import CreatePage
-from crewlet.features.tracker.arguments import ListEdit
+from crewlet.features.knowledge.pages import operations as pages
+from crewlet.features.knowledge.pages.arguments import CreatePage
+from crewlet.features.work.tracker.arguments import ListEdit
 from crewlet.node.start_files import company_file
 from crewlet.sources import Notification
 from crewlet.sources.generic import Generic

@@ -11,7 +11,7 @@ from crewlet.agents import handler
 from crewlet.company import parse_company
 from crewlet.errors import CrewletError
 from crewlet.events import types
-from crewlet.features.tracker import priorities
+from crewlet.features.work.tracker import priorities
 from tests.doubles import Answer, Vendor
 from tests.wakes.scene import in_scene, seat
 

@@ -12,7 +12,7 @@ from crewlet.broker.jetstream import api, receipts, seat_stream, stream_reader
 from crewlet.broker.jetstream.batch_write import TTL
 from crewlet.broker.jetstream.connection import NatsConnection
 from crewlet.broker.jetstream.streams import SECOND, Topology
-from crewlet.features.schedule import scheduler
+from crewlet.features.work.schedule import scheduler
 from crewlet.node.tasks import owner
 
 FACTOR = 21_600

@@ -7,7 +7,7 @@ import pytest
 
 from actors.system import SystemClock
 from crewlet.agents.workspaces.caches import Caches
-from crewlet.features.checks.git import cache as check_cache
+from crewlet.features.landing.checks.git import cache as check_cache
 from tests.workspaces.conftest import needs_bwrap, sh
 from tests.workspaces.test_model_seat import Seat
 from tests.workspaces.test_reported_work import PUSH, lines, run

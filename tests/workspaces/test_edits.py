@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from crewlet.features.coding import files
-from crewlet.features.skills.tool_rules import matches
+from crewlet.features.coding.tools import files
+from crewlet.features.knowledge.skills.tool_rules import matches
 
 pytestmark = pytest.mark.certifies(821)
 

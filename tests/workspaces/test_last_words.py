@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet.features.coding.shell import last_words
+from crewlet.features.coding.tools.shell import last_words
 
 
 @pytest.mark.parametrize(

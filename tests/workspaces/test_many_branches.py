@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from crewlet.agents.workspaces.clone import HEADS, MAX_LOOSE
-from crewlet.features.checks.git.own_checkout import OwnCheckout
+from crewlet.features.landing.checks.git.own_checkout import OwnCheckout
 from tests.workspaces.conftest import person, sh
 from tests.workspaces.test_checkouts import COMMIT, Machine
 from tests.workspaces.test_damaged_clone import in_clone

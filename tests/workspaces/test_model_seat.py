@@ -16,7 +16,7 @@ from crewlet import Node
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import ApiSettings, NodeSettings, check_text, parse_company
 from crewlet.company.secret import Secret
-from crewlet.features.coding import files
+from crewlet.features.coding.tools import files
 from tests.doubles import Answer, Vendor
 from tests.node.operated import Operated
 from tests.programs.company import until

@@ -25,5 +25,5 @@ What the next turn remembers:
 14. `recall`: how a model reads again what was left out.
 
 `agents/session.py` uses these in a turn, and `agents/compaction.py` shortens a long one. A seat's
-lessons, which outlast its conversations, are in `features/learning`.
+lessons, which outlast its conversations, are in `features/knowledge/learning`.
 """

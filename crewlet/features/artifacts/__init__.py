@@ -1,1 +1,1 @@
-"""Artifacts: versioned files that turns and people publish for others to open."""
+"""What seats make for people and for each other: published files, and shared tables."""

@@ -1,1 +1,1 @@
-"""Lets a model work on code: tools for its checkout (docs/reference/workspaces.md)."""
+"""Work on code: a model's tools for its checkout, and the runners of agent programs."""

@@ -6,7 +6,7 @@ from html import escape
 from typing import Final
 from urllib.parse import quote
 
-from crewlet.features.artifacts.results import ArtifactDetail
+from crewlet.features.artifacts.files.results import ArtifactDetail
 
 _SHOWN: Final = ("text/", "image/", "audio/", "video/", "application/json")
 

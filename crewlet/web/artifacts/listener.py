@@ -18,9 +18,9 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from actors.admin import Refused
 from crewlet.common.text_files import NotText, decoded
-from crewlet.features.artifacts import names, operations
-from crewlet.features.artifacts.arguments import OfFile, ShowArtifact
-from crewlet.features.artifacts.hosting import Hosting
+from crewlet.features.artifacts.files import names, operations
+from crewlet.features.artifacts.files.arguments import OfFile, ShowArtifact
+from crewlet.features.artifacts.files.hosting import Hosting
 from crewlet.framework.domains.parts import Access
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.web.api.refusals import failure_of, status_of

@@ -12,9 +12,9 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from actors.admin import Refused
-from crewlet.features.artifacts import contents, questions
-from crewlet.features.artifacts.arguments import OfFile
-from crewlet.features.artifacts.names import MIB
+from crewlet.features.artifacts.files import contents, questions
+from crewlet.features.artifacts.files.arguments import OfFile
+from crewlet.features.artifacts.files.names import MIB
 from crewlet.framework.domains.parts import Access
 
 MAX_WAITING_BYTES: Final = 256 * MIB

@@ -17,10 +17,10 @@ from actors.admin import Refused
 from crewlet.broker.coordination.store import Store
 from crewlet.company.node_file import ARTIFACTS_PORT, ArtifactSettings
 from crewlet.errors import NodeRefused
-from crewlet.features.artifacts import operations
-from crewlet.features.artifacts.arguments import OfFile, ShowArtifact
-from crewlet.features.artifacts.feature import LOG
-from crewlet.features.artifacts.hosting import Hosting
+from crewlet.features.artifacts.files import operations
+from crewlet.features.artifacts.files.arguments import OfFile, ShowArtifact
+from crewlet.features.artifacts.files.feature import LOG
+from crewlet.features.artifacts.files.hosting import Hosting
 from crewlet.framework.domains.calls import decoded
 from crewlet.framework.domains.parts import Access
 from crewlet.framework.domains.verbs import refused

@@ -11,7 +11,7 @@ from starlette.formparsers import MultiPartException, MultiPartParser
 from starlette.requests import ClientDisconnect, Request
 
 from actors.admin import Refused
-from crewlet.features.artifacts.names import MAX_FILES, MAX_VERSION_BYTES, MIB
+from crewlet.features.artifacts.files.names import MAX_FILES, MAX_VERSION_BYTES, MIB
 
 UPLOAD_S: Final = 300.0
 

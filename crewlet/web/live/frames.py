@@ -10,7 +10,7 @@ from msgspec import UNSET, Struct, UnsetType, field
 
 from crewlet.common.remedies import Remedy
 from crewlet.events.phases import Spend
-from crewlet.features.alarms.alarm import Alarm
+from crewlet.features.monitoring.alarms.alarm import Alarm
 from crewlet.storage.history.answers import Coverage
 from crewlet.storage.record.rows import EventRow
 

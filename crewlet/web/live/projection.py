@@ -13,7 +13,7 @@ from msgspec.structs import astuple, replace
 from crewlet import topics
 from crewlet.events import Event, types
 from crewlet.events.phases import Spend
-from crewlet.features.alarms.alarm import Alarm
+from crewlet.features.monitoring.alarms.alarm import Alarm
 from crewlet.storage.history.answers import Coverage
 from crewlet.storage.record.rows import EventRow, row_of
 from crewlet.web.live.frames import Counts, Delta, LiveSeat, Point, Snapshot

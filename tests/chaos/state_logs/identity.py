@@ -19,7 +19,7 @@ from types import SimpleNamespace
 
 from actors.admin import CallFailed, NoAnswer, NotRunning
 from crewlet import logs
-from crewlet.features.identity.directory import STREAM
+from crewlet.features.people.identity.directory import STREAM
 from crewlet.storage.statelog.position import Position
 from tests.chaos.namespaces import Namespaces
 from tests.chaos.processes import until

@@ -4,7 +4,7 @@ import json
 
 import httpx
 
-from crewlet.features.artifacts.hosting import Hosting
+from crewlet.features.artifacts.files.hosting import Hosting
 from tests.statelog.served import USING
 
 COMPANY = f"{USING}artifacts: true\n"

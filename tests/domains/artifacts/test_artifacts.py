@@ -12,8 +12,8 @@ import pytest
 from crewlet import Rejected
 from crewlet.common import redaction
 from crewlet.company import ArtifactSettings, check_node_settings
-from crewlet.features.artifacts import names
-from crewlet.features.artifacts.folder import read_folder
+from crewlet.features.artifacts.files import names
+from crewlet.features.artifacts.files.folder import read_folder
 from crewlet.storage.statelog.operation_id import new_op_id
 from tests.api.served import OWN, bearer, browser, client, token
 from tests.domains.artifacts.served import COMPANY, FILES, as_seat, error, publish, start

@@ -8,12 +8,18 @@ import pytest
 from actors.system import run_virtual
 from crewlet import Rejected
 from crewlet.broker.memory.blobs import MemoryBlobs, StoredBlobs
-from crewlet.features.artifacts import commands, names, operations
-from crewlet.features.artifacts.arguments import GivenFile, OfArtifact, OfFile, Publish, SetTrashed
-from crewlet.features.artifacts.collector import collect
-from crewlet.features.artifacts.domain import ARTIFACTS
-from crewlet.features.artifacts.hosting import Hosting
-from crewlet.features.artifacts.records import Content, Stage
+from crewlet.features.artifacts.files import commands, names, operations
+from crewlet.features.artifacts.files.arguments import (
+    GivenFile,
+    OfArtifact,
+    OfFile,
+    Publish,
+    SetTrashed,
+)
+from crewlet.features.artifacts.files.collector import collect
+from crewlet.features.artifacts.files.domain import ARTIFACTS
+from crewlet.features.artifacts.files.hosting import Hosting
+from crewlet.features.artifacts.files.records import Content, Stage
 from crewlet.framework.domains.parts import Access
 from crewlet.testing.statelog.domain_tester import TESTER, DomainTester
 

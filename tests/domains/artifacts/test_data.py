@@ -8,10 +8,10 @@ import msgspec
 import pytest
 
 from crewlet import Rejected
-from crewlet.features.artifact_data import columns
-from crewlet.features.artifact_data.arguments import DataWrite, Select
-from crewlet.features.artifact_data.domain import ARTIFACT_DATA, WRITE
-from crewlet.features.artifact_data.questions import SELECT
+from crewlet.features.artifacts.tables import columns
+from crewlet.features.artifacts.tables.arguments import DataWrite, Select
+from crewlet.features.artifacts.tables.domain import ARTIFACT_DATA, WRITE
+from crewlet.features.artifacts.tables.questions import SELECT
 from crewlet.storage.statelog.envelope import OPERATOR, SEAT, Author
 from crewlet.testing.statelog import DomainTester
 from tests.domains.artifacts.served import as_seat, error, start

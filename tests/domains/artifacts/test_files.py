@@ -7,9 +7,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from crewlet import Rejected
-from crewlet.features.artifact_data.columns import KINDS, MAX_INTEGER
-from crewlet.features.artifact_data.reading import NO_KEY, Options, read_sheet
-from crewlet.features.artifact_data.writing import as_csv, as_json_lines
+from crewlet.features.artifacts.tables.columns import KINDS, MAX_INTEGER
+from crewlet.features.artifacts.tables.reading import NO_KEY, Options, read_sheet
+from crewlet.features.artifacts.tables.writing import as_csv, as_json_lines
 
 pytestmark = pytest.mark.certifies(235)
 

@@ -11,7 +11,7 @@ import pytest
 
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.dial import Address
-from crewlet.features.artifacts.domain import ARTIFACTS
+from crewlet.features.artifacts.files.domain import ARTIFACTS
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.operation_id import new_op_id
 from tests.dashboard import site

@@ -3,8 +3,8 @@
 import pytest
 
 from actors.system import run_virtual
-from crewlet.features.artifacts import questions
-from crewlet.features.artifacts.arguments import ListArtifacts, ShowArtifact
+from crewlet.features.artifacts.files import questions
+from crewlet.features.artifacts.files.arguments import ListArtifacts, ShowArtifact
 from tests.domains.artifacts.test_collector import Shelf
 from tests.domains.artifacts.test_data import Table
 

@@ -10,7 +10,7 @@ import pytest
 from actors.admin import Refused
 from actors.tasks import cancel_and_wait
 from crewlet.errors import CrewletError
-from crewlet.features.artifacts.collector import collect
+from crewlet.features.artifacts.files.collector import collect
 from tests.domains.artifacts.served import start
 from tests.domains.artifacts.workload import LOGS, Workload
 from tests.statelog.served import on_fleet

@@ -6,7 +6,7 @@ import asyncio
 from base64 import b64decode
 from collections import Counter
 
-from crewlet.features.artifacts.names import KEPT_VERSIONS
+from crewlet.features.artifacts.files.names import KEPT_VERSIONS
 from crewlet.storage.statelog.operation_id import new_op_id
 from crewlet.storage.statelog.refusals import READ_REFUSALS, WRITE_REFUSALS
 from crewlet.testing.statelog.history import Call

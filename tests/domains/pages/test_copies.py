@@ -7,9 +7,9 @@ from contextlib import suppress
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.pages import commands, questions
-from crewlet.features.pages.arguments import SetSpace
-from crewlet.features.pages.domain import PAGES
+from crewlet.features.knowledge.pages import commands, questions
+from crewlet.features.knowledge.pages.arguments import SetSpace
+from crewlet.features.knowledge.pages.domain import PAGES
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import ReadRefused, WriteRefused
 from tests.domains.pages.wiki import DEV, QA, Wiki

@@ -6,10 +6,10 @@ import random
 import msgspec
 import pytest
 
-from crewlet.features.pages import commands, questions
-from crewlet.features.pages.folder import page_file, state
-from crewlet.features.pages.folder.import_export import Export, Import
-from crewlet.features.pages.folder.state import FolderRefused
+from crewlet.features.knowledge.pages import commands, questions
+from crewlet.features.knowledge.pages.folder import page_file, state
+from crewlet.features.knowledge.pages.folder.import_export import Export, Import
+from crewlet.features.knowledge.pages.folder.state import FolderRefused
 from crewlet.testing.statelog.domain_tester import TESTER
 from tests.domains.pages.wiki import Wiki
 

@@ -9,9 +9,9 @@ import pytest
 from actors.system import run_virtual
 from actors.system.clock import LoopClock, SystemClock
 from crewlet.broker.memory import MemoryBroker
-from crewlet.features.pages import commands, questions
-from crewlet.features.pages.arguments import ChangePage, CreatePage, SearchPages, SetSpace
-from crewlet.features.pages.domain import PAGES
+from crewlet.features.knowledge.pages import commands, questions
+from crewlet.features.knowledge.pages.arguments import ChangePage, CreatePage, SearchPages, SetSpace
+from crewlet.features.knowledge.pages.domain import PAGES
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.replica import Replica
 from tests.domains.pages.wiki import DEV

@@ -4,8 +4,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from crewlet.features.pages import commands, markup, questions
-from crewlet.features.pages.names import MAX_BODY_BYTES, MAX_DEPTH
+from crewlet.features.knowledge.pages import commands, markup, questions
+from crewlet.features.knowledge.pages.names import MAX_BODY_BYTES, MAX_DEPTH
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import WriteRefused
 from tests.domains.pages.wiki import DEV, QA, seat
@@ -51,7 +51,7 @@ def test_of_two_racing_creates_the_first_in_the_log_gets_the_title(wiki):
 def test_apply_uses_the_canonical_title_of_the_record(wiki, monkeypatch):
     wiki.new("Ünï", "[[Ünï]] @qa")
     wiki.change("eng/uni", title="Öther")
-    monkeypatch.setattr("crewlet.features.pages.names.fold", None)
+    monkeypatch.setattr("crewlet.features.knowledge.pages.names.fold", None)
     assert wiki.tester.replayed().digest() == wiki.tester.digest()
 
 

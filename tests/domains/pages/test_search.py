@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from crewlet.features.pages import commands, questions
-from crewlet.features.pages.domain import PAGES
+from crewlet.features.knowledge.pages import commands, questions
+from crewlet.features.knowledge.pages.domain import PAGES
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.search import by_words
 from crewlet.storage.statelog.search import index as index_module

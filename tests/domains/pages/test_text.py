@@ -8,8 +8,8 @@ import pytest
 
 from crewlet.cli import page_edit, work_write
 from crewlet.cli.exits import Failed
-from crewlet.features.pages import diff
-from crewlet.features.pages.edits import difference, merged
+from crewlet.features.knowledge.pages import diff
+from crewlet.features.knowledge.pages.edits import difference, merged
 from crewlet.web.api import sockets
 from crewlet.web.live import frames, tabs
 

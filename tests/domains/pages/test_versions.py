@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from crewlet.features.pages import arguments, commands, versions
-from crewlet.features.pages.deltas import delta, rebuilt
-from crewlet.features.pages.domain import PAGES
+from crewlet.features.knowledge.pages import arguments, commands, versions
+from crewlet.features.knowledge.pages.deltas import delta, rebuilt
+from crewlet.features.knowledge.pages.domain import PAGES
 from crewlet.storage.statelog import schema
 from crewlet.storage.statelog import upgrade as migration
 from crewlet.storage.statelog.upgrade import Migration

@@ -2,8 +2,8 @@
 
 import msgspec
 
-from crewlet.features.pages import arguments, commands, questions
-from crewlet.features.pages.domain import PAGES
+from crewlet.features.knowledge.pages import arguments, commands, questions
+from crewlet.features.knowledge.pages.domain import PAGES
 from crewlet.storage.statelog.envelope import SEAT, Author
 from crewlet.testing.statelog import DomainTester
 

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from crewlet.features.tracker.domain import TRACKER
+from crewlet.features.work.tracker.domain import TRACKER
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import OPERATOR, SEAT, Author
 from crewlet.testing.statelog import DomainTester

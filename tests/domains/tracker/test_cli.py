@@ -10,7 +10,7 @@ import pytest
 from crewlet.cli import work_write
 from crewlet.cli.commands import run_line
 from crewlet.cli.completion import Names, Verbs
-from crewlet.features.tracker import arguments, items
+from crewlet.features.work.tracker import arguments, items
 from tests.cli.operated import operated
 
 

@@ -8,8 +8,8 @@ import pytest
 import crewlet
 from crewlet.agents import session
 from crewlet.errors import StoreUnavailable
-from crewlet.features.tracker.arguments import Create
-from crewlet.features.tracker.operations import create
+from crewlet.features.work.tracker.arguments import Create
+from crewlet.features.work.tracker.operations import create
 from crewlet.framework.domains.parts import Access
 from tests.api.served import client, token
 from tests.statelog.served import USING, on_fleet

@@ -6,7 +6,7 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.tracker.domain import TRACKER
+from crewlet.features.work.tracker.domain import TRACKER
 from crewlet.storage.statelog.domain import Rejected
 from tests.domains.tracker.board import Board
 

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import astuple, replace
 
-from crewlet.features.tracker.queries import Filter
-from crewlet.features.tracker.questions import LIST
+from crewlet.features.work.tracker.queries import Filter
+from crewlet.features.work.tracker.questions import LIST
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import ReadRefused
 

@@ -6,9 +6,9 @@ from contextlib import suppress
 from datetime import timedelta
 
 if "up" in sys.orig_argv:
-    from crewlet.features.checks.machine import pull_rules, snapshot
-    from crewlet.features.forge import times
-    from crewlet.features.polling import poller
+    from crewlet.features.landing.checks.machine import pull_rules, snapshot
+    from crewlet.features.landing.forge import times
+    from crewlet.features.landing.polling import poller
 
     poller.OVERLAP_S = float(os.environ.get("FORGE_OVERLAP_S", poller.OVERLAP_S))
     times.READ_S = float(os.environ.get("FORGE_READ_S", "2"))
@@ -23,7 +23,7 @@ if "up" in sys.orig_argv:
             poller.POLLS = poller.Bucket(poller.POLLS.name, age_s=month_s)
         poller.OVERLAP_S = month_s / 10
         with suppress(ImportError):  # the node is of an earlier release
-            from crewlet.features.forge import ages
+            from crewlet.features.landing.forge import ages
 
             ages.MONTH = timedelta(seconds=month_s * 28 / 30)
             ages.DAY = timedelta(seconds=month_s / 30)

@@ -6,11 +6,11 @@ from operator import attrgetter
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine.inputs import Stale
-from crewlet.features.checks.machine.pull import Comparison, Head, Pull
-from crewlet.features.checks.machine.row import NEVER, Item, Source
-from crewlet.features.checks.machine.rules import step
-from crewlet.features.checks.machine.yes import Pass, Remark, Yes
+from crewlet.features.landing.checks.machine.inputs import Stale
+from crewlet.features.landing.checks.machine.pull import Comparison, Head, Pull
+from crewlet.features.landing.checks.machine.row import NEVER, Item, Source
+from crewlet.features.landing.checks.machine.rules import step
+from crewlet.features.landing.checks.machine.yes import Pass, Remark, Yes
 from tests.checks.exploration import HOLD, ITEM, START, finding, work
 
 

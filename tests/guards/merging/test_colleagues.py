@@ -8,10 +8,10 @@ import pytest
 from crewlet.agents.memory.log_state import LogState
 from crewlet.agents.origins import Origin
 from crewlet.events.ids import work_key
-from crewlet.features.a2a.events import request_id
-from crewlet.features.a2a.store import ChannelStore
-from crewlet.features.checks.machine.row import Source
-from crewlet.features.checks.people import colleagues
+from crewlet.features.delegation.a2a.events import request_id
+from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.features.landing.checks.machine.row import Source
+from crewlet.features.landing.checks.people import colleagues
 from crewlet.turns.context import log_of_event
 from crewlet.turns.inquiry import reply_id
 from tests.guards.merging.rows import at

@@ -4,9 +4,9 @@ import pytest
 
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company.sections.forge import address_of
-from crewlet.features.forge import links, posts
-from crewlet.features.forge.posts import Wording, unread
-from crewlet.features.polling.deliveries import Delivery
+from crewlet.features.landing.forge import links, posts
+from crewlet.features.landing.forge.posts import Wording, unread
+from crewlet.features.landing.polling.deliveries import Delivery
 from tests.forge.test_edits import at
 from tests.guards.virtual import virtual
 

@@ -10,17 +10,17 @@ import pytest
 from msgspec.structs import replace
 
 from actors.system import run_virtual
-from crewlet.features.a2a.store import ChannelStore
-from crewlet.features.checks.machine import sentences
-from crewlet.features.checks.machine.row import Hold, Item
-from crewlet.features.checks.machine.thread import Post
-from crewlet.features.checks.machine.yes import Pass, Remark, Taken
-from crewlet.features.checks.people.holds import Holds
-from crewlet.features.checks.people.items import ItemWriter
-from crewlet.features.checks.people.threads import thread_of
-from crewlet.features.tracker.lookup import note_id
-from crewlet.features.tracker.queries import ItemHistory, start_of
-from crewlet.features.tracker.schema import token
+from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.row import Hold, Item
+from crewlet.features.landing.checks.machine.thread import Post
+from crewlet.features.landing.checks.machine.yes import Pass, Remark, Taken
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.people.items import ItemWriter
+from crewlet.features.landing.checks.people.threads import thread_of
+from crewlet.features.work.tracker.lookup import note_id
+from crewlet.features.work.tracker.queries import ItemHistory, start_of
+from crewlet.features.work.tracker.schema import token
 from crewlet.sources.native import POSITION, TRACKER
 from crewlet.turns.runs.request import Verdict
 from tests.checks.exploration import SOURCE

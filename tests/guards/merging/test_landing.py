@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import inputs, sentences
-from crewlet.features.checks.machine.row import SetState
-from crewlet.features.checks.machine.rules import MAX_MERGES, MAX_STARTS, step
+from crewlet.features.landing.checks.machine import inputs, sentences
+from crewlet.features.landing.checks.machine.row import SetState
+from crewlet.features.landing.checks.machine.rules import MAX_MERGES, MAX_STARTS, step
 from crewlet.turns.contract.branch import MergeRecord
 from tests.checks.exploration import HOLD, ITEM, SOURCE, START, answered, finding, work
 from tests.guards.merging.rows import (

@@ -2,13 +2,13 @@
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import inputs, sentences
-from crewlet.features.checks.machine.person_rules import MAX_TAKEN
-from crewlet.features.checks.machine.row import Move
-from crewlet.features.checks.machine.rules import step
-from crewlet.features.checks.machine.snapshot import with_head
-from crewlet.features.checks.machine.transitions import with_check
-from crewlet.features.checks.machine.yes import Taken, objection
+from crewlet.features.landing.checks.machine import inputs, sentences
+from crewlet.features.landing.checks.machine.person_rules import MAX_TAKEN
+from crewlet.features.landing.checks.machine.row import Move
+from crewlet.features.landing.checks.machine.rules import step
+from crewlet.features.landing.checks.machine.snapshot import with_head
+from crewlet.features.landing.checks.machine.transitions import with_check
+from crewlet.features.landing.checks.machine.yes import Taken, objection
 from crewlet.turns.runs.request import Verdict
 from tests.checks.exploration import HOLD, ITEM, SOURCE, answered, work
 from tests.guards.merging.rows import (

@@ -9,12 +9,12 @@ from msgspec.structs import replace
 
 from actors.system import run_virtual
 from crewlet.agents.origins import Origin as Saved
-from crewlet.features.a2a.store import ChannelStore
-from crewlet.features.checks.machine import inputs, leftover_rules, sentences
-from crewlet.features.checks.machine.row import Source
-from crewlet.features.checks.machine.rules import step
-from crewlet.features.checks.people import colleagues
-from crewlet.features.report import branches
+from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.features.landing.checks.machine import inputs, leftover_rules, sentences
+from crewlet.features.landing.checks.machine.row import Source
+from crewlet.features.landing.checks.machine.rules import step
+from crewlet.features.landing.checks.people import colleagues
+from crewlet.features.supervision.report import branches
 from crewlet.turns.inquiry import reply_id
 from crewlet.turns.runs.state_machine import Origin
 from tests.checks.exploration import HOLD, ITEM, SOURCE, START, decided, finding, work

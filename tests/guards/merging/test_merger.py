@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from actors.fleet.lease import Fenced
 from crewlet.agents.workspaces.git import GitFailed
-from crewlet.features.checks.machine import sentences
-from crewlet.features.checks.machine.inputs import Stale
-from crewlet.features.checks.machine.row import Move, SetState
-from crewlet.features.checks.machine.transitions import with_check
-from crewlet.features.checks.merge import settings_of
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.inputs import Stale
+from crewlet.features.landing.checks.machine.row import Move, SetState
+from crewlet.features.landing.checks.machine.transitions import with_check
+from crewlet.features.landing.checks.merge import settings_of
 from tests.checks.exploration import HOLD, work
 from tests.guards.merging.rows import (
     APPROVED,

@@ -3,12 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine.objections import objections, standing
-from crewlet.features.checks.machine.pull import Objections, PullRequest, Review, Veto
-from crewlet.features.checks.machine.pull_inputs import Seen
-from crewlet.features.checks.machine.snapshot import facts_of, with_needs, with_pull
-from crewlet.features.checks.machine.yes import Yes
-from crewlet.features.forge.reviewers import Wanted, wanted_for
+from crewlet.features.landing.checks.machine.objections import objections, standing
+from crewlet.features.landing.checks.machine.pull import Objections, PullRequest, Review, Veto
+from crewlet.features.landing.checks.machine.pull_inputs import Seen
+from crewlet.features.landing.checks.machine.snapshot import facts_of, with_needs, with_pull
+from crewlet.features.landing.checks.machine.yes import Yes
+from crewlet.features.landing.forge.reviewers import Wanted, wanted_for
 from tests.guards.merging.rows import SUBMITTED, WAITING, YES, at, expect, remark
 from tests.guards.merging.test_reviews import ADAS, BOBS, REVIEWED, read
 

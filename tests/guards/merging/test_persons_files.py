@@ -13,7 +13,7 @@ import pytest
 from actors import syscalls
 from actors.system import run_virtual
 from crewlet.agents.workspaces.git import GitFailed
-from crewlet.features.checks.git.own_checkout import JOURNAL, OwnCheckout, checkouts_of
+from crewlet.features.landing.checks.git.own_checkout import JOURNAL, OwnCheckout, checkouts_of
 from tests.guards.commands import INIT, sh
 
 pytestmark = [pytest.mark.real, pytest.mark.quick]

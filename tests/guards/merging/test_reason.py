@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import sentences
-from crewlet.features.checks.machine.reason import Facts, Keep, Merge, Offer, ruling
-from crewlet.features.checks.machine.row import PAUSED, Hold, Move
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.reason import Facts, Keep, Merge, Offer, ruling
+from crewlet.features.landing.checks.machine.row import PAUSED, Hold, Move
 from tests.checks.exploration import HOLD
 from tests.guards.merging.rows import (
     APPROVED,

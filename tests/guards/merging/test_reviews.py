@@ -3,12 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import sentences
-from crewlet.features.checks.machine.approvals import MAX_USED, with_reviews
-from crewlet.features.checks.machine.pull import PullRequest, Review
-from crewlet.features.checks.machine.pull_inputs import Seen
-from crewlet.features.checks.machine.snapshot import with_pull
-from crewlet.features.checks.machine.yes import Pass
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.approvals import MAX_USED, with_reviews
+from crewlet.features.landing.checks.machine.pull import PullRequest, Review
+from crewlet.features.landing.checks.machine.pull_inputs import Seen
+from crewlet.features.landing.checks.machine.snapshot import with_pull
+from crewlet.features.landing.checks.machine.yes import Pass
 from tests.checks.exploration import ITEM, work
 from tests.guards.merging.rows import (
     BY_REVIEW,

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine.snapshot import with_pull
-from crewlet.features.checks.machine.thread import (
+from crewlet.features.landing.checks.machine.snapshot import with_pull
+from crewlet.features.landing.checks.machine.thread import (
     Asked,
     Post,
     Thread,
@@ -14,7 +14,7 @@ from crewlet.features.checks.machine.thread import (
     objections_in,
     request_for,
 )
-from crewlet.features.checks.machine.yes import Pass, Taken
+from crewlet.features.landing.checks.machine.yes import Pass, Taken
 from tests.guards.merging.rows import (
     APPROVED,
     MERGED,

@@ -2,11 +2,11 @@
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine.pull import BotReview, Job, PullRequest, Review
-from crewlet.features.checks.machine.pull_inputs import Seen
-from crewlet.features.checks.machine.row import PAUSED
-from crewlet.features.checks.machine.snapshot import after_reading, with_head, with_pull
-from crewlet.features.checks.machine.transitions import with_check
+from crewlet.features.landing.checks.machine.pull import BotReview, Job, PullRequest, Review
+from crewlet.features.landing.checks.machine.pull_inputs import Seen
+from crewlet.features.landing.checks.machine.row import PAUSED
+from crewlet.features.landing.checks.machine.snapshot import after_reading, with_head, with_pull
+from crewlet.features.landing.checks.machine.transitions import with_check
 from tests.checks.exploration import HOLD, work
 from tests.guards.merging.rows import (
     DECLINED,

@@ -2,15 +2,15 @@
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import inputs, pull_inputs, sentences
-from crewlet.features.checks.machine.pull import Pull, PullRequest, ReviewRequest
-from crewlet.features.checks.machine.reason import Facts, Offer, ruling
-from crewlet.features.checks.machine.row import Move
-from crewlet.features.checks.machine.rules import step
-from crewlet.features.checks.machine.snapshot import with_pull
-from crewlet.features.checks.machine.thread import Post, Thread, effects
-from crewlet.features.checks.machine.yes import Pass
-from crewlet.features.forge.status_text import of_open
+from crewlet.features.landing.checks.machine import inputs, pull_inputs, sentences
+from crewlet.features.landing.checks.machine.pull import Pull, PullRequest, ReviewRequest
+from crewlet.features.landing.checks.machine.reason import Facts, Offer, ruling
+from crewlet.features.landing.checks.machine.row import Move
+from crewlet.features.landing.checks.machine.rules import step
+from crewlet.features.landing.checks.machine.snapshot import with_pull
+from crewlet.features.landing.checks.machine.thread import Post, Thread, effects
+from crewlet.features.landing.checks.machine.yes import Pass
+from crewlet.features.landing.forge.status_text import of_open
 from tests.checks.exploration import ITEM, answered, work
 from tests.guards.merging.rows import DONE, PASS, PULL, SUBMITTED, YES, at, expect
 

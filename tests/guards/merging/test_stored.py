@@ -5,10 +5,10 @@ import json
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine.snapshot import with_head
-from crewlet.features.checks.machine.stored import decode, encode
-from crewlet.features.checks.machine.transitions import with_check
-from crewlet.features.checks.machine.yes import Pass
+from crewlet.features.landing.checks.machine.snapshot import with_head
+from crewlet.features.landing.checks.machine.stored import decode, encode
+from crewlet.features.landing.checks.machine.transitions import with_check
+from crewlet.features.landing.checks.machine.yes import Pass
 from tests.guards.merging.rows import (
     BY_REVIEW,
     CHAT,

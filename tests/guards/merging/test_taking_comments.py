@@ -9,9 +9,9 @@ from msgspec.structs import replace
 from actors.delivery import MAX_BATCH
 from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals.answers import decide
-from crewlet.features.checks import comments
-from crewlet.features.checks.keeper import Keeper
-from crewlet.features.checks.machine import inputs
+from crewlet.features.landing.checks import comments
+from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.machine import inputs
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import IllegalInput
 from tests.checks.exploration import START

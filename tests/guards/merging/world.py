@@ -11,11 +11,11 @@ from msgspec.structs import replace
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.checks import merge
-from crewlet.features.checks.bases import Base
-from crewlet.features.checks.git.own_work import OwnWork
-from crewlet.features.checks.git.trial import Tips
-from crewlet.features.checks.machine.rules import step
+from crewlet.features.landing.checks import merge
+from crewlet.features.landing.checks.bases import Base
+from crewlet.features.landing.checks.git.own_work import OwnWork
+from crewlet.features.landing.checks.git.trial import Tips
+from crewlet.features.landing.checks.machine.rules import step
 from tests.checks.exploration import work
 from tests.guards.merging.rows import PASS, at
 from tests.guards.virtual import now

@@ -8,11 +8,11 @@ from typing import Any
 from msgspec.structs import replace
 
 from crewlet.broker.queue import decode
-from crewlet.features.a2a import ask as asking
-from crewlet.features.a2a import awaited, maintenance_rules
-from crewlet.features.a2a.channel import TRANSITIONS, Owed
-from crewlet.features.a2a.maintenance import ChannelMaintenance
-from crewlet.features.a2a.replies import ReplyOutbox
+from crewlet.features.delegation.a2a import ask as asking
+from crewlet.features.delegation.a2a import awaited, maintenance_rules
+from crewlet.features.delegation.a2a.channel import TRANSITIONS, Owed
+from crewlet.features.delegation.a2a.maintenance import ChannelMaintenance
+from crewlet.features.delegation.a2a.replies import ReplyOutbox
 from crewlet.turns import suspend
 from tests.mutants.catalogue.cases import colleagues
 from tests.mutants.mutant import Patches, Tier

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from crewlet.features.artifact_data import apply
-from crewlet.features.artifacts import names
+from crewlet.features.artifacts.files import names
+from crewlet.features.artifacts.tables import apply
 from crewlet.web.artifacts.tickets import Tickets
 from tests.mutants.mutant import Patches, Tier
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.features.approvals import approvals
-from crewlet.features.checks.machine import leftover_rules
-from crewlet.features.checks.people import colleagues
-from crewlet.features.checks.turn import claims
+from crewlet.features.landing.checks.machine import leftover_rules
+from crewlet.features.landing.checks.people import colleagues
+from crewlet.features.landing.checks.turn import claims
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("branches")

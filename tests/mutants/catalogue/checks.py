@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from crewlet.agents.programs import launcher
-from crewlet.features.checks.git import trial
-from crewlet.features.checks.judging import doubts
-from crewlet.features.checks.people import holds
+from crewlet.features.landing.checks.git import trial
+from crewlet.features.landing.checks.judging import doubts
+from crewlet.features.landing.checks.people import holds
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("checks")

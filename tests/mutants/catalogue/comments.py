@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from crewlet.features.approvals import answers, grammar
 from crewlet.features.approvals.grammar import APPROVE
-from crewlet.features.checks import comments
-from crewlet.features.checks.machine import approvals, thread
-from crewlet.features.checks.machine.row import Landing
-from crewlet.features.checks.people import chats, holds
+from crewlet.features.landing.checks import comments
+from crewlet.features.landing.checks.machine import approvals, thread
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.people import chats, holds
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("comments")

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from crewlet.agents.ports import Amount, Reservation
-from crewlet.features.budgets.reservations import Budgets
-from crewlet.features.usage.days import Calendar
-from crewlet.features.usage.records import Amounts
-from crewlet.features.vectors.matrix import Record
-from crewlet.features.vectors.refill import Refill
+from crewlet.features.knowledge.vectors.matrix import Record
+from crewlet.features.knowledge.vectors.refill import Refill
+from crewlet.features.spending.budgets.reservations import Budgets
+from crewlet.features.spending.usage.days import Calendar
+from crewlet.features.spending.usage.records import Amounts
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("derived")

@@ -6,9 +6,9 @@ from datetime import timedelta
 
 from msgspec.structs import replace
 
-from crewlet.features.checks.machine import approvals, queue, snapshot
-from crewlet.features.checks.people import holds
-from crewlet.features.forge import (
+from crewlet.features.landing.checks.machine import approvals, queue, snapshot
+from crewlet.features.landing.checks.people import holds
+from crewlet.features.landing.forge import (
     api,
     client,
     copying,
@@ -22,7 +22,7 @@ from crewlet.features.forge import (
     status,
     threads,
 )
-from crewlet.features.polling import history
+from crewlet.features.landing.polling import history
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("forge")

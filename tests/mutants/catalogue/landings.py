@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from crewlet.company.sections import workspace
 from crewlet.events.ids import new_id
-from crewlet.features.checks import bases, effects, keeper, store
-from crewlet.features.checks.machine import (
+from crewlet.features.landing.checks import bases, effects, keeper, store
+from crewlet.features.landing.checks.machine import (
     approvals,
     inputs,
     pull_inputs,
@@ -21,8 +21,8 @@ from crewlet.features.checks.machine import (
     stored,
     transitions,
 )
-from crewlet.features.checks.people import holds
-from crewlet.features.checks.turn import review
+from crewlet.features.landing.checks.people import holds
+from crewlet.features.landing.checks.turn import review
 from crewlet.turns.contract.workspace import Blocker
 from crewlet.turns.runs.publication import Publication
 from crewlet.turns.runs.request import Request

@@ -6,8 +6,8 @@ from typing import Any
 
 from crewlet.agents import exposure
 from crewlet.agents.session import AgentSession
-from crewlet.features.learning import teaching
-from crewlet.features.learning.episodes import Episodes
+from crewlet.features.knowledge.learning import teaching
+from crewlet.features.knowledge.learning.episodes import Episodes
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("learning")

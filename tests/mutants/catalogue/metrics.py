@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from crewlet.features.alarms import feature as alarms
-from crewlet.features.telemetry import gauges
+from crewlet.features.monitoring.alarms import feature as alarms
+from crewlet.features.monitoring.telemetry import gauges
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("metrics")

@@ -16,7 +16,7 @@ from crewlet.features.outbound import (
     unanswered,
 )
 from crewlet.features.outbound.post_tool import PostTool
-from crewlet.features.report import endings
+from crewlet.features.supervision.report import endings
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("outbound")

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from crewlet.features.forge.people import People
-from crewlet.features.identity.disabled_watch import DisabledWatch
+from crewlet.features.landing.forge.people import People
+from crewlet.features.people.identity.disabled_watch import DisabledWatch
 from crewlet.framework.domains import calls
 from crewlet.inbound import router
 from crewlet.inbound.disabled import DisabledSeats

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from crewlet.features.checks.machine import bots, queue
-from crewlet.features.forge import results
+from crewlet.features.landing.checks.machine import bots, queue
+from crewlet.features.landing.forge import results
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("pull_queue")

@@ -6,9 +6,9 @@ import asyncio
 import re
 
 from crewlet.agents.workspaces import checkout, clone, git, lost, repository, service, snapshot
-from crewlet.features.checks import upkeep
-from crewlet.features.checks.git import own_checkout, own_work
-from crewlet.features.checks.turn import ownership
+from crewlet.features.landing.checks import upkeep
+from crewlet.features.landing.checks.git import own_checkout, own_work
+from crewlet.features.landing.checks.turn import ownership
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("repository")

@@ -9,12 +9,12 @@ from typing import Any
 from msgspec.structs import replace
 
 from actors.fleet.lease import SeatLease
-from crewlet.features.schedule import claims, guard
-from crewlet.features.schedule import fires as pure
-from crewlet.features.schedule.claims import Claim, Claims
-from crewlet.features.schedule.fires import Fire, Missed
-from crewlet.features.schedule.scheduler import Scheduler
-from crewlet.features.schedule.state import ScheduleState, ScheduleStateStore
+from crewlet.features.work.schedule import claims, guard
+from crewlet.features.work.schedule import fires as pure
+from crewlet.features.work.schedule.claims import Claim, Claims
+from crewlet.features.work.schedule.fires import Fire, Missed
+from crewlet.features.work.schedule.scheduler import Scheduler
+from crewlet.features.work.schedule.state import ScheduleState, ScheduleStateStore
 from tests.mutants.catalogue.cases import schedule
 from tests.mutants.mutant import Patches, Tier
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from crewlet.agents.workspaces import checkout
-from crewlet.features.budgets import reservations
-from crewlet.features.budgets.account import is_full
+from crewlet.features.spending.budgets import reservations
+from crewlet.features.spending.budgets.account import is_full
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("spending")

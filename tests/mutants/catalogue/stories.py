@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from crewlet.features.checks import lander, merge
-from crewlet.features.checks.git import trial
-from crewlet.features.checks.judging import judge
-from crewlet.features.checks.machine import inputs, reason, sentences
-from crewlet.features.checks.turn import review
-from crewlet.features.forge import reading
+from crewlet.features.landing.checks import lander, merge
+from crewlet.features.landing.checks.git import trial
+from crewlet.features.landing.checks.judging import judge
+from crewlet.features.landing.checks.machine import inputs, reason, sentences
+from crewlet.features.landing.checks.turn import review
+from crewlet.features.landing.forge import reading
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("stories")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 
-from crewlet.features.telemetry.tracing import EventIds
+from crewlet.features.monitoring.telemetry.tracing import EventIds
 from crewlet.storage.record.custody import Custody
 from tests.mutants.mutant import Patches, Tier
 

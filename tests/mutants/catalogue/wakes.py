@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from crewlet.events.ids import new_id
-from crewlet.features.board import parts
-from crewlet.features.board.watch import Watch
-from crewlet.features.tracker import delivery, operations
+from crewlet.features.supervision.board import parts
+from crewlet.features.supervision.board.watch import Watch
+from crewlet.features.work.tracker import delivery, operations
 from crewlet.inbound import router
 from crewlet.storage.statelog.service import StateLogService
 from crewlet.turns.context import NodeTurnContext

@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 
 from crewlet.agents.workspaces import merged
-from crewlet.features.checks import by_hand, moves, repositories
-from crewlet.features.checks.git import own_work
-from crewlet.features.checks.judging import undoing
-from crewlet.features.checks.machine import pull_rules, sentences, stops
-from crewlet.features.checks.turn import claims
-from crewlet.features.forge import posts
-from crewlet.features.polling import other_posts
-from crewlet.features.tracker import lineage, standing
+from crewlet.features.landing.checks import by_hand, moves, repositories
+from crewlet.features.landing.checks.git import own_work
+from crewlet.features.landing.checks.judging import undoing
+from crewlet.features.landing.checks.machine import pull_rules, sentences, stops
+from crewlet.features.landing.checks.turn import claims
+from crewlet.features.landing.forge import posts
+from crewlet.features.landing.polling import other_posts
+from crewlet.features.work.tracker import lineage, standing
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("wanted_work")

@@ -9,8 +9,8 @@ from crewlet.agents import runaway, secrets, turn_workspace
 from crewlet.agents.gateway import closed_sandbox, git, turn_gateway
 from crewlet.agents.workspaces import checkout, locks, written_files
 from crewlet.company import hosts
-from crewlet.features.checks.turn import checked_turn
-from crewlet.features.coding import feature, files
+from crewlet.features.coding.tools import feature, files
+from crewlet.features.landing.checks.turn import checked_turn
 from crewlet.node import seat_handlers
 from crewlet.node.verbs import callers
 from tests.mutants.mutant import Patches, Tier

@@ -10,7 +10,7 @@ from actors.delivery import Fence
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event
 from crewlet.events.bodies import RawWebhook
-from crewlet.features.wakes.feed import WakeFeed
+from crewlet.features.work.wakes.feed import WakeFeed
 from crewlet.storage.statelog.position import Mark, Position
 from crewlet.testing.statelog.registers import NAME, Amount
 from crewlet.testing.statelog.simulation.links import Link

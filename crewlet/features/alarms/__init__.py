@@ -1,5 +1,0 @@
-"""Alarms: what is wrong now, since when, and the way out."""
-
-from crewlet.features.alarms.alarm import CODES, Alarm
-
-__all__ = ["CODES", "Alarm"]

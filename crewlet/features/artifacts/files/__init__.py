@@ -1,0 +1,1 @@
+"""Artifacts: versioned files that turns and people publish for others to open."""

@@ -1,0 +1,106 @@
+"""Shows a model the files that people have attached to an item, and deletes them with it.
+
+An attachment is an artifact of one file with the note `attachment`, which a text links. It is part
+of its item, so a seat that may read the item needs no tool for artifacts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+from crewlet.agents.tools.images import MAX_IMAGES, image_of
+from crewlet.features.artifacts.files import commands, operations, questions
+from crewlet.features.artifacts.files.arguments import (
+    ListArtifacts,
+    OfArtifact,
+    OfFile,
+    SetTrashed,
+    ShowArtifact,
+)
+from crewlet.features.artifacts.files.names import ATTACHMENT, MIB
+from crewlet.features.work.tracker.arguments import Purge
+from crewlet.features.work.tracker.attachments import UNSHARED, Purging
+from crewlet.framework.domains.parts import Access
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.turns.contract.tool import Image
+
+MAX_PICTURE_BYTES: Final = 3 * MIB
+"""Of one result. In base64, Anthropic refuses a picture of more than 5 MB."""
+
+PIECE_CHARS: Final = 4000
+
+ALONE: Final = "give its id as `attachment` to see it"
+DAMAGED: Final = (
+    "some bytes are not valid UTF-8, and are shown as \ufffd; if they matter, ask for it in UTF-8"
+)
+
+
+async def purge(access: Access, item: Purge) -> None:
+    """Delete the item's attachments, except those that another item links."""
+    listed = await operations.list_artifacts(access, ListArtifacts(item=item.key, limit=500))
+    uploaded = tuple(one.id for one in listed.value.artifacts)
+    asked = Purging(key=item.key, if_match=item.if_match, uploaded=uploaded)
+    write = partial(access.service.write, by=access.by)
+    for id in (await access.read(UNSHARED, asked)).value:
+        with suppress(Rejected):  # the link is dead
+            found = (await access.read(questions.SHOW, ShowArtifact(artifact=id))).value
+            if found.note == ATTACHMENT and not found.turn:
+                await write(commands.TRASH, SetTrashed(artifact=id, trashed=True))
+                await write(commands.PURGE, OfArtifact(artifact=id))
+
+
+async def shown(access: Access, ids: Sequence[str], offset: int = 0) -> dict[str, Any]:
+    """Return `attachments`, each with its text or the reason why it has none, and `images`."""
+    rows: list[dict[str, Any]] = []
+    images: list[Image] = []
+    room = MAX_PICTURE_BYTES
+    for id in ids[:MAX_IMAGES]:
+        row: dict[str, Any] = {"id": id}
+        rows.append(row)
+        try:
+            row["name"], data = await _file(access, id)
+            if piece := _piece(data, offset):
+                row |= piece
+            else:
+                images.append(_picture(data, room))
+                room -= len(data)
+                row["image"] = len(images)
+        except (Rejected, ValueError) as error:
+            row["not_shown"] = str(error)
+    rows += [{"id": id, "not_shown": ALONE} for id in ids[MAX_IMAGES:]]
+    return {"attachments": rows, "images": images}
+
+
+async def _file(access: Access, id: str) -> tuple[str, bytes]:
+    found = (await access.read(questions.SHOW, ShowArtifact(artifact=id))).value
+    # A seat can write any link, and must not reach other artifacts that way.
+    if found.note != ATTACHMENT or found.turn or found.trashed:
+        raise Rejected("not_found", "it is not a file that a person has attached, or it is trashed")
+    asked = OfFile(artifact=found.id, version=found.version, path=found.entry)
+    _, data = await operations.file_of(access, asked)
+    return found.entry, data
+
+
+def _piece(data: bytes, offset: int) -> dict[str, Any]:
+    """Return a piece of a text file; nothing for any other file."""
+    text = data.decode("utf-8-sig", "replace")
+    if "\0" in text or text.startswith("%PDF-"):
+        return {}
+    end = offset + PIECE_CHARS
+    more = {"more": f"give its id as `attachment`, and `offset`: {end}"} if end < len(text) else {}
+    notice = {"notice": DAMAGED} if "\ufffd" in text else {}
+    return {**notice, "text": text[offset:end], **more}
+
+
+def _picture(data: bytes, room: int) -> Image:
+    if len(data) > MAX_PICTURE_BYTES:
+        raise ValueError(f"it is no text and has over {MAX_PICTURE_BYTES // MIB} MiB")
+    if len(data) > room:
+        raise ValueError(ALONE)
+    try:
+        return image_of(data)
+    except ValueError as error:
+        raise ValueError(f"it is no text in UTF-8, and {error}") from None

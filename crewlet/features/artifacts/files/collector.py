@@ -1,0 +1,49 @@
+"""Deletes the blobs that the log has not named for 24 hours.
+
+The log decides, by the broker's time, so neither a wrong clock nor a second collector can delete
+a blob that a version names."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import structlog
+
+from crewlet.broker.blobs import Blobs
+from crewlet.broker.logs import LogMissing
+from crewlet.features.artifacts.files import commands, names, questions
+from crewlet.features.artifacts.files.arguments import Names
+from crewlet.features.artifacts.files.records import Collect
+from crewlet.storage.statelog.envelope import SYSTEM, Author
+from crewlet.storage.statelog.service import StateLogService
+
+ASKED_AT_ONCE: Final = 4000
+
+AUTHOR: Final = Author(name="crewlet", role=SYSTEM)
+
+log = structlog.get_logger(__name__)
+
+
+async def collect(service: StateLogService, blobs: Blobs) -> int:
+    """Run one round, and return the number of deleted blobs. Raises CrewletError."""
+    try:
+        ids = sorted(await blobs.ids())
+    except LogMissing:
+        return 0
+    deleted = 0
+    for start in range(0, len(ids) or 1, ASKED_AT_ONCE):
+        asked = Names(names=tuple(ids[start : start + ASKED_AT_ONCE]))
+        found = (await service.read(questions.STRAYS, asked, surface="operator")).value
+        due_us = service.clock.now().timestamp() * 10**6 - names.GRACE_US
+        strays = tuple(found.new)
+        more = bool(strays) or (found.oldest is not None and found.oldest <= due_us)
+        while more:
+            result = (await service.write(commands.COLLECT, Collect(strays), by=AUTHOR)).result
+            for id in result.get("freed", ()):
+                await blobs.delete(id)
+                deleted += 1
+            strays = ()
+            more = result.get("more", False)
+    if deleted:
+        log.info("blobs_collected", count=deleted)
+    return deleted

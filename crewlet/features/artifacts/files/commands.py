@@ -1,0 +1,117 @@
+"""Decides which record a write to artifacts appends."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.features.artifacts.files import names, records, rows
+from crewlet.features.artifacts.files.arguments import AddVersion, OfArtifact, SetShare, SetTrashed
+from crewlet.features.artifacts.files.names import CONTENT, DOMAIN
+from crewlet.features.artifacts.files.rows import Artifact
+from crewlet.storage.statelog.domain import Command, Deciding, Draft, Rejected, Tables, Unchanged
+
+
+def _content_scope(tables: Tables, args: Struct) -> tuple[str, ...]:
+    return (CONTENT,)
+
+
+def _stage(tables: Tables, args: records.Stage, deciding: Deciding) -> Draft:
+    return Draft(kind=records.STAGE, id=CONTENT, scope=(CONTENT,), body=args)
+
+
+def _collect(tables: Tables, args: records.Collect, deciding: Deciding) -> Draft:
+    return Draft(kind=records.COLLECT, id=CONTENT, scope=(CONTENT,), body=args)
+
+
+def _version_scope(tables: Tables, args: AddVersion) -> tuple[str, ...]:
+    return (*(rows.scope_of(tables, args.key) if args.key else ()), CONTENT)
+
+
+def _add_version(tables: Tables, args: AddVersion, deciding: Deciding) -> Draft | Unchanged:
+    exists = names.is_id(args.key) or args.base_version
+    artifact = (rows.require if exists else rows.find)(tables, args.key)
+    title = args.title
+    item = args.item
+    item_id = args.item_id
+    if artifact is None:
+        artifact = Artifact(names.artifact_id(deciding.op_id), args.key)
+        title = title or args.key or names.entry_of(args.files)
+    else:
+        _check_head(artifact, args, deciding.by.seat or deciding.by.name)
+        [head] = tables.all(
+            "SELECT title, item, item_id FROM version WHERE artifact = ? AND number = ?",
+            (artifact.id, artifact.head),
+        )
+        title = title or head[0]
+        (item, item_id) = (item, item_id) if item else head[1:]
+        same_files = rows.files_of(tables, artifact.id, artifact.head) == args.files
+        if same_files and (title, item_id) == (head[0], head[2]):
+            return Unchanged(artifact.receipt())
+    record = records.NewVersion(
+        id=artifact.id,
+        number=artifact.head + 1,
+        key=artifact.key,
+        title=title,
+        note=args.note,
+        item=item,
+        item_id=item_id,
+        files=args.files,
+    )
+    return _draft(records.VERSION, artifact, record, CONTENT)
+
+
+def _check_head(artifact: Artifact, args: AddVersion, author: str) -> None:
+    name = artifact.name
+    head = artifact.head
+    if artifact.trashed:
+        raise Rejected("trashed", f"{name} is in the trash; restore it, or choose another key")
+    if args.base_version not in (0, head):
+        why = f"{name} is at version {head}, not {args.base_version}; read it and publish again"
+        raise Rejected("version_mismatch", why, version=head)
+    if not args.base_version and author != artifact.owner:
+        why = (
+            f"{name} belongs to {artifact.owner}; choose another key, or give the version that "
+            f"you have read ({head} is the latest) as the base version"
+        )
+        raise Rejected("version_needed", why, version=head, owner=artifact.owner)
+
+
+def _scope(tables: Tables, args: OfArtifact) -> tuple[str, ...]:
+    return rows.scope_of(tables, args.artifact)
+
+
+def _trash(tables: Tables, args: SetTrashed, deciding: Deciding) -> Draft | Unchanged:
+    artifact = rows.require(tables, args.artifact)
+    if bool(artifact.trashed) == args.trashed:
+        return Unchanged(artifact.receipt())
+    return _draft(records.TRASH, artifact, records.Trash(artifact.id, args.trashed))
+
+
+def _purge(tables: Tables, args: OfArtifact, deciding: Deciding) -> Draft:
+    artifact = rows.require(tables, args.artifact)
+    if not artifact.trashed:
+        raise Rejected("not_trashed", f"{artifact.name} is not in the trash; trash it first")
+    return _draft(records.PURGE, artifact, records.Purge(artifact.id), CONTENT)
+
+
+def _share(tables: Tables, args: SetShare, deciding: Deciding) -> Draft:
+    artifact = rows.require(tables, args.artifact)
+    if artifact.trashed and args.digest:
+        raise Rejected("trashed", f"{artifact.name} is in the trash; restore it first")
+    link = records.Share(artifact.id, args.digest, args.valid_s, args.holder)
+    return _draft(records.SHARE, artifact, link)
+
+
+def _draft(kind: str, artifact: Artifact, body: Struct, *also: str) -> Draft:
+    scope = (*artifact.paths, *also)
+    return Draft(kind=kind, id=artifact.id, scope=scope, body=body, rests_on=artifact.paths)
+
+
+STAGE: Final = Command(DOMAIN, "stage", records.Stage, _content_scope, _stage)
+ADD_VERSION: Final = Command(DOMAIN, "add_version", AddVersion, _version_scope, _add_version)
+TRASH: Final = Command(DOMAIN, "trash", SetTrashed, _scope, _trash)
+PURGE: Final = Command(DOMAIN, "purge", OfArtifact, _scope, _purge)
+SHARE: Final = Command(DOMAIN, "share", SetShare, _scope, _share)
+COLLECT: Final = Command(DOMAIN, "collect", records.Collect, _content_scope, _collect)

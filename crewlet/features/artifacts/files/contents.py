@@ -1,0 +1,139 @@
+"""Moves the bytes of files to and from the blobs, and tells the log where they are."""
+
+from __future__ import annotations
+
+import asyncio
+import codecs
+import hashlib
+import secrets
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, TypeVar
+
+from actors.failpoints import reached
+from crewlet.broker.blobs import Blobs
+from crewlet.broker.logs import LogError, LogMissing
+from crewlet.common.redaction import redacted_for_storage
+from crewlet.features.artifacts.files import commands, names, questions, rows
+from crewlet.features.artifacts.files.arguments import Names
+from crewlet.features.artifacts.files.hosting import Hosting
+from crewlet.features.artifacts.files.records import Content, Stage
+from crewlet.features.artifacts.files.results import Contents
+from crewlet.framework.domains.parts import Access
+from crewlet.storage.statelog.answers import Written
+from crewlet.storage.statelog.domain import Rejected
+
+T = TypeVar("T")
+
+ON_THE_LOOP_BYTES: Final = 256 * 1024
+"""More is hashed in a thread, so that turns and leases do not wait for it."""
+
+_WIDE: Final = {
+    (codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE): "utf-32",
+    (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE): "utf-16",
+}
+"""A browser shows such a file as text, so a secret in it would leak too."""
+
+
+async def digest_of(path: str, data: bytes) -> str:
+    """Return the SHA-256. Raises Rejected if the file holds a secret of this node."""
+    if await _computed(_has_secret, data):
+        why = f"{path} contains a secret of the company, such as a key; remove it"
+        raise Rejected("has_secret", why, path=path)
+    return await _computed(_sha256, data)
+
+
+async def lookup(access: Access, digests: Sequence[str]) -> Contents:
+    asked = Names(names=tuple(digests))
+    return (await access.service.read(questions.CONTENTS, asked, surface="operator")).value
+
+
+async def join(access: Access, path: str, parts: Sequence[str]) -> Content:
+    """Return the content that consists of these uploads. It shares their blobs."""
+    known = (await lookup(access, parts)).known
+    if missing := [sha256 for sha256 in parts if sha256 not in known]:
+        raise rows.not_uploaded(missing[0])
+    names.check_sizes({path: sum(known[sha256].size for sha256 in parts)})
+    data = b"".join([await read(access, path, known[sha256]) for sha256 in parts])
+    pieces = tuple(id for sha256 in parts for id in known[sha256].pieces)
+    return Content(await digest_of(path, data), len(data), pieces)
+
+
+async def stage(access: Access, wanted: Mapping[str, bytes | Content]) -> Written | None:
+    """Store what is not there yet, by SHA-256. A version can then name it for 24 hours.
+
+    Returns None if versions already name all of it."""
+    try:
+        return await _stage(access, wanted)
+    except Rejected as error:
+        if error.reason != "upload_expired":
+            raise
+    return await _stage(access, wanted)  # the collector took a content that was to be reused
+
+
+async def _stage(access: Access, wanted: Mapping[str, bytes | Content]) -> Written | None:
+    found = await lookup(access, list(wanted))
+    staged: list[Content] = []
+    stored: list[str] = []
+    async with access.use(Hosting).store(writes=True) as blobs:
+        try:
+            for sha256, given in wanted.items():
+                known = found.known.get(sha256)
+                if known is not None and all([await blobs.has(id) for id in known.pieces]):
+                    if sha256 in found.unnamed:
+                        staged.append(known)
+                elif isinstance(given, Content):
+                    staged.append(given)
+                else:
+                    pieces = await _put(access, blobs, given, stored)
+                    staged.append(Content(sha256, len(given), pieces))
+        except LogError:
+            # No record will name them, and a full store needs the room now.
+            with suppress(LogError):
+                for id in stored:
+                    await blobs.delete(id)
+            raise
+    reached("after_artifact_bytes")
+    if not staged:
+        return None
+    return await access.service.write(commands.STAGE, Stage(tuple(staged)), by=access.by)
+
+
+async def _put(access: Access, blobs: Blobs, data: bytes, stored: list[str]) -> tuple[str, ...]:
+    first = len(stored)
+    now_us = int(access.clock.now().timestamp() * 10**6)
+    for start in range(0, len(data), blobs.piece_bytes):
+        stored.append(names.blob_id(now_us, secrets.token_hex(12)))
+        await blobs.put(stored[-1], data[start : start + blobs.piece_bytes])
+    return tuple(stored[first:])
+
+
+async def read(access: Access, path: str, content: Content) -> bytes:
+    """Return the bytes, which are checked against their SHA-256."""
+    data = b""
+    async with access.use(Hosting).store(writes=False) as blobs:
+        with suppress(LogMissing):
+            data = b"".join([await blobs.get(id) or b"" for id in content.pieces])
+    if await _computed(_sha256, data) != content.sha256:
+        why = f"the bytes of {path} are missing or damaged; publish it again, or restore a backup"
+        raise Rejected("damaged", why)
+    return data
+
+
+def _sha256(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()
+
+
+def _has_secret(data: bytes) -> bool:
+    wide = (name for marks, name in _WIDE.items() if data.startswith(marks))
+    try:
+        text = data.decode(next(wide, "utf-8"))
+    except UnicodeDecodeError:
+        text = data.decode("latin-1")
+    return redacted_for_storage(text) != text
+
+
+async def _computed(function: Callable[[bytes], T], data: bytes) -> T:
+    if len(data) <= ON_THE_LOOP_BYTES:
+        return function(data)
+    return await asyncio.to_thread(function, data)

@@ -1,0 +1,75 @@
+"""What artifacts add to a node: their log, their blobs, and the collector of unnamed blobs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any, Final
+
+import structlog
+
+from actors.fleet.lease import SeatLease
+from crewlet.broker.blobs import HasBlobs
+from crewlet.errors import CrewletError
+from crewlet.features.artifacts.files.hosting import Hosting
+from crewlet.framework.domains.parts import Access, DomainParts
+from crewlet.framework.domains.register import StateLog, log_spec
+from crewlet.framework.feature import Host, Parts, Singleton, with_log
+
+FIRST_ROUND_S: Final = 60.0
+ROUND_S: Final = 3600.0
+
+log = structlog.get_logger(__name__)
+
+
+def _parts() -> DomainParts:
+    from crewlet.features.artifacts.files.verbs import PARTS  # only with `artifacts: true`
+
+    return PARTS
+
+
+LOG: Final = StateLog(
+    spec=log_spec("artifacts", "CREWLET_ARTIFACTS_LOG"),
+    parts=_parts,
+    word="artifact",
+    path="/artifacts",
+    areas=lambda company: ["all"] if company.artifacts else [],
+    example="artifacts: true",
+    tools_key="artifact_tools",
+    tool_settings=lambda company: company.artifact_tools,
+)
+
+
+class _Attachments:
+    """The tracker's `Attachments`, imported on first use."""
+
+    async def shown(self, access: Access, ids: Sequence[str], offset: int = 0) -> dict[str, Any]:
+        from crewlet.features.artifacts.files import attachments
+
+        return await attachments.shown(access, ids, offset)
+
+    async def purge(self, access: Access, item: Any) -> None:
+        from crewlet.features.artifacts.files import attachments
+
+        await attachments.purge(access, item)
+
+
+@with_log(LOG)
+async def setup(host: Host) -> Parts:
+    blobs = host.broker.blobs if isinstance(host.broker, HasBlobs) else None
+
+    async def collect_hourly(lease: SeatLease) -> None:
+        await asyncio.sleep(FIRST_ROUND_S)
+        while True:
+            if blobs is not None and lease.may_start(host.clock.monotonic()):
+                from crewlet.features.artifacts.files.collector import collect
+
+                try:
+                    await collect(host.state_logs, blobs)
+                except CrewletError as error:
+                    log.warning("collection_postponed", error=str(error))
+            await asyncio.sleep(ROUND_S)
+
+    collector = Singleton("artifacts", collect_hourly, reads_logs=True, when=LOG.areas)
+    hosting = Hosting(blobs, host.settings.artifacts.max_bytes)
+    return Parts(singletons=(collector,), provides=(hosting, _Attachments()))

@@ -1,0 +1,84 @@
+"""What the reads of artifacts return."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from msgspec import Struct
+
+from crewlet.features.artifacts.files.records import Content
+
+
+class ArtifactVersion(Struct, frozen=True, kw_only=True):
+    """`size` is the sum of the files' bytes."""
+
+    version: int
+    title: str
+    note: str
+    item: str
+    by: str
+    turn: str
+    at: datetime
+    file_count: int
+    size: int
+
+
+class ArtifactSummary(ArtifactVersion, frozen=True, kw_only=True):
+    """An artifact with one of its versions."""
+
+    id: str
+    key: str
+    owner: str
+    latest_version: int
+    trashed: bool
+
+
+class ArtifactList(Struct, frozen=True):
+    artifacts: list[ArtifactSummary]
+    next: str | None
+
+
+class ArtifactFile(Struct, frozen=True):
+    path: str
+    type: str
+    size: int
+    sha256: str
+
+
+class ShareView(Struct, frozen=True):
+    artifact: str
+    by: str
+    expires: datetime
+    holder: str
+
+
+class ArtifactDetail(ArtifactSummary, frozen=True, kw_only=True):
+    """`entry` is the path to show first. `versions` has the latest first."""
+
+    entry: str
+    files: list[ArtifactFile]
+    versions: list[ArtifactVersion]
+    shares: list[ShareView]
+
+
+class Located(Struct, frozen=True):
+    """A file, and the blobs that hold it."""
+
+    id: str
+    version: int
+    path: str
+    content: Content
+
+
+class Contents(Struct, frozen=True):
+    """`unnamed` has the digests of those that no version names."""
+
+    known: dict[str, Content]
+    unnamed: list[str]
+
+
+class Strays(Struct, frozen=True):
+    """`new`: the asked blobs that the log does not know. `oldest`: of all that is unnamed."""
+
+    new: list[str]
+    oldest: int | None

@@ -1,0 +1,75 @@
+"""Finds an artifact's row, and the scopes that it belongs to."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec import Struct
+
+from crewlet.features.artifacts.files import names
+from crewlet.features.artifacts.files.records import Content
+from crewlet.storage.statelog.domain import Rejected, Tables
+
+
+class Artifact(Struct, frozen=True):
+    id: str
+    key: str = ""
+    owner: str = ""
+    head: int = 0
+    trashed: int = 0
+    stamp: int = 0
+
+    @property
+    def name(self) -> str:
+        return self.key or self.id
+
+    @property
+    def paths(self) -> tuple[str, ...]:
+        return (path_of(self.id), *([path_of(self.key)] if self.key else []))
+
+    def receipt(self) -> dict[str, Any]:
+        return {"id": self.id, "key": self.key, "version": self.head, "trashed": bool(self.trashed)}
+
+
+def path_of(reference: str) -> str:
+    """No key looks like an id, so both can lie below one root."""
+    return f"artifact/{reference.lower().replace('/', '~')}"
+
+
+def find(tables: Tables, reference: str) -> Artifact | None:
+    column = "id" if names.is_id(reference := reference.lower()) else "key"
+    query = f"SELECT * FROM artifact WHERE {column} = ?"  # noqa: S608
+    row = tables.one(query, (reference,)) if reference else None
+    return None if row is None else Artifact(*row)
+
+
+def require(tables: Tables, reference: str) -> Artifact:
+    if (artifact := find(tables, reference)) is None:
+        raise Rejected("not_found", f"there is no artifact {reference!r}")
+    return artifact
+
+
+def scope_of(tables: Tables, reference: str) -> tuple[str, ...]:
+    artifact = find(tables, reference)
+    return (path_of(reference),) if artifact is None else artifact.paths
+
+
+def files_of(tables: Tables, id: str, version: int) -> dict[str, str]:
+    """The SHA-256 of each path."""
+    query = "SELECT path, sha256 FROM file WHERE artifact = ? AND version = ? ORDER BY path"
+    return dict(tables.all(query, (id, version)))
+
+
+def content_of(tables: Tables, sha256: str) -> Content:
+    row = tables.one("SELECT size, pieces FROM content WHERE sha256 = ?", (sha256,))
+    if row is None:
+        raise not_uploaded(sha256)
+    return Content(sha256, row[0], tuple(row[1].split()))
+
+
+def not_uploaded(sha256: str) -> Rejected:
+    return Rejected("not_uploaded", f"no upload of the last 24 hours has the SHA-256 {sha256}")
+
+
+def is_piece(tables: Tables, id: str) -> bool:
+    return tables.one("SELECT 1 FROM piece WHERE id = ?", (id,)) is not None

@@ -1,0 +1,92 @@
+"""Conditions such as `score>=3`, read against the columns of a store. No I/O."""
+
+from __future__ import annotations
+
+import operator
+import re
+from collections.abc import Callable, Mapping, Sequence
+from itertools import pairwise
+from typing import Any, Final, TypeAlias
+
+from crewlet.features.artifacts.tables.columns import (
+    ID,
+    Cell,
+    Columns,
+    Kind,
+    checked,
+    unknown_column,
+)
+from crewlet.storage.statelog.domain import Rejected
+
+Getter: TypeAlias = Callable[[str, Sequence[Cell]], Cell]
+Test: TypeAlias = Callable[[str, Sequence[Cell]], bool]
+"""Both take a row's id and its cells."""
+
+_REST: Final = re.compile(r" *(==|!=|<=|>=|=|<|>|~) *(.*?) *", re.DOTALL)
+_PART: Final = re.compile(r"""[=<>~] *("[^"]*"|'[^']*') *(?=;|$)|(;)(?=[^;=<>~]+[=<>~]| *$)""")
+"""A quoted value, or a semicolon before another condition."""
+_TRUTH: Final = {"yes": "true", "no": "false"}
+_EQUALITY: Final = {"=": operator.eq, "==": operator.eq, "!=": operator.ne}
+_ORDER: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
+    "<": operator.lt,
+    "<=": operator.le,
+    ">": operator.gt,
+    ">=": operator.ge,
+}
+
+
+def getter(columns: Columns, name: str) -> tuple[Getter, Kind]:
+    """A row that is older than a column has no cell for it."""
+    if name == ID:
+        return lambda id, cells: id, "text"
+    if name not in columns:
+        raise unknown_column(name, columns)
+    at = list(columns).index(name)
+    return lambda id, cells: cells[at] if at < len(cells) else None, columns[name]
+
+
+def separated(texts: Sequence[str]) -> tuple[str, ...]:
+    """Split texts such as `city=Oslo; score>=9` into their conditions."""
+    conditions = []
+    for text in texts:
+        cuts = [found.start() for found in _PART.finditer(text) if found[2]]
+        conditions += [text[start + 1 : end] for start, end in pairwise([-1, *cuts, len(text)])]
+    return tuple(one for one in conditions if one.strip())
+
+
+def matcher(columns: Columns, conditions: Sequence[str], *, searches: bool = True) -> Test:
+    """All conditions must hold. Without `searches`, `~` is refused: what it matches depends on the
+    Unicode tables of a node's Python, so no record may use it."""
+    tests = [_test(columns, condition, searches) for condition in conditions]
+    return lambda id, cells: all(test(id, cells) for test in tests)
+
+
+def _test(columns: Columns, condition: str, searches: bool) -> Test:
+    name, sign, text = _split(columns, condition.lstrip(" "))
+    get, kind = getter(columns, name)
+    if sign == "~":
+        if not searches or kind != "text":
+            raise Rejected("bad_where", "`~` works on text columns, and not in a claim")
+        part = text.casefold()
+        return lambda id, cells: part in str(get(id, cells) or "").casefold()
+    if kind == "boolean" and searches:  # a record's condition must keep the meaning that it had
+        text = _TRUTH.get(text.lower(), text.lower())
+    wanted = checked(name, kind, text)
+    if sign in _EQUALITY:
+        return lambda id, cells: bool(_EQUALITY[sign](get(id, cells), wanted))
+    if wanted is None:
+        raise Rejected("bad_where", f"{condition[:80]!r} needs a value after {sign}")
+    return lambda id, cells: (cell := get(id, cells)) is not None and _ORDER[sign](cell, wanted)
+
+
+def _split(columns: Columns, condition: str) -> tuple[str, str, str]:
+    """A column's name may itself contain a sign, so the longest name that fits counts."""
+    for name in sorted((*columns, ID), key=len, reverse=True):
+        if condition.startswith(name) and (rest := _REST.fullmatch(condition, len(name))):
+            value = rest[2]
+            quoted = len(value) > 1 and value[0] == value[-1] and value[0] in "'\""
+            return name, rest[1], value[1:-1] if quoted else value
+    if sign := re.search(r" *[=!<>~]", condition):
+        raise unknown_column(condition[: sign.start()], columns)
+    rule = "write a column, one of = != < <= > >= ~, and a value, such as status=open"
+    raise Rejected("bad_where", f"{condition[:80]!r} is not a condition: {rule}")

@@ -1,0 +1,116 @@
+"""The verbs that import a file into a store and export one, for callers without the command."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+from random import SystemRandom
+from typing import Annotated, Any, Final
+
+import msgspec
+from msgspec import Meta, Struct, structs
+
+from crewlet.features.artifacts.tables import domain, importing, questions
+from crewlet.features.artifacts.tables.arguments import (
+    Arguments,
+    DataOp,
+    DataWrite,
+    Name,
+    OfStore,
+    Select,
+)
+from crewlet.features.artifacts.tables.columns import MAX_ROWS, MAX_STORE_BYTES, store_name
+from crewlet.features.artifacts.tables.conditions import separated
+from crewlet.features.artifacts.tables.reading import NO_KEY, Options, Sheet, read_sheet
+from crewlet.features.artifacts.tables.results import DataRows
+from crewlet.features.artifacts.tables.spelling import DayOrder, Mark
+from crewlet.features.artifacts.tables.writing import as_csv
+from crewlet.framework.domains.parts import Access
+from crewlet.storage.statelog.answers import Answer, Written
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.operation_id import new_op_id
+
+MAX_IMPORT_BYTES: Final = 4 * 2**20
+"""In base64 it still fits the message to another node."""
+
+SHOWN_ROWS: Final = 5
+
+
+class DataImport(OfStore, frozen=True, kw_only=True):
+    """A CSV or JSON lines file, with the options of `crewlet data import`."""
+
+    base64: Annotated[bytes, Meta(max_length=MAX_IMPORT_BYTES)]
+    key: Name = ""
+    no_key: bool = False
+    decimal: Mark | None = None
+    dates: DayOrder | None = None
+    encoding: Name = "utf-8"
+    dry_run: bool = False
+
+
+class DataExport(OfStore, frozen=True, kw_only=True):
+    where: Annotated[str, Meta(max_length=4000)] = ""
+    order: Name = ""
+
+
+class Exported(Struct, frozen=True):
+    csv: str
+    row_count: int
+
+
+async def _all_rows(
+    access: Access, store: str, where: str = "", order: str = ""
+) -> Answer[DataRows]:
+    # Each row repeats the names of its columns, so the answer is larger than the store.
+    room = 100 * MAX_STORE_BYTES
+    conditions = separated(where.splitlines())
+    select = Select(store=store, where=conditions, order=order, limit=MAX_ROWS, max_bytes=room)
+    return await access.read(questions.SELECT, select)
+
+
+async def export_file(access: Access, args: DataExport) -> Answer[Any]:
+    answer = await _all_rows(access, store_name(args.store), args.where, args.order)
+    rows = [(row.id, row.values) for row in answer.value.rows]
+    data = await asyncio.to_thread(as_csv, answer.value.columns, rows)
+    return structs.replace(answer, value=Exported(data.decode(), len(rows)))
+
+
+async def _sheet(access: Access, store: str, args: DataImport) -> Sheet:
+    stores = (await access.read(questions.LIST, Arguments())).value.stores
+    present = next((one for one in stores if one.store == store), None)
+    options = Options(
+        known=present.columns if present else {},
+        key=NO_KEY if args.no_key else args.key,
+        decimal=args.decimal,
+        dates=args.dates,
+        encoding=args.encoding,
+    )
+    sheet = await asyncio.to_thread(read_sheet, args.base64, options)
+    if present and sheet.respelled:
+        held = (await _all_rows(access, store)).value.rows
+        importing.keep_held_ids(sheet, {row.id for row in held})
+    # A repeat would count the rows of its first attempt twice.
+    is_first = args.dry_run or not access.op_id
+    if present and is_first and (why := importing.lack_of_room(sheet, store, present.row_count)):
+        raise Rejected("too_many", why)
+    return sheet
+
+
+async def import_file(access: Access, args: DataImport) -> Written:
+    """The ids of all writes derive from one, so a repeat adds no row twice."""
+    store = store_name(args.store)
+    sheet = await _sheet(access, store, args)
+    op_id = access.op_id or new_op_id(access.clock.now(), SystemRandom())
+    read = {"imported": len(sheet.rows), "columns": sheet.columns, "notes": sheet.notes}
+    if args.dry_run:
+        read["first_rows"] = sheet.rows[:SHOWN_ROWS]
+        return Written(outcome="unchanged", position=None, op_id=op_id, result=read)
+    for number, ops in enumerate(importing.batches(sheet)):
+        step = dataclasses.replace(access, op_id=f"{op_id.partition('.')[0]}.{number}")
+        write = DataWrite(
+            store=store, ops=msgspec.convert(ops, tuple[DataOp, ...]), columns=sheet.columns
+        )
+        written = await step.write(domain.WRITE, write)
+        if written.outcome == "unknown":
+            break
+    return structs.replace(written, op_id=op_id, result={"store": store, **read})

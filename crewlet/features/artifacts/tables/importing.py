@@ -1,0 +1,44 @@
+"""Turns a sheet into the writes of an import, for the command and for the dashboard. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Any
+
+from msgspec import json
+
+from crewlet.common.wording import counted
+from crewlet.features.artifacts.tables.columns import MAX_OPS, MAX_ROWS, MAX_WRITE_BYTES
+from crewlet.features.artifacts.tables.reading import Sheet
+
+
+def keep_held_ids(sheet: Sheet, held: Collection[str]) -> None:
+    """Undo the respelling of ids that the store has: a row may really be called 1.0."""
+    for row in sheet.rows:
+        if sheet.respelled.get(row.id) in held:
+            row.id = sheet.respelled[row.id]
+
+
+def lack_of_room(sheet: Sheet, store: str, held: int) -> str:
+    """Empty if the new rows fit beside the `held` ones."""
+    added = sum(not row.id for row in sheet.rows)
+    if held + added <= MAX_ROWS:
+        return ""
+    sizes = f"{store} has {counted(held, 'row')} and the file adds {added}"
+    return f"{sizes}, but a store has at most {MAX_ROWS}"
+
+
+def batches(sheet: Sheet) -> Iterator[list[dict[str, Any]]]:
+    """The `ops` of each write."""
+    batch: list[dict[str, Any]] = []
+    size = 0
+    # A new row's id must not be one that a later line of the file names.
+    for row in sorted(sheet.rows, key=lambda row: not row.id):
+        op = {"set": row.id, "values": row.values} if row.id else {"append": row.values}
+        if len(batch) == MAX_OPS or size > MAX_WRITE_BYTES * 3 // 4:
+            yield batch
+            batch = []
+            size = 0
+        batch.append(op)
+        size += len(json.encode(op))
+    yield batch

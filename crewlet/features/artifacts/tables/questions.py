@@ -1,0 +1,118 @@
+"""The reads of stores."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Any, Final, TypeAlias
+
+from msgspec import MsgspecError, json
+
+from crewlet.features.artifacts.tables.arguments import Arguments, OfStore, Select
+from crewlet.features.artifacts.tables.columns import DOMAIN, Cell
+from crewlet.features.artifacts.tables.conditions import getter, matcher
+from crewlet.features.artifacts.tables.results import (
+    DataRow,
+    DataRows,
+    StoreList,
+    StoreSummary,
+    ValueCount,
+)
+from crewlet.features.artifacts.tables.tables import Entry, Store, entries, require_store
+from crewlet.storage.statelog.broker_time import moment
+from crewlet.storage.statelog.domain import Question, Rejected, Tables
+
+SORTED_CHARS: Final = 200
+"""Texts are ordered by this many characters, which a cursor carries."""
+
+_Place: TypeAlias = tuple[bool, Any, int]
+"""Where a row stands in ascending order: whether its cell comes after all others, the cell, and
+the row's number."""
+
+
+def store_scope(tables: Tables, args: OfStore) -> tuple[str, ...]:
+    return (f"store/{args.store}",)
+
+
+def _summary_fields(store: Store) -> dict[str, Any]:
+    return {
+        "store": store.name,
+        "columns": store.columns,
+        "row_count": store.rows,
+        "size": store.size,
+        "version": store.version,
+        "by": store.author,
+        "changed": moment(store.changed),
+    }
+
+
+def _list(tables: Tables, args: Arguments) -> StoreList:
+    found = tables.all("SELECT * FROM store ORDER BY name")
+    return StoreList([StoreSummary(**_summary_fields(Store.of(row))) for row in found])
+
+
+def _matching(tables: Tables, store: Store, args: Select) -> Iterator[tuple[Entry, list[Cell]]]:
+    matches = matcher(store.columns, args.where)
+    for entry in entries(tables, store.name):
+        cells = entry.cells() if args.where or args.order or args.count_by else []
+        if matches(entry.id, cells):
+            yield entry, cells
+
+
+def _select(tables: Tables, args: Select) -> DataRows:
+    store = require_store(tables, args.store)
+    if args.count_by:
+        get, _ = getter(store.columns, args.count_by)
+        counted = Counter(get(one.id, cells) for one, cells in _matching(tables, store, args))
+        counts = [ValueCount(*one) for one in counted.most_common(args.limit)]
+        counts = counts[: _fitting(counts, args.max_bytes)]
+        total = counted.total()
+        return DataRows(**_summary_fields(store), total=total, rows=[], counts=counts, next=None)
+    total, places = _ordered(tables, store, args)
+    page: list[DataRow] = []
+    size = 0
+    for place in places[: args.limit]:
+        this = (store.name, abs(place[2]))
+        [row] = tables.all("SELECT * FROM entry WHERE store = ? AND n = ?", this)
+        view = Entry(*row).view(store.columns, args.now_us)
+        size += len(json.encode(view))
+        if page and size > args.max_bytes:
+            break
+        page.append(view)
+    after = json.encode(places[len(page) - 1]).decode() if len(places) > len(page) else None
+    return DataRows(**_summary_fields(store), total=total, rows=page, counts=[], next=after)
+
+
+def _fitting(counts: list[ValueCount], max_bytes: int) -> int:
+    size = 0
+    for number, one in enumerate(counts):
+        if (size := size + len(json.encode(one))) > max_bytes and number:
+            return number
+    return len(counts)
+
+
+def _ordered(tables: Tables, store: Store, args: Select) -> tuple[int, list[_Place]]:
+    """Return how many rows match, and the places of those after the cursor.
+
+    Empty cells come last and equal ones in the order of creation, in both directions."""
+    down = args.order.startswith("-") and args.order not in store.columns
+    get = getter(store.columns, args.order[down:])[0] if args.order else lambda id, cells: None
+
+    def place(entry: Entry, cell: Cell) -> _Place:
+        value = cell[:SORTED_CHARS].casefold()[:SORTED_CHARS] if isinstance(cell, str) else cell
+        return (cell is None) != down, value, -entry.n if down else entry.n
+
+    places = [place(one, get(one.id, cells)) for one, cells in _matching(tables, store, args)]
+    total = len(places)
+    if args.after:
+        try:
+            last = json.decode(args.after, type=tuple[bool, Cell, int])
+            places = [one for one in places if (one < last if down else one > last)]
+        except (MsgspecError, TypeError):
+            why = "`after` must be the `next` of an answer with the same `order`"
+            raise Rejected("bad_cursor", why) from None
+    return total, sorted(places, reverse=down)
+
+
+LIST: Final = Question(DOMAIN, "list", Arguments, StoreList, lambda tables, args: (), _list)
+SELECT: Final = Question(DOMAIN, "select", Select, DataRows, store_scope, _select, point=True)

@@ -1,0 +1,336 @@
+"""Reads a CSV or JSON lines file as typed rows for a store. No I/O.
+
+No cell is guessed: a column gets a type only if all its cells have it, and a file that can be read
+in two ways is refused with the option that decides."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from msgspec import MsgspecError, Struct, field, json, structs
+
+from crewlet.common.text_files import OR_NAME_IT, NotText, decoded
+from crewlet.features.artifacts.tables import columns as limits
+from crewlet.features.artifacts.tables import spelling
+from crewlet.features.artifacts.tables.columns import ID, KINDS, Cell, Columns, Kind, checked
+from crewlet.features.artifacts.tables.csv_grid import BLANK, bad_file, read_grid
+from crewlet.features.artifacts.tables.spelling import DAY_ORDERS, MARKS, DayOrder, Mark
+from crewlet.storage.statelog.domain import Rejected
+
+T = TypeVar("T")
+
+MAX_FILE_BYTES: Final = 128 * 2**20
+
+ESCAPED: Final = re.compile(r"'*[=+\-@\t\r]")
+"""A text that a spreadsheet could run as a formula. An export puts `'` before it."""
+
+TYPED_NAME: Final = re.compile(rf"(.+):({'|'.join(KINDS)})")
+
+NO_KEY: Final = "\0"
+"""As `key`, it makes a column called `id` an ordinary one."""
+
+_FENCED: Final = re.compile(r"```\w*(\r?\n.*\n)```", re.DOTALL)
+_JSON: Final = re.compile(r'(?:\s*(?:#|//)[^\n]*\n){0,20}\s*(?:\[\s*)?\{\s*["}]')
+_TOTAL: Final = re.compile(r"(grand )?(totals?|sum|summe|gesamt):?", re.IGNORECASE)
+_WHOLE: Final = re.compile(r"(-?\d+)(?:[.,]00?)?")
+_NOT_TEXT: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0", b"\x1f\x8b")
+
+
+class Options(Struct, frozen=True, kw_only=True):
+    """`known` has the types that the store or the user has fixed. `key` is the column of ids."""
+
+    known: Columns = field(default_factory=dict)
+    key: str = ""
+    delimiter: str = ""
+    header_line: int = 0
+    decimal: Mark | None = None
+    dates: DayOrder | None = None
+    encoding: str = "utf-8"
+
+
+class SheetRow(Struct):
+    """A row without an id is appended."""
+
+    line: int
+    id: str = ""
+    values: dict[str, Cell] = field(default_factory=dict)
+
+
+class Sheet(Struct):
+    """`notes` tells the user what was skipped or renamed. `guessed_key` is a column such as `ID`.
+
+    `respelled` has the ids as the file wrote them, such as `1.0`, by the row's id."""
+
+    columns: Columns = field(default_factory=dict)
+    rows: list[SheetRow] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    guessed_key: str = ""
+    respelled: dict[str, str] = field(default_factory=dict)
+
+
+def read_sheet(data: bytes, options: Options) -> Sheet:
+    """Raises Rejected with the line and the remedy."""
+    sheet = Sheet()
+    text = _text_of(data, options.encoding)
+    if _JSON.match(text):
+        _read_json(text, options, sheet)
+    else:
+        _read_csv(text, options, sheet)
+    if len(sheet.rows) > limits.MAX_ROWS:
+        raise Rejected("too_many", f"a store has at most {limits.MAX_ROWS} rows; the file has more")
+    ids = [row.id for row in sheet.rows if row.id]
+    if sheet.guessed_key and len(set(ids)) < len(ids):
+        plain = read_sheet(data, structs.replace(options, key=NO_KEY))
+        plain.notes.append(f"{sheet.guessed_key!r} repeats values, so each row gets a new id")
+        return plain
+    _respell_whole_ids(sheet, ids)
+    lines: dict[str, int] = {}
+    for row in sheet.rows:
+        if row.id and lines.setdefault(row.id, row.line) != row.line:
+            why = f"line {lines[row.id]} also has the id {row.id!r}"
+            raise bad_file(row.line, f"{why}; name a unique column with --key, or use --no-key")
+        if row.id:
+            _at(row.line, partial(limits.check_name, "a row's id", row.id))
+        if len(json.encode(list(row.values.values()))) > limits.MAX_ROW_BYTES:
+            raise bad_file(row.line, f"a row has at most {limits.MAX_ROW_BYTES // 2**10} KiB")
+    return sheet
+
+
+def _respell_whole_ids(sheet: Sheet, ids: Sequence[str]) -> None:
+    """Spreadsheets and pandas save the id 1 as 1.0. Beside 1.1 it is a name, and stays."""
+    whole = {id: found[1] for id in ids if (found := _WHOLE.fullmatch(id))}
+    if len(set(whole.values())) == len(ids):
+        sheet.respelled = {new: old for old, new in whole.items() if new != old}
+        for row in sheet.rows:
+            row.id = whole.get(row.id, "")
+
+
+def _key_of(names: list[str], options: Options, sheet: Sheet) -> int | None:
+    """Return the place of the column with the ids. Its case counts only if that decides."""
+    wanted = options.key or ID
+    if wanted in names:
+        return names.index(wanted)
+    name = next((one for one in names if one.casefold() == wanted.casefold()), None)
+    if name is None and options.key not in ("", NO_KEY):
+        raise Rejected("bad_file", f"--key names no column; there are: {', '.join(names)}")
+    if name is None:
+        return None
+    if not options.key:
+        if ID in map(str.casefold, options.known):  # the store's rows may have other ids
+            sheet.notes.append(f"{name!r} is a plain column here; --key {name} takes ids from it")
+            return None
+        sheet.guessed_key = name
+    return names.index(name)
+
+
+def _text_of(data: bytes, encoding: str) -> str:
+    if data.startswith(_NOT_TEXT):
+        raise Rejected("bad_file", "this is a workbook or an archive; save the sheet as CSV")
+    if len(data) > MAX_FILE_BYTES:
+        raise Rejected("too_large", f"a file to import has at most {MAX_FILE_BYTES >> 20} MiB")
+    try:
+        text = decoded(data, encoding)
+    except NotText as error:
+        raise bad_file(error.line, f"{error}, {OR_NAME_IT}") from None
+    fenced = _FENCED.fullmatch(text.rstrip()) if text.startswith("```") else None
+    return text if fenced is None else fenced[1]
+
+
+def _at(line: int, check: Callable[[], T]) -> T:
+    try:
+        return check()
+    except Rejected as error:
+        raise bad_file(line, str(error)) from None
+
+
+def _names(given: Sequence[str], options: Options, sheet: Sheet) -> tuple[list[str], int | None]:
+    """Return a valid name for each column, and the place of the one that has the ids.
+
+    A name that differs from a known one only in case is that column."""
+    spaced = [re.sub(r"[\x00-\x1f\x7f]+", " ", name).strip(" ") for name in given]
+    key = _key_of(spaced, options, sheet)
+    if key is not None and sheet.guessed_key:
+        spaced[key] = ID
+    known = {name.casefold(): name for name in options.known if name not in spaced}
+    names: list[str] = []
+    for at, name in enumerate(spaced):
+        wanted = name if name in options.known else known.get(name.casefold(), name)
+        base = unique = wanted[: limits.MAX_NAME_CHARS].strip(" ") or f"column {at + 1}"
+        number = 1
+        while unique in names or (unique == ID and at != key):
+            unique = f"{base[: limits.MAX_NAME_CHARS - 4]} {(number := number + 1)}"
+        if unique != wanted:
+            sheet.notes.append(f"column {at + 1}, {name[:80]!r}, is imported as {unique!r}")
+        names.append(unique)
+    return names, key
+
+
+def _check_width(count: int) -> None:
+    if count > limits.MAX_COLUMNS + 1:
+        raise Rejected("too_many", f"a store has at most {limits.MAX_COLUMNS} columns")
+
+
+# -- JSON ----------------------------------------------------------------------------------
+
+
+def _read_json(text: str, options: Options, sheet: Sheet) -> None:
+    if text.lstrip().startswith("["):
+        objects = list(enumerate(_json(1, text, list[dict[str, Any]]), 1))
+    else:
+        every = enumerate(map(str.strip, re.split(r"\r\n?|\n", text)), 1)
+        lines = [(n, line) for n, line in every if line and not line.startswith(("#", "//"))]
+        objects = [(n, _json(n, line, dict[str, Any])) for n, line in lines[: limits.MAX_ROWS + 1]]
+    given = list(dict.fromkeys(name for _, one in objects for name in one))
+    _check_width(len(given))
+    names, key = _names(given, options, sheet)
+    sheet.rows = [SheetRow(line) for line, _ in objects]
+    for at, (source, name) in enumerate(zip(given, names, strict=True)):
+        values = [one.get(source) for _, one in objects]
+        kind = sheet.columns[name] = options.known.get(name) or _json_kind(values)
+        for row, (_, one) in zip(sheet.rows, objects, strict=True):
+            value = one.get(source)
+            plain = value is None or isinstance(value, str)
+            text_form = value if plain else json.encode(value).decode()
+            if at == key:
+                row.id = text_form or ""
+            if source in one and name != ID:
+                row.values[name] = _at(row.line, partial(checked, name, kind, text_form))
+    sheet.columns.pop(ID, None)
+
+
+def _json(line: int, text: str, kind: type[T]) -> T:
+    try:
+        return json.decode(text, type=kind)
+    except (MsgspecError, RecursionError) as error:
+        raise bad_file(line, f"this is not a JSON object on one line: {error}") from None
+
+
+def _json_kind(values: Sequence[object]) -> Kind:
+    present = [one for one in values if one is not None]
+    types = set(map(type, present))
+    if types == {bool}:
+        return "boolean"
+    if any(isinstance(one, int) and abs(one) > limits.MAX_INTEGER for one in present):
+        return "text"
+    if types and types <= {int, float}:
+        return "number" if float in types else "integer"
+    dates = types == {str} and all(spelling.day(str(one), "dmy") == one for one in present)
+    return "date" if dates else "text"
+
+
+# -- CSV -----------------------------------------------------------------------------------
+
+
+def _read_csv(text: str, options: Options, sheet: Sheet) -> None:
+    grid = read_grid(text, options.delimiter, options.header_line)
+    if grid.above:
+        sheet.notes.append(f"the header is line {grid.header.line}; the lines above are left out")
+    if grid.rows and _TOTAL.fullmatch(grid.rows[-1].cells[0].strip()):
+        sheet.notes.append(f"line {grid.rows[-1].line} looks like a total, and is a row like any")
+    used = {at for _, cells in grid.rows for at, cell in enumerate(cells) if cell.strip(BLANK)}
+    header = {at: one for at, one in enumerate(grid.header.cells) if one.strip(BLANK) or at in used}
+    _check_width(len(header))
+    stated = [TYPED_NAME.fullmatch(name) or name for name in map(_unescaped, header.values())]
+    names, key = _names([one if isinstance(one, str) else one[1] for one in stated], options, sheet)
+    kinds: dict[str, Any] = {n: s[2] for n, s in zip(names, stated, strict=True) if s != str(s)}
+    kinds |= options.known
+    cells = {
+        name: [row.cells[at] if at < len(row.cells) else "" for row in grid.rows]
+        for name, at in zip(names, header, strict=True)
+    }
+    sheet.rows = [SheetRow(row.line) for row in grid.rows]
+    for row, id in zip(sheet.rows, () if key is None else cells[names[key]], strict=False):
+        row.id = _unescaped(id).strip(" ")
+    cells.pop(ID, None)
+    typed = {name: Column(one) for name, one in cells.items() if kinds.get(name) != "text"}
+    mark = options.decimal or _agreed([one.marks for one in typed.values()])
+    mark = mark or _dot_by_default(grid.delimiter, typed)
+    order = options.dates or _agreed([one.orders for one in typed.values()])
+    for name, texts in cells.items():
+        kind = sheet.columns[name] = kinds.get(name) or typed[name].kind(mark)
+        sheet.notes += typed[name].notes(name, kind) if name in typed else []
+        convert = _unescaped if kind == "text" else typed[name].reader(kind, mark, order)
+        for row, cell in zip(sheet.rows, texts, strict=True):
+            try:
+                row.values[name] = checked(name, kind, convert(cell))
+            except Rejected as error:
+                raise bad_file(row.line, str(error)) from None
+
+
+def _unescaped(text: str) -> str:
+    return text[1:] if text.startswith("'") and ESCAPED.match(text) else text
+
+
+def _agreed(possible: Sequence[Sequence[T]]) -> T | None:
+    """The convention of the columns that can be read in one way only, if they agree."""
+    certain = {one[0] for one in possible if len(one) == 1}
+    return certain.pop() if len(certain) == 1 else None
+
+
+def _dot_by_default(delimiter: str, columns: Mapping[str, Column]) -> Mark | None:
+    """Beside commas between cells, 1.234 has a decimal point. A quoted 1,234 may be either."""
+    commas = any("," in text for one in columns.values() if one.marks for text in one.texts)
+    return "." if delimiter == "," and not commas else None
+
+
+class Column:
+    """The cells of a CSV column, and the conventions under which all of them can be read."""
+
+    def __init__(self, cells: Sequence[str]) -> None:
+        filled = [text for cell in cells if (text := cell.strip())]
+        self.gaps = [text for text in filled if spelling.is_gap(text)]
+        self.texts = texts = dict.fromkeys(text for text in filled if not spelling.is_gap(text))
+        self.marks = [m for m in MARKS if all(spelling.number(t, m) is not None for t in texts)]
+        self.orders = [one for one in DAY_ORDERS if all(spelling.day(t, one) for t in texts)]
+
+    def kind(self, mark: Mark | None = None) -> Kind:
+        if self.texts and all(spelling.truth(text) is not None for text in self.texts):
+            return "boolean"
+        if self.marks and not all(text.startswith("(") for text in self.texts):
+            marks = _left(self.marks, mark, MARKS)
+            numbers = (spelling.number(text, one) for text in self.texts for one in marks)
+            return "integer" if all(isinstance(one, int) for one in numbers) else "number"
+        return "date" if self.texts and self.orders else "text"
+
+    def notes(self, name: str, kind: Kind) -> list[str]:
+        """Say which cells are left empty, or keep a column of numbers or dates from its type."""
+        if kind != "text":
+            return [f"in {name!r}, cells such as {gap!r} are left empty" for gap in self.gaps[:1]]
+        sample = list(self.texts)[:200]
+        odd = [text for text in sample if not spelling.any_typed([text])]
+        why = [f"{name!r} is text, because of cells such as {text[:40]!r}" for text in odd[:1]]
+        return why if 2 * len(odd) <= len(sample) else []
+
+    def reader(
+        self, kind: Kind, mark: Mark | None, order: DayOrder | None
+    ) -> Callable[[str], Cell]:
+        """The function returns a cell that it cannot read as it is, for the check to refuse."""
+
+        def read(cell: str) -> Cell:
+            if not (text := cell.strip()) or spelling.is_gap(text):
+                return None
+            ways: list[Cell]
+            if kind == "boolean":
+                ways = [spelling.truth(text, lenient=True)]
+                option = ""
+            elif kind == "date":
+                ways = [spelling.day(text, one) for one in _left(self.orders, order, DAY_ORDERS)]
+                option = "--dates dmy or --dates mdy"
+            else:
+                ways = [spelling.number(text, one) for one in _left(self.marks, mark, MARKS)]
+                option = "--decimal . or --decimal ,"
+            found = list(dict.fromkeys(one for one in ways if one is not None))
+            if len(found) > 1:
+                why = f"{text!r} may be {found[0]} or {found[1]}; give {option}"
+                raise Rejected("bad_file", why)
+            return found[0] if found else text
+
+        return read
+
+
+def _left(possible: Sequence[T], preferred: T | None, every: Sequence[T]) -> Sequence[T]:
+    choices = possible or every
+    return [preferred] if preferred is not None and preferred in choices else choices

@@ -1,0 +1,109 @@
+"""Reads numbers, dates and truth values as spreadsheets spell them in any locale. No I/O."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from datetime import date
+from typing import Final, Literal, TypeAlias
+
+from crewlet.features.artifacts.tables.columns import MAX_INTEGER
+
+Mark: TypeAlias = Literal[".", ","]
+DayOrder: TypeAlias = Literal["dmy", "mdy"]
+
+MARKS: Final[tuple[Mark, ...]] = (".", ",")
+DAY_ORDERS: Final[tuple[DayOrder, ...]] = ("dmy", "mdy")
+
+_SPACERS: Final = " \u00a0\u202f'\u2019"
+_NUMBERS: Final = {
+    mark: re.compile(
+        rf"(-?)(0|[1-9]\d{{0,30}}|"
+        rf"[1-9]\d{{0,2}}([{other}{_SPACERS}])(?:\d{{2,3}}\3){{0,8}}\d{{3}})?"
+        rf"(?:[{mark}](\d{{1,30}}))?([eE][+-]\d{{1,3}})?",
+        re.ASCII,
+    )
+    for mark, other in (".,", ",.")
+}
+"""No leading zero or `+`, and an exponent only with its sign: the others are codes."""
+
+_PLAIN: Final = str.maketrans("\u2212－．，０１２３４５６７８９", "--.,0123456789")
+_ACCOUNTING: Final = re.compile(r"\((.+)\)|(.+)-")
+_GAP: Final = re.compile(r"n/a|nan|null|-|#(n/a|nv|div/0!|value!|ref!|num!|name\?)|(?-i:NA)", re.I)
+
+_MONTHS: Final = "january february march april may june july august september october november"
+_MONTH: Final = {
+    form: number
+    for number, name in enumerate(f"{_MONTHS} december".split(), 1)
+    for form in (name, name[:3])
+}
+_NAMED: Final = re.compile(
+    r"(?:(\d\d?)[ -]([a-z]{3,9})|([a-z]{3,9}) (\d\d?)),?[ -](\d{4})", re.ASCII | re.IGNORECASE
+)
+_MIDNIGHT: Final = r"(?:[ T]0?0:00(?::00)?)?"
+_YEAR_FIRST: Final = re.compile(rf"(\d{{4}})([-/.])(\d\d?)\2(\d\d?){_MIDNIGHT}", re.ASCII)
+_YEAR_LAST: Final = re.compile(rf"(\d\d?)([-/.])(\d\d?)\2(\d{{4}}){_MIDNIGHT}", re.ASCII)
+
+_TRUTH: Final = {
+    **dict.fromkeys(("true", "wahr", "vrai", "verdadero", "vero", "verdadeiro", "waar"), True),
+    **dict.fromkeys(("false", "falsch", "faux", "falso", "onwaar"), False),
+}
+_ANSWERS: Final = {"yes": True, "y": True, "1": True, "no": False, "n": False, "0": False}
+
+
+def number(text: str, mark: Mark) -> int | float | None:
+    """None if it is no number with this decimal mark, or an integer that would lose digits."""
+    text = text.translate(_PLAIN)
+    if negative := _ACCOUNTING.fullmatch(text):
+        text = f"-{negative[1] or negative[2]}"
+    found = _NUMBERS[mark].fullmatch(text)
+    if found is None:
+        return None
+    sign, whole, spacer, fraction, exponent = found.groups("")
+    if spacer and spacer != "," and len(set(map(len, whole.split(spacer)[1:]))) > 1:
+        return None  # only the Indian grouping, with commas, has groups of two
+    digits = whole.replace(spacer, "")
+    if not fraction and not exponent:
+        return int(sign + digits) if digits and int(digits) <= MAX_INTEGER else None
+    if not digits and not fraction:
+        return None
+    value = float(f"{sign}{digits or 0}.{fraction or 0}{exponent}")
+    return value if math.isfinite(value) else None
+
+
+def day(text: str, order: DayOrder) -> str | None:
+    """Return the date in ISO form. With dots, the day always comes before the month."""
+    with suppress(ValueError):
+        if found := _YEAR_FIRST.fullmatch(text):
+            return date(int(found[1]), int(found[3]), int(found[4])).isoformat()
+        if found := _NAMED.fullmatch(text):
+            month = _MONTH.get((found[2] or found[3]).lower(), 0)
+            return date(int(found[5]), month, int(found[1] or found[4])).isoformat()
+        if found := _YEAR_LAST.fullmatch(text):
+            first = int(found[1])
+            second = int(found[3])
+            month_first = order == "mdy" and found[2] != "."
+            month, of_month = (first, second) if month_first else (second, first)
+            return date(int(found[4]), month, of_month).isoformat()
+    return None
+
+
+def is_gap(text: str) -> bool:
+    """Whether a program has written this in place of a missing number or date."""
+    return _GAP.fullmatch(text) is not None
+
+
+def truth(text: str, *, lenient: bool = False) -> bool | None:
+    """`lenient` also takes yes, no, 1 and 0, for a column that is known to be boolean."""
+    return _TRUTH.get(text.lower(), _ANSWERS.get(text.lower()) if lenient else None)
+
+
+def any_typed(texts: Iterable[str]) -> bool:
+    """Whether one of these cells is a number or a date in some locale."""
+    return any(
+        any(number(text, mark) is not None for mark in MARKS)
+        or any(day(text, order) for order in DAY_ORDERS)
+        for text in texts
+    )

@@ -1,0 +1,52 @@
+"""Writes the rows of a store as CSV or JSON lines, which `reading` takes back unchanged. No I/O."""
+
+from __future__ import annotations
+
+import csv
+import io
+from collections.abc import Mapping, Sequence
+from typing import TypeAlias
+
+from msgspec import json
+
+from crewlet.features.artifacts.tables.columns import ID, Cell, Columns, Kind
+from crewlet.features.artifacts.tables.reading import ESCAPED, TYPED_NAME, Column
+
+Rows: TypeAlias = Sequence[tuple[str, Mapping[str, Cell]]]
+"""Each row's id and values."""
+
+
+def as_json_lines(columns: Columns, rows: Rows) -> bytes:
+    objects = ({ID: id, **{name: values.get(name) for name in columns}} for id, values in rows)
+    return b"".join(json.encode(one) + b"\n" for one in objects)
+
+
+def as_csv(columns: Columns, rows: Rows) -> bytes:
+    """A column whose cells look like another type has its own in the header: `zip:text`."""
+    cells = {
+        name: [_spelled(values.get(name), kind) for _, values in rows]
+        for name, kind in columns.items()
+    }
+    header = [_heading(name, kind, cells[name]) for name, kind in columns.items()]
+    out = io.StringIO(newline="")
+    writer = csv.writer(out)
+    writer.writerow([ID, *map(_escaped, header)])
+    writer.writerows(zip((_escaped(id) for id, _ in rows), *cells.values(), strict=True))
+    return out.getvalue().encode()
+
+
+def _heading(name: str, kind: Kind, cells: Sequence[str]) -> str:
+    is_plain = Column(cells).kind() == kind and not TYPED_NAME.fullmatch(name)
+    return name if is_plain else f"{name}:{kind}"
+
+
+def _spelled(cell: Cell, kind: Kind) -> str:
+    if cell is None:
+        return ""
+    if kind == "text":
+        return _escaped(str(cell))
+    return repr(float(cell)) if kind == "number" else str(cell).lower()
+
+
+def _escaped(text: str) -> str:
+    return f"'{text}" if ESCAPED.match(text) else text

@@ -1,0 +1,171 @@
+"""What detached runs add to a node: no runner stays without its row, and none beside a new turn."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+import psutil
+import structlog
+
+from actors.tasks import cancel_and_wait
+from crewlet import topics
+from crewlet.agents.programs.places import HOMES, place_of, seat_at
+from crewlet.agents.programs.run_folder import LOSSES, RUNS, RunFolder
+from crewlet.errors import NodeRefused, SeatBlocked
+from crewlet.events import Trace
+from crewlet.features.coding.runners.homes import delete_unused_homes
+from crewlet.framework.feature import Host, Parts
+from crewlet.turns.context import adopted_by
+from crewlet.turns.contract.turn import Turn
+from crewlet.turns.hooks import TurnHooks
+from crewlet.turns.notes import Fates
+from crewlet.turns.runs.programs import UNKNOWN
+from crewlet.turns.runs.state_machine import Run
+
+SWEEP_S: Final = 5.0
+SWEEP_HOMES_S: Final = 3600.0
+
+log = structlog.get_logger(__name__)
+
+
+async def setup(host: Host) -> Parts:
+    if host.data is None:
+        return Parts()
+    runners = host.runs.programs.machines = Runners(host, host.data)
+    return Parts(hooks=TurnHooks(enter=(runners.enter,)), running=(runners.sweeping,))
+
+
+class Runners:
+    """The `Machines` of a node with a data folder."""
+
+    def __init__(self, host: Host, data: Path) -> None:
+        self._host = host
+        self._data = data.resolve()
+        self._known = {path.name.partition(".")[0] for path in (self._data / RUNS).glob("*")}
+        """The places that may have a folder. The turns of the others cost nothing."""
+        self._clearing = asyncio.Lock()
+        self._users: dict[str, str] = {}  # the last turn of each place
+
+    def enter(self, turn: Turn) -> AbstractAsyncContextManager[None] | None:
+        handle = turn.seat.handle
+        company = self._host.company()
+        seat = company.seat(handle)
+        place = place_of(turn)
+        if (handler := seat and company.handler_of(seat)) and handler.program:
+            self._known.add(place)
+        return self._alone(turn, place) if place in self._known else None
+
+    @asynccontextmanager
+    async def _alone(self, turn: Turn, place: str) -> AsyncIterator[None]:
+        """End an earlier program before the turn's checkout is prepared."""
+        folder = RunFolder(self._data, place)
+        self._users[place] = turn.turn_id
+        if adopted_by(turn) is not None:
+            turn.checkpoint()  # an operator may have stopped the run
+        else:
+            try:
+                async with self._clearing:
+                    self._expire_notes(folder)
+                    await folder.clear()
+            except OSError as error:
+                fix = f"check the disk and the folder {folder.path}"
+                raise SeatBlocked(f"cannot clear an earlier run ({error})", fix=fix) from None
+        yield
+
+    async def clear(self, handle: str, place: str = "") -> None:
+        self._expire_notes(folder := RunFolder(self._data, place or handle))
+        try:
+            await folder.clear()
+        except OSError as error:
+            log.warning("run_folder_not_deleted", seat=handle, error=str(error))
+
+    def _expire_notes(self, folder: RunFolder) -> None:
+        host = self._host
+        handle = seat_at(folder.path.name)
+        left = folder.unread()
+        if left.notes:
+            seat = host.company().seat(handle)
+            trace = Trace.joined(left.traceparent)
+            whose = handle, seat.agent_id if seat else "", left.turn_id, trace
+            for note in left.notes:
+                Fates(host.queue, host.clock, *whose)(note, False, "", 0)
+            folder.save_notes("", "", ())
+
+    async def is_serving(self, node: str) -> bool:
+        return (await self._host.fleet.states()).get(node) == "serving"
+
+    async def send(self, handle: str, node: str) -> None:
+        with suppress(NodeRefused):
+            await self._host.fleet.move(handle, node)
+
+    @asynccontextmanager
+    async def sweeping(self) -> AsyncIterator[None]:
+        task = asyncio.create_task(self._sweep_periodically(), name="run-sweeper")
+        homes = asyncio.create_task(self._sweep_homes_periodically(), name="home-sweeper")
+        try:
+            yield
+        finally:
+            await cancel_and_wait(task, homes)
+
+    async def _sweep_homes_periodically(self) -> None:
+        while True:
+            if any((self._data / HOMES).glob("*~*")):
+                try:
+                    await asyncio.to_thread(delete_unused_homes, self._data, self._host.clock)
+                except OSError as error:
+                    log.warning("program_home_not_deleted", error=str(error))
+            await asyncio.sleep(SWEEP_HOMES_S)
+
+    async def _sweep_periodically(self) -> None:
+        while True:
+            for place in sorted(self._known):
+                with suppress(OSError, *UNKNOWN):
+                    await self._sweep(RunFolder(self._data, place), place)
+            await asyncio.sleep(SWEEP_S)
+
+    async def _sweep(self, folder: RunFolder, place: str) -> None:
+        """Look after a run that no turn attends, as after its seat has moved or was paused."""
+        host = self._host
+        handle = seat_at(place)
+        if self._is_used(place):
+            return
+        if not folder.path.exists():
+            self._expire_notes(folder)
+            if place != handle:
+                self._known.discard(place)
+                self._users.pop(place, None)
+            return
+        turns = host.turns.tally(handle).turns
+        rows = (run for run in await host.runs.all(handle) if not run.over)
+        live = (run for run in rows if run.process and (run.process.place or handle) == place)
+        run = next((run for run in live if run.origin.node == host.node_id), None)
+        async with self._clearing:
+            if self._is_used(place) or host.turns.tally(handle).turns != turns:
+                return
+            if run is not None and await host.runs.programs.end_if_over(run):
+                run = None
+            if run is not None and (why := await self._why_lost(run, folder)):
+                await host.runs.programs.end(run, f"lost: {why}", failed=True)
+                run = None
+            if run is None:
+                await self.clear(handle, place)
+
+    def _is_used(self, place: str) -> bool:
+        return self._host.turns.is_running(self._users.get(place, ""))
+
+    async def _why_lost(self, run: Run, folder: RunFolder) -> str:
+        """A program that has ended by itself keeps its result until its turn comes."""
+        assert run.process is not None
+        inboxes = await self._host.broker.list(topics.inbox(run.handle))
+        if inboxes and not any(inbox.waiting + inbox.in_flight for inbox in inboxes):
+            return "its messages have left the inbox"
+        if run.process.stopped_by:
+            await folder.stop()  # its turn ends as stopped when the seat goes on
+            return ""
+        pid = run.process.pid
+        is_gone = not folder.has_runner() or (pid and not psutil.pid_exists(pid))
+        return LOSSES.get(folder.cause(), "") if is_gone else ""

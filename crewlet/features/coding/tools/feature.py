@@ -1,0 +1,236 @@
+"""What workspaces add to a node: a checkout around each turn, and a model's tools for it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+
+from msgspec import structs
+
+from crewlet.agents.insiders import from_insiders
+from crewlet.agents.prompt import Told
+from crewlet.agents.services import agents_of
+from crewlet.agents.turn_workspace import (
+    enter_workspace,
+    has_workspace,
+    open_workspace,
+    spec_of,
+    with_note,
+    workspace_for,
+)
+from crewlet.company.sections.tool_settings import PRIVATE
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.coding.tools import briefing, offer
+from crewlet.features.coding.tools.loss import keep_loss
+from crewlet.features.coding.tools.preparation import set_up, try_sandbox
+from crewlet.features.coding.tools.shell import Shell
+from crewlet.features.coding.tools.workbench import Workbench
+from crewlet.framework.feature import Host, Parts
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.context import adopted_by, runs_model
+from crewlet.turns.contract.tool import Tool, ToolResult
+from crewlet.turns.contract.turn import Outcome, Turn, state_of
+from crewlet.turns.hooks import Call, TurnHooks
+
+IN_SANDBOX: Final = (
+    "Your commands run in a sandbox. If they lack a file outside the checkout or a host, name it "
+    "in your answer: an operator can add it to `workspace.read` or `workspace.network`."
+)
+OUTSIDER: Final = "You can only read it now, because this turn was woken from outside the company."
+
+
+async def setup(host: Host) -> Parts:
+    async def review(call: Call, turn: Turn) -> Outcome | Stopped:
+        if not _is_reported(turn):
+            return await call(turn)
+        from crewlet.agents.review import reviewed  # most handlers never need a session
+        from crewlet.features.coding.tools.report import review_unpushed
+
+        return await reviewed(call, turn, review_unpushed, host.runs.programs)
+
+    coding = Coding()
+    hooks = TurnHooks(wrap=(review,), enter=(coding.enter, _report)).only_for(has_workspace)
+    return Parts(tools=(coding,), briefing=(coding.told,), hooks=hooks)
+
+
+class Coding:
+    """The tool source for the checkouts of `agent` seats."""
+
+    def __init__(self) -> None:
+        self._benches: dict[Path, Workbench] = {}
+
+    def enter(self, turn: Turn) -> AbstractAsyncContextManager[object] | None:
+        spec = spec_of(turn)
+        block = enter_workspace(turn)
+        if adopted_by(turn) is not None:
+            return block
+        prepares = block is not None and spec is not None and (_is_sandboxed(turn) or spec.setup)
+        return self._working(turn) if prepares or _is_reported(turn) else block
+
+    async def tools(self, turn: Turn) -> Sequence[Tool]:
+        spec = _spec_for_tools(turn)
+        tools = () if spec is None else offer.offered(spec)
+        withheld = ("edit", "push") if state_of(turn).reviews else ()
+        return [tool for tool in tools if offer.RULES.get(tool.name) not in withheld]
+
+    async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        spec = _spec_for_tools(turn)
+        workspace = open_workspace(turn)
+        bench = None if workspace is None else self._benches.get(workspace.path)
+        if bench is None:
+            return ToolResult(f"{name} works only in a turn that has a checkout.", failed=True)
+        # A new revision of the company may have taken the tool, or the leave to run unconfined.
+        if spec is None or all(tool.name != name for tool in await self.tools(turn)):
+            return ToolResult(f"This seat no longer has {name}.", failed=True)
+        return await bench.call(name, arguments, spec)
+
+    async def needs_approval(self, turn: Turn, name: str) -> bool:
+        """On a forge, a push alone can run a new workflow with the team's secrets."""
+        spec = _spec_for_tools(turn)
+        workspace = open_workspace(turn)
+        bench = None if workspace is None else self._benches.get(workspace.path)
+        if name != offer.PUSH.name or spec is None or not spec.forge or bench is None:
+            return False
+        return await bench.would_change_ci(spec)
+
+    async def preview(
+        self, turn: Turn, name: str, arguments: Mapping[str, Any]
+    ) -> Mapping[str, Any] | ToolResult:
+        """A person who is asked about a push is shown all that it would publish."""
+        spec = _spec_for_tools(turn)
+        workspace = open_workspace(turn)
+        bench = None if workspace is None else self._benches.get(workspace.path)
+        if name != offer.PUSH.name or spec is None or bench is None:
+            return arguments
+        return await bench.preview(arguments, spec)
+
+    async def text(self, turn: Turn) -> str:
+        """`told` as one text."""
+        return str(await self.told(turn))
+
+    async def told(self, turn: Turn) -> Told:
+        """Tell a model or a program the state of its checkout. Programs find their own files."""
+        from crewlet.agents.session import agent_session  # most handlers never need it
+
+        if (workspace := open_workspace(turn)) is None:
+            return Told()
+        agents = agents_of(turn)
+        spec = _spec_for_tools(turn)
+        if spec is None or agents is None or agents.workspaces is None:
+            closed = [IN_SANDBOX] if _is_sandboxed(turn) else []
+            notes = [*closed, *workspace.notes.split("\n")]
+            return briefing.state_told(notes, len(closed) + workspace.own_notes)
+        session = await agent_session(turn)
+        if spec.tools == PRIVATE and not session.insiders:
+            return Told()
+        limit = ""
+        if spec.tools == "insiders" and not session.insiders:
+            limit = OUTSIDER
+        has_past = bool(session.log.state.earlier or session.log.state.rounds)
+        return await briefing.checkout_told(agents.workspaces, workspace, limit, has_past=has_past)
+
+    @asynccontextmanager
+    async def _working(self, turn: Turn) -> AsyncIterator[None]:
+        async with workspace_for(turn) as workspace, _cache_for(turn) as cache:
+            if _is_reported(turn):
+                await keep_loss(turn)
+            with TemporaryDirectory(prefix="crewlet-turn-", ignore_cleanup_errors=True) as home:
+                shell = Shell(turn, workspace.path if workspace else Path(home), Path(home), cache)
+                await _prepare(turn, shell)
+                agents = agents_of(turn)
+                if workspace is None or agents is None or agents.workspaces is None:
+                    yield
+                    return
+                bench = Workbench(agents.workspaces, workspace, shell, turn)
+                self._benches[workspace.path] = bench
+                try:
+                    yield
+                finally:
+                    del self._benches[workspace.path]
+
+
+@asynccontextmanager
+async def _cache_for(turn: Turn) -> AsyncIterator[Path | None]:
+    """Give the open workspace its seat's cache, unless an outsider could plant a package there."""
+    from crewlet.agents.session import agent_session  # most handlers never need it
+
+    agents = agents_of(turn)
+    workspace = open_workspace(turn)
+    if workspace is None or agents is None or agents.workspaces is None:
+        yield None
+        return
+    if _is_reported(turn):
+        insiders = (await agent_session(turn, flush=False)).insiders
+    else:
+        insiders = from_insiders(turn.events, agents.company())
+    cache = None
+    with ExitStack() as stack:
+        if insiders:
+            with suppress(OSError):  # a turn works without it
+                cache = stack.enter_context(agents.workspaces.caches.open(turn.seat.handle, "seat"))
+        state_of(turn).workspace = structs.replace(workspace, cache=cache)
+        yield cache
+
+
+async def _prepare(turn: Turn, shell: Shell) -> None:
+    """Raises SeatBlocked."""
+    spec = spec_of(turn) or WorkspaceSpec()
+    workspace = open_workspace(turn)
+    if spec.is_closed:
+        await try_sandbox(turn, shell)
+    if workspace is None or not spec.setup:
+        return
+    agents = agents_of(turn)
+    assert agents is not None and agents.workspaces is not None
+    checkout = agents.workspaces.checkout_of(workspace)
+    if note := await set_up(turn, shell, workspace, spec.setup, checkout):
+        state_of(turn).workspace = with_note(workspace, note)
+
+
+def _spec_for_tools(turn: Turn) -> WorkspaceSpec | None:
+    """The handler `openai` has no built-in tools, so it gets nothing from a workspace."""
+    agents = agents_of(turn)
+    spec = spec_of(turn)
+    if agents is None or spec is None or not spec.repo or spec.tools == "none":
+        return None
+    seat = agents.company().seat(turn.seat.handle)
+    handler = None if seat is None else agents.company().handler_of(seat)
+    return spec if runs_model(turn) and handler is not None and handler.agent else None
+
+
+def _is_sandboxed(turn: Turn) -> bool:
+    """Whether the handler itself runs in the sandbox. A Python function runs in the node."""
+    agents = agents_of(turn)
+    spec = spec_of(turn)
+    if agents is None or spec is None or not spec.is_closed:
+        return False
+    seat = agents.company().seat(turn.seat.handle)
+    handler = None if seat is None else agents.company().handler_of(seat)
+    return bool(handler and (handler.program or handler.command))
+
+
+def _is_reported(turn: Turn) -> bool:
+    """Whether a model or a program has a checkout. The user's own code says what it has done."""
+    agents = agents_of(turn)
+    spec = spec_of(turn)
+    if agents is None or spec is None or not spec.repo:
+        return False
+    seat = agents.company().seat(turn.seat.handle)
+    handler = None if seat is None else agents.company().handler_of(seat)
+    return bool(handler and handler.program) or _spec_for_tools(turn) is not None
+
+
+def _report(turn: Turn) -> AbstractAsyncContextManager[object] | None:
+    if (workspace := open_workspace(turn)) is None or not _is_reported(turn):
+        return None
+    if state_of(turn).reviews:
+        return None
+    from crewlet.features.coding.tools.report import reporting  # most handlers never need a session
+
+    agents = agents_of(turn)
+    spec = spec_of(turn)
+    assert agents is not None and agents.workspaces is not None and spec is not None
+    return reporting(turn, agents.workspaces, workspace, spec)

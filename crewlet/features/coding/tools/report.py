@@ -1,0 +1,149 @@
+"""Puts the node's line about the work beside an answer, and sends unpushed work back once."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from typing import Final
+
+import msgspec
+from msgspec import Struct, structs
+
+from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.memory.log_state import LogState, calls_of
+from crewlet.agents.rows import Note
+from crewlet.agents.session import agent_session
+from crewlet.agents.turn_workspace import spec_of
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.push_rule import allows_push
+from crewlet.agents.workspaces.service import Workspaces
+from crewlet.agents.workspaces.tree import Damaged
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.errors import SeatBlocked, TurnStopped
+from crewlet.features.coding.tools import offer
+from crewlet.turns.context import adopted_by, runs_model
+from crewlet.turns.contract.branch import Branch, shown
+from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.turns.contract.workspace import Workspace
+
+NOTE: Final = "branch"
+
+NOT_PUSHED: Final = (
+    "Your answer was not sent yet, because the checkout has work that is not pushed: {unpushed}. "
+    "{how} If it should stay unpushed, say why. Then give your whole answer again."
+)
+
+_UNREADABLE: Final = (GitFailed, Damaged, SeatBlocked, OSError)
+
+
+class Seen(Struct, kw_only=True, omit_defaults=True):
+    """A note of the conversation's log.
+
+    Of the turn that began at the row `start`: the branch's head `before` it, the `others` that it
+    pushed, and whether it was `sent_back`. `left` is the work that was unpushed at its start.
+    `refused` holds from a push that no person approved until nothing is unpushed.
+    """
+
+    start: int = 0
+    before: str = ""
+    others: tuple[str, ...] = ()
+    sent_back: bool = False
+    left: str = ""
+    refused: bool = False
+
+
+@asynccontextmanager
+async def reporting(
+    turn: Turn, workspaces: Workspaces, workspace: Workspace, spec: WorkspaceSpec
+) -> AsyncIterator[None]:
+    """Read the branch after the handler, while the checkout is still open."""
+    state = state_of(turn)
+    state.work = ""
+    state.branch = None
+    state.has_pushed = False
+    log = (await agent_session(turn, flush=False)).log
+    seen = _seen(log)
+    if seen.start != log.start:
+        checkout = workspaces.checkout_of(workspace)
+        seen = Seen(start=log.start, before=checkout.fetched_head, refused=seen.refused)
+        if adopted_by(turn) is None:
+            with suppress(*_UNREADABLE):
+                seen.left = await checkout.unpushed()
+        await _save(log, seen)
+    try:
+        yield
+    except TurnStopped:  # its item must still show what it has left
+        if adopted_by(turn) is None:  # else the program may not have been stopped yet
+            await _read(turn, workspaces, workspace, spec, seen)
+        raise
+    await _read(turn, workspaces, workspace, spec, seen)
+
+
+async def _read(
+    turn: Turn, workspaces: Workspaces, workspace: Workspace, spec: WorkspaceSpec, seen: Seen
+) -> None:
+    state = state_of(turn)
+    if state.left_program:  # it could make the node's git run its code
+        return
+    try:
+        branch = await workspaces.branch(workspace, spec)
+    except _UNREADABLE as error:
+        state.work = f"unknown whether anything was pushed: {shown(str(error))}"
+        return
+    branch = structs.replace(branch, others=tuple(sorted({*seen.others, *branch.others})))
+    state.branch = branch
+    state.work = branch.line(seen.before)
+    state.has_pushed = branch.was_pushed_since(seen.before)
+
+
+async def review_unpushed(turn: Turn, log: ConversationLog) -> str:
+    """See `crewlet.agents.review.Review`."""
+    branch = state_of(turn).branch
+    if branch is None or (spec := spec_of(turn)) is None:
+        return ""
+    seen = _seen(log)
+    may_ask = "push" in spec.approve or bool(spec.forge)
+    is_refused = may_ask and _has_unmade_push(log.state)
+    seen.refused = bool(branch.unpushed) and (seen.refused or is_refused)
+    seen.others = branch.others
+    goes_back = _goes_back(branch, seen, log.state)
+    goes_back = goes_back and await allows_push(turn, spec, HEADS + branch.name)
+    seen.sent_back = seen.sent_back or goes_back
+    await _save(log, seen)
+    if not goes_back:
+        return ""
+    how = f"Call {offer.PUSH.name}." if runs_model(turn) else "Commit it and run `git push`."
+    if spec.check:
+        how += " If you have marked the work as finished and it still is, mark it again."
+    return NOT_PUSHED.format(unpushed=branch.unpushed, how=how)
+
+
+def was_sent_back(log: ConversationLog) -> bool:
+    """Whether an answer of this turn has gone back because of unpushed work."""
+    seen = _seen(log)
+    return seen.start == log.start and seen.sent_back
+
+
+def _goes_back(branch: Branch, seen: Seen, logged: LogState) -> bool:
+    """A turn that only answers a question must not push what a stopped turn has left."""
+    if not branch.unpushed or seen.sent_back or seen.refused:
+        return False
+    made = (write.tool for write in logged.writes.values() if write.status != "failed")
+    return branch.unpushed != seen.left or "edit" in map(offer.RULES.get, made)
+
+
+def _seen(log: ConversationLog) -> Seen:
+    return msgspec.json.decode(log.note(NOTE) or "{}", type=Seen)
+
+
+async def _save(log: ConversationLog, seen: Seen) -> None:
+    if seen != _seen(log):
+        await log.stage(Note(key=NOTE, text=msgspec.json.encode(seen).decode()))
+
+
+def _has_unmade_push(logged: LogState) -> bool:
+    """A call that was not approved is never begun."""
+    messages = logged.messages[logged.turn_index :]
+    asked = sum(call.name == offer.PUSH.name for one in messages for call in calls_of(one))
+    return asked > sum(write.tool == offer.PUSH.name for write in logged.writes.values())

@@ -1,0 +1,162 @@
+"""Runs a model's commands in its checkout: in the sandbox, and without the node's secrets."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+from pathlib import Path
+from typing import Final, Literal
+
+from msgspec import structs
+
+from crewlet.agents.job import Job, job_of
+from crewlet.agents.long_results import call_for
+from crewlet.agents.processes.environment import absolute_path, child_environment
+from crewlet.agents.processes.run import Ended, run_process
+from crewlet.agents.runaway import KILLED, watched
+from crewlet.agents.turn_workspace import sandboxed
+from crewlet.agents.workspaces.toolchains import PROJECT_BIN, tool_variables
+from crewlet.common.redaction import known_secrets, redacted_for_storage
+from crewlet.features.coding.tools.files import MAX_CHARS, masked
+from crewlet.turns.contract.turn import Turn
+
+_KEPT_BYTES: Final = 64 * 1024
+COMMAND_BYTES: Final = 512 * 1024
+"""What `read_more` has of the start of a model's command, and again of its end."""
+_HEAD_CHARS: Final = 2000
+_TOKEN_CHARS: Final = 150
+"""More than one of crewlet's own tokens has."""
+
+_VARIABLES: Final = {
+    "GIT_TERMINAL_PROMPT": "0",
+    "GIT_ATTR_NOSYSTEM": "1",
+    "GIT_EDITOR": "true",
+    "TERM": "dumb",
+    "CI": "true",
+}
+
+_CREDENTIALS: Final = (
+    *(".ssh", ".gnupg", ".netrc", ".git-credentials", ".config/git/credentials", ".config/gh"),
+    *(".aws", ".azure", ".config/gcloud", ".kube", ".docker", ".npmrc", ".pypirc"),
+    *(".cargo/credentials.toml", ".claude", ".claude.json", ".codex", ".gemini"),
+)
+"""Hidden in the home folder of the node's user, also if `workspace.read` shows that."""
+
+
+class Shell:
+    """`home` is a folder that lasts for the job. Without a `cache`, packages are downloaded to it.
+
+    Methods raise OSError and ValueError."""
+
+    def __init__(
+        self, turn: Turn | Job, checkout: Path, home: Path, cache: Path | None = None
+    ) -> None:
+        self._job = job_of(turn)
+        self._checkout = checkout
+        self._home = home
+        self._cache = cache
+
+    async def run(
+        self,
+        script: str,
+        *args: str,
+        timeout_s: float,
+        by: Literal["agent", "setup", "node"] = "agent",
+        kept_bytes: int = _KEPT_BYTES,
+    ) -> Ended:
+        """Run a script with these arguments. Its errors go to stdout too.
+
+        A script of the `node` takes no program from the checkout. `setup` also finds those that
+        were installed with crewlet, after all others."""
+        user = Path(os.path.expanduser("~"))  # noqa: ASYNC240, PTH111 - it never raises
+        variables = child_environment("basic") | _VARIABLES | self._job.variables
+        variables |= {"HOME": str(self._home), "PATH": absolute_path()}
+        if self._job.workspace is not None:
+            variables |= self._job.workspace.fetch_env
+        spec = self._job.spec
+        variables |= tool_variables(spec, self._home, self._cache or self._home / ".cache")
+        if by == "setup":
+            variables["PATH"] += os.pathsep + absolute_path()
+        elif by == "agent":  # in the script, because the variables also start the sandbox
+            script = f'PATH={shlex.quote(str(self._checkout / PROJECT_BIN))}:"$PATH"; {script}'
+        bash = None if spec.wrapper else shutil.which("bash")  # an image may lack it
+        hidden = [user / name for name in _CREDENTIALS]
+        argv = sandboxed(
+            [bash or "sh", "-c", f"exec 2>&1; {script}", "sh", *args],
+            turn=self._job,
+            writable=filter(None, [self._home, self._cache]),
+            hidden=hidden,
+            variables=variables,
+            folder=self._checkout,
+            connects=by != "node",
+        )
+        async with watched(self._job, self._home, self._cache) as command:
+            ended = await run_process(
+                argv,
+                variables,
+                self._checkout,
+                timeout_s=timeout_s,
+                head=kept_bytes,
+                tail=kept_bytes,
+                stop=command.stop,
+            )
+        if command.note:
+            return structs.replace(ended, code=KILLED, stderr=f"error: {command.note}")
+        return ended if by == "node" else self._explained(ended, hidden)
+
+    def _explained(self, ended: Ended, hidden: list[Path]) -> Ended:
+        """Add the keys that would open the hosts and paths that the command has missed."""
+        from crewlet.agents.gateway.closed_doors import explained  # it imports httpx
+
+        output = (ended.stdout + ended.tail).decode("utf-8", "replace")
+        if not (lines := explained(self._job, output, hidden)):
+            return ended
+        # They come last, because a question to a person has only the end of an output.
+        gap = "\n" if output and not output.endswith("\n") else ""
+        return structs.replace(ended, tail=ended.tail + f"{gap}{lines}".encode())
+
+    async def git(self, *args: str, timeout_s: float) -> Ended:
+        """Unlike the node's git, this one may meet settings that a command has just written."""
+        script = 'git -c core.hooksPath=/dev/null -c core.quotePath=false "$@"'
+        return await self.run(script, *args, timeout_s=timeout_s, by="node")
+
+
+def output_of(ended: Ended) -> str:
+    """The start and the end of the output, because errors and summaries come last."""
+    text, note = all_output(ended)
+    return without_middle(text, ended.dropped) + note
+
+
+def all_output(ended: Ended) -> tuple[str, str]:
+    """Return the kept output without secrets, and a note if it had any."""
+    if ended.dropped:
+        head, head_note = masked(ended.stdout.decode("utf-8", "replace"))
+        tail, tail_note = masked(ended.tail.decode("utf-8", "replace"))
+        # A secret that is cut is not recognised, so the text next to the cut goes too.
+        margin = max(map(len, known_secrets()), default=0) + _TOKEN_CHARS
+        gap = f"[about {ended.dropped} bytes were not kept]"
+        text, note = f"{head[:-margin]}\n{gap}\n{tail[margin:]}", head_note or tail_note
+    else:
+        text, note = masked((ended.stdout + ended.tail).decode("utf-8", "replace"))
+    stderr = redacted_for_storage(ended.stderr)  # of bwrap or the shell
+    # The shell warns before the script starts, and readers take the last line for the result.
+    parts = (text, stderr) if ended.code == KILLED else (stderr, text)
+    return "\n".join(parts).strip("\n"), note
+
+
+def without_middle(text: str, dropped: int = 0, name: str = "") -> str:
+    """`name` is that under which `read_more` has the whole text, if it does."""
+    if len(text) <= MAX_CHARS:
+        return text
+    how = f": {call_for(name, _HEAD_CHARS)}" if name else ""
+    gap = f"[{len(text) - MAX_CHARS + dropped} characters left out{how}]"
+    return f"{text[:_HEAD_CHARS]}\n{gap}\n{text[_HEAD_CHARS - MAX_CHARS :]}"
+
+
+def last_words(output: str, limit: int) -> str:
+    """Return the end of an output on one line. Only a word above the limit is cut."""
+    line = " ".join(output.split())
+    if len(line) <= limit:
+        return line or "no output"
+    return f"... {line[-limit - 1 :].partition(' ')[2] or line[-limit:]}"

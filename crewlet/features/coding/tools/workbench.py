@@ -1,0 +1,225 @@
+"""Makes the calls of one turn in its checkout."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any, Final, TypeVar
+
+import msgspec
+from msgspec import structs
+
+from crewlet.agents.long_results import name_of
+from crewlet.agents.masks import lines_with_mask
+from crewlet.agents.services import agents_of
+from crewlet.agents.workspaces.checkout import Behind
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.push_rule import allows_push
+from crewlet.agents.workspaces.service import Workspaces
+from crewlet.agents.workspaces.tree import Damaged
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.errors import SeatBlocked
+from crewlet.features.coding.tools import files, offer
+from crewlet.features.coding.tools.commit import commit_all
+from crewlet.features.coding.tools.files import Refusal
+from crewlet.features.coding.tools.kept_pointers import kept_pointers
+from crewlet.features.coding.tools.preview import changes_ci, preview_of
+from crewlet.features.coding.tools.search import FileSearch
+from crewlet.features.coding.tools.shell import COMMAND_BYTES, Shell, all_output, without_middle
+from crewlet.turns.contract.branch import listed, shown
+from crewlet.turns.contract.tool import ToolResult
+from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.turns.contract.workspace import Workspace
+from crewlet.turns.runs.publication import Publication
+
+PUSHED_FILES: Final = 40
+TIMED_OUT: Final = 124
+"""The exit code of `timeout`."""
+
+_REFUSALS: Final = (Refusal, ValueError, GitFailed, Damaged, SeatBlocked)
+
+_A = TypeVar("_A")
+
+
+class Workbench:
+    """Makes one call at a time, so that no command changes a path after it was checked."""
+
+    def __init__(
+        self, workspaces: Workspaces, workspace: Workspace, shell: Shell, turn: Turn
+    ) -> None:
+        self._turn = turn
+        self._workspaces = workspaces
+        self._workspace = workspace
+        self._root = workspace.path
+        self._shell = shell
+        self._busy = asyncio.Lock()
+        self._shown_tree = ""
+        self._masked_lines: set[str] = set()
+        """Lines that the model has seen with a hidden secret, and must not write to a file."""
+
+    async def call(self, name: str, given: Mapping[str, Any], spec: WorkspaceSpec) -> ToolResult:
+        try:
+            async with self._busy:
+                result = await self._call(name, given, spec)
+        except msgspec.ValidationError as error:
+            takes = ", ".join(f"`{one}`" for one in offer.TOOLS[name].parameters["properties"])
+            result = ToolResult(f"{error}. {name} takes {takes}.", failed=True)
+        except OSError as error:
+            text = f"{given.get('path') or name}: {error.strerror or error}."
+            result = ToolResult(text, failed=True)
+        except _REFUSALS as error:
+            result = ToolResult(str(error), failed=True)
+        if files.HAS_SECRET in result.text:
+            result = structs.replace(result, masked=lines_with_mask(result.uncut or result.text))
+            self._masked_lines |= result.masked
+        return structs.replace(result, text=result.text.encode(errors="replace").decode())
+
+    async def preview(
+        self, given: Mapping[str, Any], spec: WorkspaceSpec
+    ) -> Mapping[str, Any] | ToolResult:
+        try:
+            async with self._busy:
+                push = _parsed(given, offer.Push)
+                asked = await self._publication(spec)
+        except (msgspec.ValidationError, OSError, *_REFUSALS) as error:
+            return ToolResult(str(error), failed=True)
+        self._shown_tree = asked.tree
+        return dict(msgspec.to_builtins(structs.replace(asked, **structs.asdict(push))))
+
+    async def would_change_ci(self, spec: WorkspaceSpec) -> bool:
+        """If it cannot tell, the preview says why."""
+        self._shown_tree = ""
+        try:
+            async with self._busy:
+                asked = await self._publication(spec)
+                return await self._changes_ci(spec, asked.commit, asked.tree)
+        except (OSError, *_REFUSALS):
+            return True
+
+    async def _publication(self, spec: WorkspaceSpec) -> Publication:
+        checkout = self._workspaces.checkout_of(self._workspace)
+        head = await checkout.resolve("HEAD")
+        kept = await kept_pointers(self._shell, self._root)
+        repository = await self._workspaces.repository(spec)
+        return await preview_of(self._shell, self._workspace, repository, head, kept)
+
+    async def _changes_ci(self, spec: WorkspaceSpec, head: str, tree: str) -> bool:
+        repository = await self._workspaces.repository(spec)
+        return await changes_ci(self._workspace, repository, head, tree)
+
+    async def _call(self, name: str, given: Mapping[str, Any], spec: WorkspaceSpec) -> ToolResult:
+        match name:
+            case offer.READ.name:
+                return await self._read(_parsed(given, offer.Read))
+            case offer.SEARCH.name:
+                search = _parsed(given, offer.Search)
+                searched = FileSearch(self._shell, self._root, search.path, search.context)
+                text = await searched.find(search.pattern)
+            case offer.CREATE.name:
+                create = _parsed(given, offer.Create, "text")
+                text = await asyncio.to_thread(self._edit, create.path, "", create.text)
+            case offer.EDIT.name:
+                edit = _parsed(given, offer.Edit, "new")
+                text = await asyncio.to_thread(self._edit, edit.path, edit.old, edit.new)
+            case offer.RUN.name:
+                return await self._run(_parsed(given, offer.Run))
+            case _:
+                text = await self._push(_parsed(given, offer.Push), spec)
+        return ToolResult(text)
+
+    async def _read(self, read: offer.Read) -> ToolResult:
+        end = max(read.end, 0)
+        size = files.read_chars(state_of(self._turn).context_tokens())
+        # Each later round pays for a read again, which a turn's limit may not allow for.
+        if not end and _has_limit(self._turn):
+            size = files.MAX_CHARS
+        lines = (read.start or 1, end)
+        text = await asyncio.to_thread(files.read, self._root, read.path, *lines, size)
+        return ToolResult(text, whole=True)
+
+    def _edit(self, name: str, old: str, new: str) -> str:
+        if self._masked_lines & (lines_with_mask(new) - lines_with_mask(old)):
+            raise Refusal(files.KEEP_SECRET)
+        result = files.edit(self._root, name, old, new)
+        written = files.inside(self._root, name).relative_to(self._root)
+        self._workspaces.checkout_of(self._workspace).note_written(str(written))
+        return result
+
+    async def _run(self, run: offer.Run) -> ToolResult:
+        """A command that fails has still run, and may have written, so the call has succeeded."""
+        timeout_s = run.timeout_s or offer.TIMEOUT_S
+        ended = await self._shell.run(run.command, timeout_s=timeout_s, kept_bytes=COMMAND_BYTES)
+        stopped = f"stopped after at most {timeout_s:g} s (`timeout_s`)"
+        end = stopped if ended.code is None else f"exit code {ended.code}"
+        output, note = await asyncio.to_thread(all_output, ended)
+        short = without_middle(output, ended.dropped, name_of(output))
+        return ToolResult(
+            f"{short}{note}\n[{end}]".lstrip("\n"),
+            exit_code=TIMED_OUT if ended.code is None else ended.code,
+            uncut="" if short == output else output,
+        )
+
+    async def _push(self, push: offer.Push, spec: WorkspaceSpec) -> str:
+        branch = self._workspace.branch
+        if not await allows_push(self._turn, spec, HEADS + branch):
+            from crewlet.agents.gateway.turn_gateway import refusals_of  # it imports httpx
+
+            raise Refusal(refusals_of(self._turn).ref(branch))
+        base = self._workspace.base
+        # A model can write a hook, which must not do what a person would have to approve.
+        hooks = {"run", "push"}.isdisjoint(spec.approve)
+        checkout = self._workspaces.checkout_of(self._workspace)
+        kept = await kept_pointers(self._shell, self._root)
+        notes = await commit_all(
+            self._shell, base, push.message, hooks=hooks, may_skip=not spec.merges, kept=kept
+        )
+        if self._shown_tree and self._shown_tree != await checkout.resolve("HEAD^{tree}"):
+            raise Refusal("Committed, but not pushed: it is not what was approved. Push again.")
+        unasked = spec.forge and not self._shown_tree and await checkout.resolve("HEAD")
+        if unasked and await self._changes_ci(spec, unasked, unasked):
+            raise Refusal("Committed, but not pushed: a hook has changed CI. Push again.")
+        if ignored := [shown(name) for name in await checkout.ignored()]:
+            how = "add it with `git add -f`, or change .gitignore"
+            notes.insert(0, f"Git ignores {listed(ignored)}. To push such a file, {how}.")
+        known = await checkout.clone.heads(branch, base)
+        before = known.get(HEADS + branch, "")
+        commit = before
+        if before or await checkout.differs_from(known.get(HEADS + base, "")):
+            try:
+                commit = await self._workspaces.push(self._workspace, spec, force=push.force)
+            except Behind:
+                rebase = f"origin/{branch} has commits that you lack. Rebase onto it."
+                raise Refusal(f"Committed, but not pushed: {rebase}") from None
+            except GitFailed as error:
+                raise Refusal(f"Committed, but not pushed:\n{error.said}") from None
+        found = await self._workspaces.branch(self._workspace, spec)
+        if found.unpushed:
+            notes.insert(0, f"Still not pushed: {found.unpushed}.")
+        changes = f"Its difference from {base}: {listed(found.files, PUSHED_FILES) or 'none'}."
+        if found.head != before:
+            return "\n".join([f"Pushed {found.head[:12]} to the branch {branch}.", changes, *notes])
+        if found.files:
+            said = f"Nothing new to push: the branch already has {commit[:12]}."
+        else:
+            said = f"Nothing to push: the branch equals {base}. Create or edit a file first."
+        raise Refusal("\n".join([said, *notes]))
+
+
+def _has_limit(turn: Turn) -> bool:
+    """Whether the company file limits the tokens or the cost of the seat's turns."""
+    agents = agents_of(turn)
+    seat = agents.company().seat(turn.seat.handle) if agents else None
+    handler = agents.company().handler_of(seat) if agents and seat else None
+    agent = handler.agent if handler else None
+    return agent is not None and bool(agent.max_tokens or agent.max_cost_usd)
+
+
+def _parsed(given: Mapping[str, Any], kind: type[_A], text: str = "") -> _A:
+    """`null` and '' mean that an argument is not given. The argument `text` may be empty, but
+    not forgotten. Raises Refusal and ValidationError."""
+    stated = {name: value for name, value in given.items() if value not in (None, "")}
+    parsed = msgspec.convert(stated, kind, strict=False)
+    if text and given.get(text) is None:
+        raise Refusal(f'Nothing was written, because `{text}` is missing. For no text, give "".')
+    return parsed

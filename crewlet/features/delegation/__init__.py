@@ -1,0 +1,1 @@
+"""How a seat hands work to others: questions to colleagues, and sub-agents."""

@@ -1,0 +1,195 @@
+"""Validates a question from one seat to another, opens its channel and publishes it once."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import nullcontext
+from itertools import takewhile
+from typing import Final
+
+import structlog
+
+from actors.failpoints import reached
+from actors.ports import NoMailbox
+from crewlet import topics
+from crewlet.broker.queue.decode import CHATS, VENDORS_CHATS
+from crewlet.company import Company, Seat
+from crewlet.errors import AskRefused
+from crewlet.events import Event
+from crewlet.events.bodies import TurnGuardBreach
+from crewlet.events.ids import derived_id, work_key
+from crewlet.features.delegation.a2a import events as wakes
+from crewlet.features.delegation.a2a.channel import Channel, Withdrawn, channel_id
+from crewlet.features.delegation.a2a.closing import ChannelCloser
+from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.framework.feature import Host
+from crewlet.turns.context import AskOrigin, OpenQuestion, Sending
+from crewlet.turns.contract.turn import SeatView
+
+MAX_DEPTH: Final = 3
+"""How often a piece of work may be delegated."""
+
+MAX_BRIEF_BYTES: Final = 1024 * 1024
+"""The same limit as for an answer. It keeps the event far below the largest event size."""
+
+KNOWN: Final = 20
+
+log = structlog.get_logger(__name__)
+
+
+def reachable(company: Company, handle: str) -> list[Seat]:
+    """The other agent seats, nearest unit first. Equally near seats keep their file order."""
+    mine = company.seat(handle)
+    path = () if mine is None else mine.unit_path
+    others = [seat for seat in company.agents() if seat.handle != handle]
+    return sorted(others, key=lambda seat: -_shared(path, seat.unit_path))
+
+
+def _shared(one: tuple[str, ...], other: tuple[str, ...]) -> int:
+    """The length of the common prefix of two unit paths."""
+    pairs = zip(one, other, strict=False)
+    return sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
+
+
+def _is_for_chat(company: Company, asker: AskOrigin) -> bool:
+    """A background seat's task takes no place that is kept for chat, also at a colleague."""
+    seat = company.seat(asker.handle)
+    chats = VENDORS_CHATS if seat is not None and seat.background else CHATS
+    return asker.for_chat or asker.conversation.startswith(chats)
+
+
+class AskService:
+    """Implements `Asks`. It reads the current company for each question."""
+
+    def __init__(self, host: Host, channels: ChannelStore, closing: ChannelCloser) -> None:
+        self._company = host.company
+        self._queue = host.queue
+        self._clock = host.clock
+        self._channels = channels
+        self._closing = closing
+
+    async def ask(
+        self,
+        asker: AskOrigin,
+        ordinal: int,
+        handle: str,
+        brief: str,
+        sending: Sending = nullcontext,
+    ) -> str:
+        """Ask a question and return its channel id. See `crewlet.turns.context.Asks`."""
+        brief = brief.encode("utf-8", "replace").decode()
+        if why := refusal(self._company(), asker, handle, brief):
+            if asker.depth >= MAX_DEPTH:
+                self._record_depth_cap(asker, why)
+            raise AskRefused(why)
+        wanted = Channel(
+            id=await self._channel_id(asker, handle, ordinal),
+            asker=asker.handle,
+            target=handle,
+            brief=brief,
+            opened_at=self._clock.now(),
+            trace=asker.trace.child(),
+            depth=asker.depth + 1,
+            chain=(*asker.chain, asker.handle),
+            turn_id=asker.turn_id,
+            work_key=asker.work_key,
+            asked_in=asker.conversation,
+            work_item=asker.work_item,
+            for_chat=_is_for_chat(self._company(), asker),
+            outsider=asker.outsider,
+        )
+        channel, is_new = await self._channels.open(wanted)
+        reached("after_channel_opened")
+        async with sending(channel.id):
+            if channel.state == "open":
+                await self._publish(channel)
+            elif channel.state == "closed" and channel.reply is None:
+                raise AskRefused(channel.reason)
+        if not is_new:
+            log.info(
+                "question_already_asked", channel=channel.id, seat=asker.handle, turn=asker.turn_id
+            )
+        return channel.id
+
+    async def open_questions(self, handle: str) -> list[OpenQuestion]:
+        channels = [one.channel for one in await self._channels.all()]
+        now = self._clock.now()
+        return [
+            OpenQuestion(one.id, one.target, max(0.0, (now - one.opened_at).total_seconds()))
+            for one in sorted(channels, key=lambda one: one.opened_at)
+            if one.asker == handle and one.state == "open"
+        ]
+
+    def colleagues(self, asker: AskOrigin) -> Sequence[SeatView]:
+        """The seats that this turn may ask; none at the delegation limit."""
+        if asker.depth >= MAX_DEPTH:
+            return ()
+        near = reachable(self._company(), asker.handle)
+        return [SeatView(handle=s.handle, name=s.name, unit=s.unit, goal=s.goal) for s in near]
+
+    def _record_depth_cap(self, asker: AskOrigin, reason: str) -> None:
+        seat = self._company().seat(asker.handle)
+        body = TurnGuardBreach(
+            turn_id=asker.turn_id,
+            agent_id="" if seat is None else seat.agent_id,
+            agent_role=asker.handle,
+            triggers=asker.triggers,
+            guard="depth_cap",
+            reason=reason,
+            conversation_key=asker.conversation,
+        )
+        id = derived_id(asker.turn_id, body.guard)
+        trace = asker.trace.child()
+        event = Event.new(body.TYPE, id=id, at=self._clock.now(), trace=trace, body=body)
+        self._queue.record_soon(event)
+
+    async def _channel_id(self, asker: AskOrigin, handle: str, ordinal: int) -> str:
+        """The id of the channel that an earlier run of this work opened, or else a new one.
+
+        A rerun may have more or fewer events. So a channel is named after one event, and a turn
+        looks under each of its events. A stored channel may be named after the whole set.
+        """
+        keys = dict.fromkeys([*(work_key([id]) for id in asker.triggers), asker.work_key])
+        ids = [channel_id(asker.handle, key, handle, ordinal) for key in keys]
+        if len(ids) == 1:
+            return ids[0]
+        stored = await asyncio.gather(*(self._channels.get(id) for id in ids))
+        return next((one.channel.id for one in stored if one is not None), ids[0])
+
+    async def _publish(self, channel: Channel) -> None:
+        """Publish the question from the stored channel. An earlier attempt may have died first."""
+        await self._queue.record(wakes.opened(channel))
+        await self._queue.record(wakes.asked(channel))
+        try:
+            await self._queue.publish(topics.inbox(channel.target), wakes.request(channel))
+        except NoMailbox:
+            why = (
+                f"{channel.target} has no mailbox, so it cannot be asked: "
+                f"`crewlet seat attach {channel.target}` makes one"
+            )
+            await self._closing.end(channel.id, Withdrawn(self._clock.now(), why))
+            raise AskRefused(why) from None
+        reached("after_request_published")
+
+
+def refusal(company: Company, asker: AskOrigin, handle: str, brief: str) -> str:
+    """Why the question is refused and what to do instead; empty if it is allowed."""
+    seat = company.seat(handle)
+    if seat is None or not seat.is_agent:
+        known = ", ".join(s.handle for s in reachable(company, asker.handle)[:KNOWN])
+        what = "is a human, whom no turn wakes" if seat else "is no seat of this company"
+        return f"{handle[:64]!r} {what}; you may ask: {known or 'no seat'}"
+    if handle == asker.handle:
+        return f"{handle} would ask itself: do it in this turn"
+    if asker.depth >= MAX_DEPTH:
+        path = " -> ".join((*asker.chain, asker.handle))
+        return (
+            f"this work was handed on {asker.depth} times ({path}), and {MAX_DEPTH} is the most: "
+            "finish it with what you have"
+        )
+    if not brief.strip():
+        return "the question is empty: say what you want to know"
+    if len(brief.encode()) > MAX_BRIEF_BYTES:
+        return f"the question is longer than {MAX_BRIEF_BYTES} bytes: say where the rest is"
+    return ""

@@ -1,0 +1,82 @@
+"""Finds the requests to people that a chat or a task waits on, also through colleagues."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import asdict
+
+from crewlet.features.delegation.a2a.events import request_id
+from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.framework.feature import Host
+from crewlet.framework.todo import Todo, as_shown, has_lost_its_seat, request_row
+from crewlet.turns.inquiry import Inquiry, reply_id
+from crewlet.turns.inquiry_store import InquiryStore
+from crewlet.turns.runs.state_machine import Run, RunState
+
+
+class AwaitedRequest(Todo, frozen=True, kw_only=True):
+    """`tasks` has the ids of the messages whose answer waits for it. None waits for a merge."""
+
+    tasks: tuple[str, ...] = ()
+
+
+async def awaited_requests(
+    host: Host, handle: str, conversation: str, task: str
+) -> list[AwaitedRequest]:
+    """Return those of the seat's conversation, or without one those of its task."""
+    if not (asking := [run for run in await host.runs.all() if run.state is RunState.ASKING]):
+        return []
+    search = _Search(host, [as_shown(run, host.disabled.known) for run in asking])
+    if conversation:
+        rows = await search.in_conversation(handle, conversation)
+    else:
+        rows = [_row(run, [task]) for run in await search.holding_up(handle, task)]
+    return [row for row in rows if not has_lost_its_seat(row, host.company())]
+
+
+class _Search:
+    def __init__(self, host: Host, asking: Sequence[Run]) -> None:
+        self._asking = asking
+        self._channels = ChannelStore(host.store)
+        self._inquiries = InquiryStore(host.store)
+
+    async def in_conversation(self, handle: str, conversation: str) -> list[AwaitedRequest]:
+        rows = []
+        for run in self._asking:
+            if (run.handle, run.origin.conversation_identity) == (handle, conversation):
+                triggers = run.origin.triggers if _resumes_turn(run) else ()
+                rows.append(_row(run, await self._callers(handle, triggers) or triggers))
+        if not any(handle in run.origin.chain for run in self._asking):
+            return rows  # the usual case, which spares a read of the week's channels
+        for channel in (one.channel for one in await self._channels.all()):
+            if (channel.asker, channel.asked_in, channel.state) == (handle, conversation, "open"):
+                callers = await self._callers(handle, [reply_id(channel.id)])
+                runs = await self.holding_up(channel.target, request_id(channel.id))
+                rows += [_row(run, callers) for run in runs]
+        return rows
+
+    async def holding_up(self, handle: str, message: str) -> list[Run]:
+        """The limit on delegation bounds the recursion."""
+        inquiries = await self._open_inquiries(handle, [message])
+        due = {message}.union(*(one.due for one in inquiries))
+        own = (run for run in self._asking if run.handle == handle and _resumes_turn(run))
+        found = [run for run in own if due.intersection(run.origin.triggers)]
+        for question in dict.fromkeys(each for one in inquiries for each in one.questions):
+            if question.reply in due:
+                found += await self.holding_up(question.colleague, request_id(question.channel))
+        return found
+
+    async def _callers(self, handle: str, messages: Sequence[str]) -> list[str]:
+        return [id for one in await self._open_inquiries(handle, messages) for id in one.callers]
+
+    async def _open_inquiries(self, handle: str, messages: Sequence[str]) -> list[Inquiry]:
+        return [one for one in await self._inquiries.of(handle, messages) if one.result is None]
+
+
+def _resumes_turn(run: Run) -> bool:
+    return run.request is None or run.request.wakes
+
+
+def _row(run: Run, tasks: Sequence[str]) -> AwaitedRequest:
+    return AwaitedRequest(**asdict(request_row(run)), tasks=tuple(tasks))

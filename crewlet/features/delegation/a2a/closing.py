@@ -1,0 +1,59 @@
+"""Closes a channel: delivers the reply, updates the record and publishes the closing event.
+
+Each step is idempotent, so any node can continue after an interruption.
+"""
+
+from __future__ import annotations
+
+import structlog
+
+from actors.failpoints import reached
+from actors.ports import BrokerError, Clock, NoMailbox
+from crewlet import topics
+from crewlet.broker.queue import Publisher
+from crewlet.errors import CrewletError
+from crewlet.features.delegation.a2a import events as wakes
+from crewlet.features.delegation.a2a.channel import Announced, Channel, Told, Withdrawn
+from crewlet.features.delegation.a2a.store import ChannelStore
+
+log = structlog.get_logger(__name__)
+
+
+class ChannelCloser:
+    """Closes channels. Methods raise BrokerError or CrewletError; finished steps stay finished."""
+
+    def __init__(self, channels: ChannelStore, queue: Publisher, clock: Clock) -> None:
+        self._channels = channels
+        self._queue = queue
+        self._clock = clock
+
+    async def deliver(self, channel: Channel) -> None:
+        """Deliver the reply and close. Call this only after the answering turn has completed."""
+        assert channel.state == "answered" and channel.reply is not None
+        if channel.reply.by:
+            await self._queue.record(wakes.answered(channel))
+        try:
+            await self._queue.publish(topics.inbox(channel.asker), wakes.message(channel))
+        except NoMailbox:
+            log.warning("asker_has_no_mailbox", channel=channel.id, seat=channel.asker)
+        reached("after_answer_published")
+        await self.end(channel.id, Told(self._clock.now()))
+
+    async def end(self, id: str, how: Told | Withdrawn) -> None:
+        """Close the record and publish the closing event."""
+        channel, _ = await self._channels.advance(id, how)
+        reached("after_channel_closed")
+        await self.announce(channel)
+
+    async def announce(self, channel: Channel) -> None:
+        """Publish the closing event unless that is done. A retry uses the same event id."""
+        if channel.announced:
+            return
+        event = wakes.closed(channel)
+        await self._queue.publish(topics.event(event.type), event, within_s=10.0)
+        await self._channels.advance(channel.id, Announced())
+
+
+def format_error(error: BrokerError | CrewletError) -> str:
+    """Format an error for the log."""
+    return f"{type(error).__name__}: {error}"

@@ -1,0 +1,41 @@
+"""Keeps a question from its turn once its asker was told that no answer will come."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from actors.delivery import Defer, ReceivedMessage
+from actors.ports import BrokerError
+from crewlet.broker.queue.decode import event_of
+from crewlet.errors import StoreUnavailable
+from crewlet.events import types
+from crewlet.features.delegation.a2a.maintenance_rules import IDLE
+from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.framework.feature import Host
+from crewlet.framework.skipping import skip_message
+from crewlet.turns.pending import PendingTurn
+from crewlet.turns.steps import AGAIN_S
+
+EXPIRED: Final = "the question has expired, and its asker was told so"
+
+
+async def drop_expired(host: Host, work: PendingTurn) -> Defer | None:
+    """A program that is still at work on such a question finishes its turn."""
+    try:
+        for message in () if work.adopted_turn else work.messages:
+            if await _has_expired(host, message):
+                await skip_message(host, work, message, EXPIRED)
+    except (BrokerError, StoreUnavailable) as error:
+        return Defer(f"could not check an old question: {error}", retry_after_s=AGAIN_S)
+    return None
+
+
+async def _has_expired(host: Host, message: ReceivedMessage) -> bool:
+    """The record of a closed channel is deleted after some days."""
+    event = event_of(message)
+    if event.type != types.A2A_REQUEST or host.clock.now() - event.timestamp < IDLE:
+        return False
+    if message.delivery.message_id != event.id:  # a person has replayed or released it
+        return False
+    stored = await ChannelStore(host.store).get(event.value("channel_id", str, ""))
+    return stored is None or stored.channel.given_up

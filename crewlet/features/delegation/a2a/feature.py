@@ -1,0 +1,156 @@
+"""What questions between seats add to a node."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+from msgspec import Struct
+
+from actors.admin import Caller, Refused
+from crewlet.errors import AskRefused
+from crewlet.features.delegation.a2a.ask import AskService
+from crewlet.features.delegation.a2a.awaited import AwaitedRequest, awaited_requests
+from crewlet.features.delegation.a2a.channel import Channel
+from crewlet.features.delegation.a2a.closing import ChannelCloser
+from crewlet.features.delegation.a2a.events import request_id
+from crewlet.features.delegation.a2a.expired import drop_expired
+from crewlet.features.delegation.a2a.maintenance import ChannelMaintenance
+from crewlet.features.delegation.a2a.replies import ReplyOutbox
+from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.framework.feature import Host, Parts, Singleton
+from crewlet.framework.operation import SHOWN, Rows, Verbs, agent_of
+from crewlet.framework.paging import Paged
+from crewlet.turns.hooks import TurnHooks
+from crewlet.turns.inquiry import reply_id
+
+
+class A2AService:
+    """`asking` serves turn contexts, `answering` is the turns' outbox, `sweep` is a singleton."""
+
+    def __init__(self, host: Host) -> None:
+        self.channels = ChannelStore(host.store)
+        closing = ChannelCloser(self.channels, host.queue, host.clock)
+        self.asking = AskService(host, self.channels, closing)
+        self.answering = ReplyOutbox(self.channels, closing, host.company)
+        self.sweep = ChannelMaintenance(host, self.channels, self.answering)
+
+    async def open_ids(self) -> list[str]:
+        ids = [one.channel.id for one in await self.channels.all() if not one.channel.closed_at]
+        return [*ids, *map(request_id, ids), *map(reply_id, ids)]
+
+
+async def setup(host: Host) -> Parts:
+    a2a = A2AService(host)
+    return Parts(
+        verbs=VERBS.bound(host),
+        hooks=TurnHooks(guards=(partial(drop_expired, host),)),
+        outboxes=(a2a.answering,),
+        singletons=(Singleton("channels", a2a.sweep.run),),
+        open_ids=(a2a.open_ids,),
+        provides=(a2a,),
+        asks=a2a.asking,
+    )
+
+
+class Listing(Paged, frozen=True):
+    """`all` includes closed channels."""
+
+    all: bool = False
+
+
+class One(Struct, frozen=True, forbid_unknown_fields=True):
+    channel: str
+
+
+class Ask(Struct, frozen=True, forbid_unknown_fields=True):
+    """`turn` is the id of the asking turn, which must run on this node."""
+
+    handle: str
+    brief: str
+    turn: str
+
+
+class OfWork(Struct, frozen=True, forbid_unknown_fields=True):
+    """Either the key of a `conversation`, such as `chat:pricing`, or the `event_id` of a task."""
+
+    handle: str
+    conversation: str = ""
+    event_id: str = ""
+
+
+VERBS: Final = Verbs[Host]()
+
+
+@VERBS.add("channel.ls", Listing, route="GET /asks", about="Questions from seat to seat")
+async def ls(host: Host, args: Listing, caller: Caller) -> Rows:
+    """List channels, oldest first."""
+    stored = [one.channel for one in await ChannelStore(host.store).all()]
+    kept = args.of(stored, lambda one: one.closed_at)
+    for channel in sorted(kept, key=lambda one: one.opened_at):
+        if args.all or channel.closed_at is None:
+            yield _row(host, channel)
+
+
+@VERBS.add("channel.show", One, route="GET /asks/{channel}", about="A question and its answer")
+async def show(host: Host, args: One, caller: Caller) -> Rows:
+    kept = await ChannelStore(host.store).get(args.channel)
+    if kept is None:
+        raise Refused(
+            "not_found",
+            f"there is no channel {args.channel[:SHOWN]!r}: a record is deleted seven days "
+            "after the channel closes; `crewlet channel ls --all` lists the stored ones",
+        )
+    channel = kept.channel
+    more = msgspec.to_builtins(channel)
+    hidden = ("reply", "trace", "state", "asker", "target")
+    yield {**_row(host, channel), **{k: v for k, v in more.items() if k not in hidden}}
+
+
+@VERBS.add(
+    "seat.requests",
+    OfWork,
+    route="GET /seats/{handle}/requests",
+    about="The requests to people that a conversation or a task waits on, also colleagues'",
+    row=AwaitedRequest,
+)
+async def requests(host: Host, args: OfWork, caller: Caller) -> Rows:
+    agent_of(host.company(), args.handle)
+    if bool(args.conversation) == bool(args.event_id):
+        raise Refused("bad_args", "give either `conversation` or `event_id`", exit=2)
+    for row in await awaited_requests(host, args.handle, args.conversation, args.event_id):
+        yield row
+
+
+@VERBS.add("ask", Ask, as_turn=lambda args: args.turn)
+async def ask(host: Host, args: Ask, caller: Caller) -> Rows:
+    """Ask another seat on behalf of a turn whose handler is a separate process."""
+    agent_of(host.company(), args.handle)
+    context = host.turns.desk_of(args.turn)
+    if context is None:
+        raise Refused(
+            "no_turn",
+            f"no turn {args.turn[:SHOWN]!r} runs on {host.node_id}: only a running turn "
+            "can ask, and only on its own node",
+        )
+    try:
+        asked = await context.ask(args.handle, args.brief)
+    except AskRefused as refusal:
+        raise Refused(refusal.code, str(refusal)) from None
+    yield {"handle": args.handle, "note": asked.answer}
+
+
+def _row(host: Host, channel: Channel) -> dict[str, Any]:
+    quiet = host.clock.now() - channel.quiet_since
+    return {
+        "channel": channel.id,
+        "state": channel.state,
+        "asker": channel.asker,
+        "target": channel.target,
+        "messages": channel.count,
+        "depth": channel.depth,
+        "quiet_s": round(max(0.0, quiet.total_seconds()), 3),
+        "closed_by": channel.closed_by if channel.closed_at else "",
+        "reason": channel.reason,
+    }

@@ -1,0 +1,261 @@
+"""The singleton that finishes, expires and deletes channels for the whole fleet.
+
+It sweeps every 15 minutes and whenever a question or a reply becomes a dead letter. It also checks
+each answer that has not been delivered within 20 s.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine, Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+import msgspec
+import structlog
+from msgspec import Struct
+
+from actors.fleet.lease import SeatLease
+from actors.ports import BrokerError
+from crewlet import topics
+from crewlet.broker.coordination.store import CHANNELS, Entry, Watch
+from crewlet.broker.port import Subscription
+from crewlet.errors import CrewletError, StoreUnavailable
+from crewlet.events import types
+from crewlet.features.delegation.a2a.backlog import Backlog, backlog_of
+from crewlet.features.delegation.a2a.channel import ChannelReply, Owed
+from crewlet.features.delegation.a2a.closing import format_error
+from crewlet.features.delegation.a2a.events import request_id
+from crewlet.features.delegation.a2a.maintenance_rules import (
+    IDLE,
+    LATE_S,
+    LATE_TRIES,
+    SWEEP_S,
+    Facts,
+    GiveUp,
+    due,
+)
+from crewlet.features.delegation.a2a.replies import ReplyOutbox
+from crewlet.features.delegation.a2a.store import ChannelStore, StoredChannel
+from crewlet.framework.feature import Host
+from crewlet.turns.inquiry_store import InquiryStore
+from crewlet.turns.runs.store import RunStore
+
+SETTLE_S: Final = 1.0
+"""The pause after a dead-letter broadcast. The broadcast arrives before the dead letter can be
+read, and more usually follow."""
+
+DEAD: Final = 200
+"""How many of the newest dead letters a sweep reads. The channel of an older one expires when it
+has been idle for long enough."""
+
+_QUESTION: Final = f'"{types.A2A_REQUEST}"'.encode()
+_REPLY: Final = f'"{types.A2A_MESSAGE}"'.encode()
+
+log = structlog.get_logger(__name__)
+
+
+class _State(Struct):
+    """The only field of a channel that the watch needs."""
+
+    state: str = ""
+
+
+class UndeliveredReplies:
+    """For each answered channel, the next check (monotonic seconds) and the checks so far."""
+
+    def __init__(self) -> None:
+        self._waiting: dict[str, tuple[float, int]] = {}
+
+    def heard(self, entry: Entry, now: float) -> None:
+        """Note a channel's current state. A channel that is already tracked keeps its due time."""
+        if not entry.gone and _is_answered(entry.value):
+            self._waiting.setdefault(entry.key, (now + LATE_S, 0))
+        else:
+            self._waiting.pop(entry.key, None)
+
+    def due(self, now: float) -> list[str]:
+        """The channels to check now. Each is due every LATE_S, at most LATE_TRIES times."""
+        found = [id for id, (at, _) in self._waiting.items() if at <= now]
+        for id in found:
+            _, tries = self._waiting.pop(id)
+            if tries + 1 < LATE_TRIES:
+                self._waiting[id] = (now + LATE_S, tries + 1)
+        return found
+
+
+def _is_answered(value: bytes) -> bool:
+    try:
+        return msgspec.json.decode(value, type=_State).state == "answered"
+    except msgspec.MsgspecError:
+        return False
+
+
+class ChannelMaintenance:
+    """Sweeps the channels. `run` is a singleton."""
+
+    def __init__(self, host: Host, channels: ChannelStore, answering: ReplyOutbox) -> None:
+        self._host = host
+        self._company = host.company
+        self._broker = host.broker
+        self._clock = host.clock
+        self._ledger = host.ledger
+        self._kept = timedelta(hours=host.settings.stream.channel_retention_hours)
+        self._runs = RunStore(host.store)
+        self._inquiries = InquiryStore(host.store)
+        self._channels = channels
+        self._answering = answering
+        self._late = UndeliveredReplies()
+
+    async def run(self, lease: SeatLease) -> None:
+        """Sweep until cancelled. The next sweep retries a failed one."""
+        nudged = asyncio.Event()
+        self._late = UndeliveredReplies()
+        listening = [await self._listen(nudged), await self._follow()]
+        try:
+            while True:
+                await self._try(self.look(lease))
+                await self._wait(nudged, lease)
+        finally:
+            for each in listening:
+                if each is not None:
+                    await each.close()
+
+    async def _wait(self, nudged: asyncio.Event, lease: SeatLease) -> None:
+        """Wait for the next full sweep, and check late answers meanwhile."""
+        until = self._clock.monotonic() + SWEEP_S
+        while (left_s := until - self._clock.monotonic()) > 0:
+            if await _nudged(nudged, min(left_s, LATE_S)):
+                return
+            if late := self._late.due(self._clock.monotonic()):
+                await self._try(self.look(lease, late))
+
+    async def _try(self, sweep: Coroutine[Any, Any, None]) -> None:
+        try:
+            await sweep
+        except (BrokerError, CrewletError) as error:
+            log.warning("channels_not_swept", error=format_error(error))
+
+    async def look(self, lease: SeatLease, only: Sequence[str] | None = None) -> None:
+        """Sweep all channels, or `only` these. A failure on one does not block the others."""
+        if only is None:
+            stored = await self._channels.all()
+        else:
+            stored = [one for id in only if (one := await self._channels.get(id)) is not None]
+        waiting = any(one.channel.closed_at is None for one in stored)
+        # First, because a turn writes its run or inquiry before its message leaves the mailbox.
+        backlogs = await self._backlogs(stored)
+        dead = await self._dead() if waiting else {}
+        worked = await self._worked() if waiting else {}
+        for one in stored:
+            try:
+                facts = await self._facts(one, dead, worked, backlogs)
+                if not lease.may_start(self._clock.monotonic()):
+                    return  # another node may be the singleton by now
+                await self._maintain(one, facts)
+            except (BrokerError, CrewletError) as error:
+                log.warning("channel_not_swept", channel=one.channel.id, error=format_error(error))
+
+    async def _maintain(self, stored: StoredChannel, facts: Facts) -> None:
+        channel = stored.channel
+        match due(channel, facts, self._kept):
+            case "deliver" | "announce":
+                await self._answering.go_on(channel)
+            case "forget":
+                await self._channels.forget(channel.id)
+            case GiveUp(why=why):
+                reply = ChannelReply(text=why, at=facts.now, trace=channel.trace)
+                given_up = await self._channels.advance_as_seen(stored, Owed(reply))
+                if given_up is not None:  # None: an answer has just arrived
+                    log.info("ask_given_up", channel=channel.id, seat=channel.asker, why=why)
+                    await self._answering.go_on(given_up)
+
+    async def _facts(
+        self,
+        stored: StoredChannel,
+        dead: Mapping[str, str],
+        worked: Mapping[str, datetime],
+        backlogs: Mapping[str, Backlog],
+    ) -> Facts:
+        channel = stored.channel
+        now = self._clock.now()
+        if channel.closed_at is not None:
+            return Facts(now)
+        proof = channel.reply.proof if channel.reply is not None else ""
+        seat = self._company().seat(channel.target)
+        request = request_id(channel.id)
+        inquiries = await self._inquiries.of(channel.target, [request])
+        needed = [request, *(id for one in inquiries for id in one.due)]
+        active = [worked[id] for id in needed if id in worked]
+        for question in (each for one in inquiries for each in one.questions):
+            if (asked := await self._channels.get(question.channel)) is not None:
+                active.append(asked.channel.closed_at or now)
+        return Facts(
+            now=now,
+            completed=bool(proof) and await self._ledger.has(channel.target, proof),
+            dead=next((dead[id] for id in needed if id in dead), None),
+            gone=seat is None or not seat.is_agent,
+            worked_until=max(active, default=None),
+            is_queued=backlogs.get(channel.target, Backlog(is_partial=True)).may_have(needed),
+        )
+
+    async def _backlogs(self, stored: Sequence[StoredChannel]) -> dict[str, Backlog]:
+        """Only of the seats that have a question which is old enough to expire."""
+        now = self._clock.now()
+        waiting = (one.channel for one in stored if one.channel.closed_at is None)
+        targets = {one.target for one in waiting if now - one.quiet_since >= IDLE}
+        return {handle: await backlog_of(self._host, handle) for handle in sorted(targets)}
+
+    async def _worked(self) -> dict[str, datetime]:
+        """For each question that a turn suspended on, the last time at which its run was active."""
+        found: dict[str, datetime] = {}
+        for stored in await self._runs.list():
+            run = stored.run
+            until = run.end.at if run.over and run.end is not None else self._clock.now()
+            for id in run.origin.triggers:
+                found[id] = max(until, found.get(id, until))
+        return found
+
+    async def _follow(self) -> Watch | None:
+        """Watch for stored answers. The next sweep finds any that the watch misses."""
+
+        def on_entry(entry: Entry) -> None:
+            self._late.heard(entry, self._clock.monotonic())
+
+        try:
+            return await self._broker.store.watch(CHANNELS, "", on_entry)
+        except StoreUnavailable as error:
+            log.warning("channels_not_watched", error=format_error(error))
+            return None
+
+    # -- dead letters -----------------------------------------------------------------
+
+    async def _dead(self) -> dict[str, str]:
+        """The reason of each recent dead letter, by event id."""
+        dead_letters = await self._broker.dead_letters(DEAD)
+        return {dead.message_id: dead.reason for dead in dead_letters}
+
+    async def _listen(self, nudged: asyncio.Event) -> Subscription | None:
+        """Subscribe to dead letters. Best effort: the next sweep finds any that are missed."""
+
+        def on_dead_letter(_: str, body: bytes) -> None:
+            if _QUESTION in body or _REPLY in body:
+                nudged.set()
+
+        try:
+            return await self._broker.subscribe(topics.DEAD_LETTERS, on_dead_letter)
+        except BrokerError as error:
+            log.warning("dead_letters_not_subscribed", error=format_error(error))
+            return None
+
+
+async def _nudged(nudged: asyncio.Event, within_s: float) -> bool:
+    """Whether a sweep was requested within `within_s` seconds."""
+    try:
+        async with asyncio.timeout(within_s):
+            await nudged.wait()
+    except TimeoutError:
+        return False
+    await asyncio.sleep(SETTLE_S)
+    nudged.clear()
+    return True

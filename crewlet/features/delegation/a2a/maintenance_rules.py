@@ -1,0 +1,90 @@
+"""Pure rules that decide what a sweep does with a channel."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import Final, Literal, TypeAlias
+
+from msgspec import Struct
+
+from crewlet.features.delegation.a2a.channel import Channel
+
+IDLE: Final = timedelta(hours=1)
+"""A channel expires after this long without activity: twice the longest a turn can run."""
+
+QUEUED: Final = timedelta(hours=24)
+"""The limit in place of IDLE while the answer waits for its turn, as behind a night of items."""
+
+KEPT: Final = timedelta(days=7)
+"""The default time for which a closed channel is kept, to refuse a late reply with the reason."""
+
+LATE_S: Final = 20.0
+"""An answer that is undelivered after this long is checked. A turn normally sends it in 1 to 2
+s."""
+
+LATE_TRIES: Final = 6
+"""Checks of a late answer before it is left to the sweep. A turn has 30 s to complete."""
+
+SWEEP_S: Final = 900.0
+"""The time between sweeps, and so the longest delay in closing a channel."""
+
+GONE: Final = timedelta(seconds=SWEEP_S)
+"""How old a question must be before a missing target seat ends it. A node that is behind the
+active revision catches up much sooner."""
+
+
+class Facts(Struct, frozen=True):
+    """What a sweep knows about a channel.
+
+    `completed`: the answering turn is in the ledger. `dead`: why the question, or a reply that its
+    answer waits for, became a dead letter. `gone`: the target seat has left the company.
+    `worked_until`: when the target last had a long run or an open question of its own for it.
+    `is_queued`: the target is not paused, and its mailbox has a message that the answer needs.
+    """
+
+    now: datetime
+    completed: bool = False
+    dead: str | None = None
+    gone: bool = False
+    worked_until: datetime | None = None
+    is_queued: bool = False
+
+    def quiet(self, channel: Channel) -> timedelta:
+        """The time since the last activity on the channel or in its long run."""
+        since = channel.quiet_since
+        return self.now - (since if self.worked_until is None else max(since, self.worked_until))
+
+
+class GiveUp(Struct, frozen=True):
+    """Tell the asker that no answer will come, and why."""
+
+    why: str
+
+
+Due: TypeAlias = Literal["nothing", "deliver", "announce", "forget"] | GiveUp
+
+
+def due(channel: Channel, facts: Facts, kept: timedelta = KEPT) -> Due:
+    """Decide what to do with the channel now."""
+    if channel.closed_at is not None:
+        if facts.now - channel.closed_at >= kept:
+            return "forget"
+        return "nothing" if channel.announced else "announce"
+    if channel.state == "answered" and (channel.given_up or facts.completed):
+        return "deliver"
+    why = _give_up_reason(channel, facts)
+    return GiveUp(f"{why} Asked on channel {channel.id}.") if why else "nothing"
+
+
+def _give_up_reason(channel: Channel, facts: Facts) -> str:
+    """Why no answer will come, as a sentence for the asker; empty if one may still come."""
+    target = channel.target
+    if facts.dead is not None:
+        return f"{target} could not work the question, and it became a dead letter: {facts.dead}."
+    # A removed seat's runs and questions stay open, but no turn of it will hear their end.
+    if facts.gone and facts.now - channel.quiet_since >= GONE:
+        return f"{target} is no seat of this company any more."
+    limit, words = (QUEUED, "a day") if facts.is_queued else (IDLE, "an hour")
+    if facts.quiet(channel) >= limit:
+        return f"{target} has not answered for {words}, and its answer is not waited for any more."
+    return ""

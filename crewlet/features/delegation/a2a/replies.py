@@ -1,0 +1,163 @@
+"""The outbox that returns a turn's final text as the answer to a question."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from actors.delivery import ReceivedMessage
+from actors.failpoints import reached
+from actors.ports import BrokerError
+from crewlet.broker.queue.decode import event_of
+from crewlet.company import Company
+from crewlet.errors import CrewletError, ReplyRefused
+from crewlet.events import types
+from crewlet.events.ids import is_derived, is_named, work_key
+from crewlet.features.delegation.a2a.channel import Channel, ChannelReply, Owed, over
+from crewlet.features.delegation.a2a.closing import ChannelCloser, format_error
+from crewlet.features.delegation.a2a.events import request_id
+from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.turns.attempt import FINISHED
+from crewlet.turns.hooks import CompletedTurn
+from crewlet.turns.inquiry import Inquiry
+from crewlet.turns.ledger import Result
+from crewlet.turns.settler import reply_text
+
+REFUSED: Final = "its answer was not taken: "
+
+log = structlog.get_logger(__name__)
+
+
+class ReplyOutbox:
+    """Stores answers in their channel, and sends them once the turn is in the ledger.
+
+    It sends only what the channel record holds, so the answer of a fenced turn is never sent.
+
+    `keep` and `send` may be repeated, also by a rerun of the turn. Each returns why an asker does
+    not get its answer, or an empty string. If `keep` raises StoreUnavailable, the turn must not
+    complete.
+    """
+
+    def __init__(
+        self,
+        channels: ChannelStore,
+        closing: ChannelCloser,
+        company: Callable[[], Company],
+    ) -> None:
+        self._company = company
+        self._channels = channels
+        self._closing = closing
+
+    async def keep(self, finished: CompletedTurn) -> str:
+        """Store the answer. Returns the reason if the channel refuses it.
+
+        A rerun would not help, so the reason only goes into the turn's completion event.
+        """
+        asked_on = await self._asked_on(finished.handle, finished.messages, finished.inquiries)
+        refused = [await self._keep(finished, channel) for channel in asked_on]
+        for channel, result in await self._ended(finished.handle, finished.inquiries):
+            text = self._text_of(result, finished, channel)
+            refused.append(await self._keep(replace(finished, answer=text), channel.id))
+        return "; ".join(filter(None, refused))
+
+    def _text_of(self, result: Result, finished: CompletedTurn, channel: Channel) -> str:
+        if result.outcome == FINISHED:
+            return reply_text(self._company(), channel.asker, result.answer, result.work)
+        if finished.result is not None and finished.result.outcome == result.outcome:
+            return finished.answer  # it says who stopped the turn, or why it was given up
+        return f"given up: {result.reason or 'the turn was stopped'}"
+
+    async def _keep(self, finished: CompletedTurn, channel_id: str) -> str:
+        reply = ChannelReply(
+            text=finished.answer,
+            at=finished.at,
+            trace=finished.trace,
+            by=finished.handle,
+            turn_id=finished.turn_id,
+            work_key=work_key(message.id for message in finished.messages),
+            epoch=finished.epoch,
+            proof=finished.messages[0].id,
+        )
+        try:
+            await self._channels.advance(channel_id, Owed(reply))
+        except ReplyRefused as refusal:
+            log.warning("answer_refused", seat=finished.handle, error=str(refusal))
+            return f"{REFUSED}{refusal}"
+        reached("after_answer_kept")
+        return ""
+
+    async def send(
+        self, handle: str, messages: Sequence[ReceivedMessage], *inquiries: Inquiry
+    ) -> str:
+        """Send the stored answers. The question's next delivery or the sweep retries a failure."""
+        try:
+            channels = await self._asked_on(handle, messages, inquiries)
+            channels += [channel.id for channel, _ in await self._ended(handle, inquiries)]
+            sent = [
+                await self._send(handle, channel, [message.id for message in messages])
+                for channel in channels
+            ]
+        except (BrokerError, CrewletError) as error:
+            log.warning("answer_not_sent", seat=handle, error=format_error(error))
+            return ""
+        return "; ".join(filter(None, sent))
+
+    async def _send(self, handle: str, channel_id: str, worked: Sequence[str]) -> str:
+        stored = await self._channels.get(channel_id)
+        if stored is None or stored.channel.target != handle:
+            return ""
+        channel = stored.channel
+        reply = stored.channel.reply
+        if channel.state == "answered" and reply and reply.by and reply.proof not in worked:
+            return ""  # the answer of a resumed turn that has not completed yet
+        await self.go_on(channel)
+        # The system may have given up between `keep` and the end of the turn.
+        return f"{REFUSED}{over(channel)}" if channel.given_up else ""
+
+    async def go_on(self, channel: Channel) -> None:
+        """Do the remaining steps for a channel whose answering turn has completed."""
+        if channel.state == "answered":
+            await self._closing.deliver(channel)
+        elif channel.state == "closed":
+            await self._closing.announce(channel)
+
+    async def _asked_on(
+        self, handle: str, messages: Sequence[ReceivedMessage], inquiries: Sequence[Inquiry]
+    ) -> list[str]:
+        """The channels that get the turn's own answer, and not that of an inquiry.
+
+        A message counts if it is a question, or the end of a run that a question started.
+        """
+        events = [event_of(message) for message in messages]
+        found = [e.value("channel_id", str, "") for e in events if e.type == types.A2A_REQUEST]
+        ends = [e for e in events if e.type in (types.RUN_COMPLETED, types.RUN_FAILED)]
+        worked = {id for e in ends for id in e.value("triggers", tuple[str, ...], ())}
+        if worked:
+            found += [channel.id for channel in await self._of_requests(handle, worked)]
+        return [id for id in found if not any(request_id(id) in one.callers for one in inquiries)]
+
+    async def _ended(
+        self, handle: str, inquiries: Sequence[Inquiry]
+    ) -> list[tuple[Channel, Result]]:
+        """The channels whose inquiry has its result."""
+        return [
+            (channel, one.result)
+            for one in inquiries
+            if one.result is not None
+            for channel in await self._of_inquiry(handle, one)
+        ]
+
+    async def _of_inquiry(self, handle: str, inquiry: Inquiry) -> list[Channel]:
+        if inquiry.channel:
+            stored = await self._channels.get(inquiry.channel)
+            return [] if stored is None else [stored.channel]
+        if any(is_derived(id) and not is_named(id) for id in inquiry.callers):
+            return await self._of_requests(handle, inquiry.callers)
+        return []
+
+    async def _of_requests(self, handle: str, ids: Collection[str]) -> list[Channel]:
+        channels = (stored.channel for stored in await self._channels.all())
+        return [one for one in channels if one.target == handle and request_id(one.id) in ids]

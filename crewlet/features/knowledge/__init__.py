@@ -1,0 +1,1 @@
+"""What a company knows: pages, skills and lessons, and the search in them."""

@@ -1,0 +1,194 @@
+"""Stores the lessons of all seats in the broker, and publishes each change.
+
+| key in the bucket `memory` | value                                                     |
+|----------------------------|-----------------------------------------------------------|
+| `HANDLE.lessons.DIGEST`    | a `Lesson`, changed by compare-and-set                    |
+| `_open.HANDLE.DIGEST`      | the time of a proposal, so that an inbox reads no others  |
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Final, Protocol, TypeAlias, runtime_checkable
+from weakref import WeakKeyDictionary
+
+import msgspec
+import structlog
+
+from crewlet.broker.coordination.archive import discard
+from crewlet.broker.coordination.store import MEMORY, Conflict, Entry, Store, delete_unchanged
+from crewlet.errors import StoreUnavailable
+from crewlet.events.bodies import CounterpartyProfileUpdated, LessonChanged, SkillRefined
+from crewlet.events.event_type import Body
+from crewlet.features.knowledge.learning.events import publish
+from crewlet.features.knowledge.learning.lesson import Lesson, Version, check_limits, digest, key_of
+from crewlet.framework.feature import Host
+from crewlet.turns.contract.turn import Turn
+
+MAX_CLOSED: Final = 100
+"""Rows that the seat itself removed. Every turn reads them, so the oldest beyond this go."""
+
+TRIES: Final = 8
+OPEN: Final = "_open."
+IN_FLIGHT: Final = timedelta(minutes=5)
+"""A mark in OPEN precedes its proposal, so it is not stale before this age."""
+
+Change: TypeAlias = Callable[[Lesson], Lesson]
+
+log = structlog.get_logger(__name__)
+
+
+@runtime_checkable
+class DraftWriter(Protocol):
+    """The feature `skills` provides it."""
+
+    async def accept_draft(self, row: Lesson, proposal: Version, by: str) -> None:
+        """Write the skill of a draft, before the row counts as accepted."""
+
+
+class Lessons:
+    """Its methods raise StoreUnavailable.
+
+    `activated` are called with each row that got a new active version on this node.
+    """
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._store = host.store
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._of_attempt: WeakKeyDictionary[object, list[Lesson]] = WeakKeyDictionary()
+        self.activated: list[Callable[[Lesson], None]] = []
+
+    @property
+    def drafts(self) -> DraftWriter | None:
+        return self._host.find(DraftWriter)  # type: ignore[type-abstract]
+
+    async def of_seat(self, handle: str) -> list[Lesson]:
+        """The seat's rows in all states, sorted by key."""
+        return [row for row, _ in await self._read(handle) if row.versions or row.proposal]
+
+    async def of_turn(self, turn: Turn) -> list[Lesson]:
+        """`of_seat`, read once in an attempt; none if the seat's memory is off."""
+        if turn.seat.handle not in self._host.company().remembering:
+            return []
+        if turn.desk is None:
+            return await self.of_seat(turn.seat.handle)
+        if turn.desk not in self._of_attempt:
+            self._of_attempt[turn.desk] = await self.of_seat(turn.seat.handle)
+        return self._of_attempt[turn.desk]
+
+    async def proposals(self) -> list[Lesson]:
+        """The rows of all seats that have an open proposal."""
+        found = []
+        now = self._host.clock.now()
+        for mark in await self._store.list(MEMORY, OPEN):
+            handle, _, name = mark.key.removeprefix(OPEN).partition(".")
+            entry = await self._store.get(MEMORY, f"{handle}.lessons.{name}")
+            row = None if entry is None else self._decoded(entry)
+            if row is not None and row.proposal is not None:
+                found.append(row)
+            elif now - msgspec.json.decode(mark.value, type=datetime) > IN_FLIGHT:
+                await discard(self._store, MEMORY, mark.key, mark.revision)
+        return found
+
+    async def change(
+        self, handle: str, key: str, change: Change, by: str, turn: Turn | None = None
+    ) -> tuple[Lesson, bool]:
+        """Apply `change` to the row, which may be empty. Return the row, and whether it changed.
+
+        Raises Refused at a limit of the seat, and what `change` raises."""
+        async with self._locks[handle]:
+            for _ in range(TRIES):
+                rows = {row.key: (row, revision) for row, revision in await self._read(handle)}
+                old, revision = rows.pop(key, (Lesson(handle=handle, key=key), 0))
+                if (new := change(old)) == old:
+                    return old, False
+                others = [row for row, _ in rows.values()]
+                check_limits(others, old, new)
+                try:
+                    await self._write(old, new, revision)
+                except Conflict:
+                    continue
+                self._announce(old, new, by, turn)
+                with suppress(StoreUnavailable):  # the next change tries again
+                    await self._prune(list(rows.values()))
+                return new, True
+        raise StoreUnavailable(f"could not update {handle}/{key}: too many concurrent changes")
+
+    async def _read(self, handle: str) -> list[tuple[Lesson, int]]:
+        entries = await self._store.list(MEMORY, f"{handle}.lessons.")
+        found = [(self._decoded(entry), entry.revision) for entry in entries]
+        return sorted(((row, at) for row, at in found if row), key=lambda one: one[0].key)
+
+    def _decoded(self, entry: Entry) -> Lesson | None:
+        try:
+            return msgspec.json.decode(entry.value, type=Lesson).as_of(self._host.clock.now())
+        except msgspec.MsgspecError as error:
+            log.warning("memory_row_skipped", key=entry.key, error=str(error))
+            return None
+
+    async def _write(self, old: Lesson, new: Lesson, revision: int) -> None:
+        if new.proposal is not None and new.proposal != old.proposal:
+            mark = f"{OPEN}{new.handle}.{digest(new.key)}"
+            await self._store.put(MEMORY, mark, msgspec.json.encode(self._host.clock.now()))
+        if revision:
+            await self._store.update(MEMORY, key_of(new), msgspec.json.encode(new), revision)
+        else:
+            await self._store.create(MEMORY, key_of(new), msgspec.json.encode(new))
+
+    async def _prune(self, rows: list[tuple[Lesson, int]]) -> None:
+        closed = [(row, at) for row, at in rows if row.is_closed and not row.is_refused]
+        expired = [(row, at) for row, at in closed if not row.versions]
+        own = [(row, at) for row, at in closed if row.versions]
+        own.sort(key=lambda one: one[0].decided_at or datetime.min)
+        for row, revision in (*expired, *own[:-MAX_CLOSED]):
+            await delete_unchanged(self._store, MEMORY, key_of(row), revision)
+
+    def _announce(self, old: Lesson, new: Lesson, by: str, turn: Turn | None) -> None:
+        for body in _events(old, new, by):
+            publish(self._host, body, turn)
+        for listener in self.activated if new.active not in (None, old.active) else ():
+            listener(new)
+
+
+async def erase_memory(store: Store, handle: str) -> None:
+    """Delete all rows of a seat. Raises StoreUnavailable."""
+    for entry in await store.list(MEMORY, f"{handle}."):
+        await store.delete(MEMORY, entry.key)
+
+
+def _events(old: Lesson, new: Lesson, by: str) -> Iterator[Body]:
+    before = (*old.versions, old.proposal)
+    changed = [one for one in (*new.versions, new.proposal) if one and one not in before]
+    if not changed:
+        return
+    version = changed[-1]
+    active = new.active
+    state = version.state
+    if version.undone_by:
+        version = active or version
+        state = "active" if active else "removed"
+    handle = new.handle
+    turn_id = version.turn_id
+    id = new.id
+    yield LessonChanged(
+        agent_role=handle,
+        turn_id=turn_id,
+        lesson=id,
+        state=state,
+        source=version.source,
+        by=by,
+        version=version.version,
+    )
+    if active is None or active == old.active:
+        return
+    if active.about:
+        yield CounterpartyProfileUpdated(
+            agent_role=handle, turn_id=turn_id, lesson=id, about=active.about
+        )
+    if active.skill:
+        yield SkillRefined(agent_role=handle, turn_id=turn_id, lesson=id, skill=active.skill)

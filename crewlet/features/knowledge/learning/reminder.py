@@ -1,0 +1,63 @@
+"""Reports a seat's open proposals to `notify`, once a day."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from typing import Final
+
+import structlog
+
+from actors.tasks import cancel_and_wait
+from crewlet.broker.coordination.store import MEMORY, Conflict
+from crewlet.common.wording import counted
+from crewlet.errors import StoreUnavailable
+from crewlet.features.approvals.notify import Notifier
+from crewlet.features.knowledge.learning.lessons import Lessons
+from crewlet.features.spending.budgets.windows import windows_at
+from crewlet.framework.feature import Host
+
+LOOK_S: Final = 900.0
+
+log = structlog.get_logger(__name__)
+
+
+@asynccontextmanager
+async def reminding(host: Host, lessons: Lessons, notifier: Notifier) -> AsyncIterator[None]:
+    async def run() -> None:
+        while True:
+            await asyncio.sleep(LOOK_S)
+            company = host.company()
+            if company.remembering and (company.approvals.notify or company.approvals.notify_url):
+                with suppress(StoreUnavailable):
+                    await _remind(host, lessons, notifier)
+
+    task = asyncio.create_task(run(), name="lesson-reminders")
+    try:
+        yield
+    finally:
+        await cancel_and_wait(task)
+
+
+async def _remind(host: Host, lessons: Lessons, notifier: Notifier) -> None:
+    """The notice has no proposal's text, which may be a stranger's."""
+    for handle, count in Counter(row.handle for row in await lessons.proposals()).items():
+        if host.fleet.owner_of(handle) == host.node_id and await _is_first_today(host, handle):
+            text = f"{handle} proposes {counted(count, 'lesson')}; see `crewlet lesson ls`"
+            for error in filter(None, await notifier.report("lessons", handle, text)):
+                log.warning("person_not_notified", seat=handle, error=error)
+
+
+async def _is_first_today(host: Host, handle: str) -> bool:
+    day = windows_at(host.clock.now(), host.company().timezone)["day"].label.encode()
+    entry = await host.store.get(MEMORY, key := f"{handle}.reminded")
+    try:
+        if entry is None:
+            await host.store.create(MEMORY, key, day)
+        elif entry.value != day:
+            await host.store.update(MEMORY, key, day, entry.revision)
+    except Conflict:
+        return False
+    return entry is None or entry.value != day

@@ -1,0 +1,135 @@
+"""Finds the paragraphs `remember: TEXT` that people addressed to a seat. No I/O."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from msgspec import Struct, structs
+
+from crewlet.agents.exposure import OPENINGS, message_in
+from crewlet.company import Company, Seat
+from crewlet.features.knowledge.learning.lesson import MAX_TEXT, one_line
+from crewlet.inbound.quotes import own_words
+from crewlet.sources.native import BY_MACHINE
+from crewlet.sources.quoting import TEACHES_NOTHING
+from crewlet.turns.contract.turn import Turn, TurnEvent
+
+MAX_LINES: Final = 10
+"""Of one message."""
+
+_MENTION: Final = r"<@[^>\s]{1,80}>|\[~[^\]\s]{1,160}\]|@[\w./-]{1,80}(?:\[bot\])?"
+_ITEM: Final = r"(?:[-*+\u2022]|\d{1,3}[.)]) "
+_SIGN_OFF: Final = r"(?:bye|thanks|thank you|cheers|(?:best |kind )?regards)[ .,!\r]*$"
+_COLON: Final = r"[ \u00a0\u202f]?[:\uff1a]"
+_REMEMBER: Final = (
+    rf"(?:[*_]{{1,3}}remember(?:[*_]{{1,3}}{_COLON}|{_COLON}[*_]{{0,3}})|remember{_COLON})"
+)
+"""Also in bold or italics, with a French space, or with the colon of a Chinese keyboard."""
+
+_NEXT_LINE: Final = rf"(?!{_REMEMBER}|{_MENTION}|{_SIGN_OFF})\S.*"
+_LINE: Final = re.compile(
+    rf"^ {{0,3}}(?P<to>(?:(?:{_MENTION})[ ,:]{{1,4}}){{0,10}}){_REMEMBER}"
+    # A list belongs to the paragraph before it, also after an empty line.
+    rf"(?P<text>.*(?:\n[ \t]*+{_NEXT_LINE}|\n[ \r]*\n[ \t]*{_ITEM}.*|(?!))*+)",
+    re.IGNORECASE | re.MULTILINE,
+)
+_BLOCK: Final = re.compile(
+    r"\s*+(?:```|~~~|>|bq\. |\{(?:code|noformat|quote)|<(?:pre|blockquote))|\s*\n(?: {4}|\t)"
+)
+
+WITHOUT_BLOCK: Final = "is kept without the code block or quotation below it"
+
+
+class Paragraph(Struct, frozen=True):
+    """`to` has the mentions before `remember:`. `fault` says why it cannot be a lesson."""
+
+    to: str
+    text: str
+    fault: str
+    loses_block: bool
+
+
+class Teaching(Struct, frozen=True):
+    text: str
+    by: str
+    event: str
+    is_whole: bool = True
+    """False if a part of it cannot be told from the text of others. Its author is then told."""
+    loses_block: bool = False
+
+
+def may_teach(text: str) -> bool:
+    return re.search(f"remember[*_]{{0,3}}{_COLON}", text.lower()) is not None
+
+
+def teachings(turn: Turn, company: Company) -> Iterator[Teaching]:
+    for event in turn.events:
+        # A reminder in a description is meant for that item alone.
+        if not may_teach(event.body) or event.event_type in OPENINGS:
+            continue
+        own = message_in(event, company)
+        if (message := own or _long_comment(event)) is None:
+            continue
+        by, said = message
+        is_own = own is not None and not event.metadata.get(TEACHES_NOTHING)
+        for one in paragraphs_in(said):
+            if _is_for(turn.seat.handle, one.to, event, company):
+                is_whole = is_own and not one.fault
+                yield Teaching(one.text, by, event.id, is_whole, one.loses_block)
+
+
+def paragraphs_in(said: str) -> Iterator[Paragraph]:
+    """Yield those of a message. Code and quotations never count: others may have written them."""
+    for number, found in enumerate(islice(_LINE.finditer(own_words(said)), MAX_LINES + 1)):
+        text = one_line(found["text"])
+        end = _end_in(said, found[0])
+        fault = ""
+        if number == MAX_LINES:
+            fault = f"a message teaches only its first {MAX_LINES}"
+        elif len(text) > MAX_TEXT:
+            fault = f"it has over {MAX_TEXT} characters"
+        elif not text:
+            fault = "no words of yours follow it in its paragraph"
+        elif end < 0 or text[-1] in ":\uff1a":
+            fault = "it is incomplete without a code block or quotation, and those do not count"
+        yield Paragraph(found["to"], text, fault, end >= 0 and bool(_BLOCK.match(said, end)))
+
+
+def _end_in(said: str, paragraph: str) -> int:
+    """Return where the paragraph ends in its message; -1 if a block was taken out of a line."""
+    end = 0
+    for line in map(str.strip, paragraph.split("\n")):
+        if (start := said.find(line, end)) < 0:
+            return -1
+        end = start + len(line)
+    return end
+
+
+def _long_comment(event: TurnEvent) -> tuple[str, str] | None:
+    """A stored event may lack the person's own words if the comment is long."""
+    by_person = event.metadata.get("author_role") == "operator" and BY_MACHINE not in event.metadata
+    is_comment = event.source == "tracker" and event.event_type.startswith("comment.")
+    return (event.sender, event.body) if by_person and is_comment else None
+
+
+def without_teachings(text: str) -> str:
+    """Return the text without those lines, and nothing if only mentions are left."""
+    rest = _LINE.sub("", text).strip()
+    return rest if re.sub(_MENTION, "", rest).strip() else ""
+
+
+def _is_for(handle: str, mentions: str, event: TurnEvent, company: Company) -> bool:
+    """A seat that only follows the conversation is not taught, nor by a line for a colleague."""
+    names = set(re.findall(r"[\w-]+(?:\.[\w-]+)*", mentions.casefold()))
+    if named := [seat.handle for seat in company.seats if names & _names(seat)]:
+        return handle in named
+    is_assignee = event.source == "tracker" and event.metadata.get("assignee") == handle
+    return event.addressed or (is_assignee and not mentions)
+
+
+def _names(seat: Seat) -> set[str]:
+    accounts = (one.rpartition(":")[2] for one in structs.astuple(seat.contact))
+    return {one.casefold().removesuffix("[bot]") for one in (seat.handle, *accounts) if one}

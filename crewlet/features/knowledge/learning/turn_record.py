@@ -1,0 +1,78 @@
+"""Reads what a finished turn did from its conversation log."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import aclosing
+from typing import Final
+
+from crewlet.agents.exposure import words_in
+from crewlet.agents.insiders import RUN_EVENTS
+from crewlet.agents.log_store import Numbered
+from crewlet.agents.origins import origin_of
+from crewlet.agents.prompt import has_data
+from crewlet.agents.rows import Events, Start
+from crewlet.agents.transcripts.listing import turns_back
+from crewlet.agents.transcripts.service import Transcripts
+from crewlet.agents.turn_steps import steps_of
+from crewlet.events.bodies import TurnCompleted
+from crewlet.features.knowledge.learning.signals import Record, calls_in
+from crewlet.features.knowledge.learning.teaching import without_teachings
+from crewlet.framework.feature import Host
+from crewlet.turns.contract.turn import Turn
+from crewlet.turns.outsiders import OUTSIDER
+
+SEARCHED: Final = 50
+"""Later turns of the conversation, which may have ended while this one waited."""
+
+
+async def record_of(host: Host, turn: Turn, completed: TurnCompleted) -> Record:
+    """A handler that opens no log leaves only its input. Raises StoreUnavailable."""
+    rows = await _rows_of(host, turn)
+    steps = steps_of(rows, turn.turn_id, [event.id for event in turn.events])
+    inputs = [step.text for step in steps if step.kind == "input"]
+    notes = [step.text for step in steps if step.kind == "note" and not has_data(step.text)]
+    events = [row for _, row in rows if isinstance(row, Events)]
+    after_outsider = any(isinstance(row, Start) and OUTSIDER in row.notes for _, row in rows)
+    return Record(
+        input="\n".join(inputs) or turn.text,
+        calls=calls_in(steps, completed.tools),
+        corrections=[*_replies(host, turn, rows), *notes, *await _reasons(host, turn)],
+        guard=completed.guard,
+        insiders=bool(events) and all(row.insiders for row in events) and not after_outsider,
+    )
+
+
+async def _rows_of(host: Host, turn: Turn) -> Numbered:
+    logs = Transcripts(host.store, host.clock)
+    conversation = (await origin_of(host.store, turn)).conversation
+    searched = 0
+    async with aclosing(turns_back(logs, turn.seat.handle, conversation)) as spans:
+        async for span in spans:
+            rows = span.decoded()
+            if any(isinstance(row, Events) and row.turn_id == turn.turn_id for _, row in rows):
+                return rows
+            if (searched := searched + 1) > SEARCHED:
+                break
+    return []
+
+
+def _replies(host: Host, turn: Turn, rows: Numbered) -> Iterator[str]:
+    """What people wrote in a conversation that has an earlier turn."""
+    if any(isinstance(row, Start) and row.earlier for _, row in rows):
+        for event in turn.events:
+            if (words := words_in(event, host.company())) is not None:
+                yield without_teachings(words.text)
+
+
+async def _reasons(host: Host, turn: Turn) -> list[str]:
+    """Why people refused calls. A tool's result could imitate a refusal, so the runs are read."""
+    if not any(event.type in RUN_EVENTS for event in turn.events):
+        return []
+    runs = await host.runs.all(turn.seat.handle)
+    requests = (run.request for run in runs if run.origin.turn_id == turn.turn_id)
+    return [
+        f"I refused your call of {one.tool}: {one.verdict.text}"
+        for one in requests
+        if one and one.tool and one.verdict and one.verdict.answer == "no" and one.verdict.text
+    ]

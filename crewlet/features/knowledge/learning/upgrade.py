@@ -1,0 +1,67 @@
+"""Turns the notes of release 0.2.0 into lessons."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from datetime import datetime
+from typing import Final
+
+import msgspec
+import structlog
+from msgspec import Struct
+
+from crewlet.broker.coordination.store import MEMORY, Conflict, Entry
+from crewlet.broker.upgrade import Step, Upgrade
+from crewlet.features.knowledge.learning.lesson import (
+    MAX_KEY,
+    Lesson,
+    Version,
+    digest,
+    key_of,
+    one_line,
+)
+
+_NOTE: Final = re.compile(r"[^._][^.]*\.notes\.")
+
+log = structlog.get_logger(__name__)
+
+
+class Note(Struct, frozen=True, kw_only=True):
+    """The value of `HANDLE.notes.DIGEST`. `turn_id` is the turn that wrote it."""
+
+    key: str
+    text: str
+    at: datetime
+    turn_id: str = ""
+
+
+def lesson_of_note(handle: str, entry: Entry) -> Lesson | None:
+    try:
+        note = msgspec.json.decode(entry.value, type=Note)
+    except msgspec.MsgspecError as error:
+        log.warning("memory_row_skipped", key=entry.key, error=str(error))
+        return None
+    key = one_line(note.key)
+    text = one_line(note.text)
+    if key != note.key:  # it must not take the place of a note whose key looks the same
+        key = f"{key[: MAX_KEY - 9]}-{digest(note.key)[:8]}"
+    version = Version(state="active", text=text, source="unknown", at=note.at, turn_id=note.turn_id)
+    return Lesson(handle=handle, key=key).written(version)
+
+
+async def _convert_notes(upgrade: Upgrade) -> None:
+    """A note goes only after its lesson is stored."""
+    store = upgrade.store
+
+    async def convert(entry: Entry) -> None:
+        if (row := lesson_of_note(entry.key.partition(".")[0], entry)) is not None:
+            with suppress(Conflict):
+                await store.create(MEMORY, key_of(row), msgspec.json.encode(row))
+            await store.delete(MEMORY, entry.key)
+
+    entries = await store.list(MEMORY)
+    await upgrade.each([one for one in entries if _NOTE.match(one.key)], convert)
+
+
+CONVERT_NOTES: Final = Step("notes", _convert_notes)

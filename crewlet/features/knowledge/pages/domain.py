@@ -1,0 +1,46 @@
+"""The knowledge base as a domain of the state log."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from crewlet.features.knowledge.pages import commands, names, questions, upgrade
+from crewlet.features.knowledge.pages.apply import apply
+from crewlet.features.knowledge.pages.schema import SCHEMA
+from crewlet.storage.statelog.corpus import Corpus
+from crewlet.storage.statelog.domain import Domain
+
+PAGES: Final = Domain(
+    name=names.DOMAIN,
+    stream="CREWLET_PAGES_LOG",
+    version=1,
+    # JSON doubles a body of quotes or line breaks, and the record also lists its links.
+    max_record_bytes=3 * names.MAX_BODY_BYTES,
+    schema=SCHEMA,
+    apply=apply,
+    migrate=upgrade.migrate,
+    commands=(
+        commands.SET_SPACE,
+        commands.CREATE,
+        commands.CHANGE,
+        commands.MARK_DUE,
+        commands.PURGE,
+    ),
+    questions=(
+        questions.GET,
+        questions.LIST,
+        questions.DUE,
+        questions.SPACES,
+        questions.SPACE_KEYS,
+        questions.STATE,
+        questions.PREVIEW,
+        questions.REVISIONS,
+        questions.DIFF,
+        questions.SEARCH,
+    ),
+    corpus=Corpus(
+        stamps="SELECT id, stamp FROM page",
+        document="SELECT space, title, text FROM page JOIN body ON body.page = id "
+        "AND body.version = text_version WHERE id = ? AND NOT trashed",
+    ),
+)

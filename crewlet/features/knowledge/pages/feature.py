@@ -1,0 +1,37 @@
+"""What the pages add to a node: their log, and the check for reviews that are due."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from crewlet.features.knowledge.pages.hooks import PageHooks
+from crewlet.features.knowledge.pages.reviews import watch_reviews
+from crewlet.features.work.wakes.singleton import WakeSingleton
+from crewlet.framework.domains.parts import DomainParts
+from crewlet.framework.domains.register import StateLog, log_spec
+from crewlet.framework.feature import Host, Parts, with_log
+
+
+def _parts() -> DomainParts:
+    from crewlet.features.knowledge.pages.verbs import PARTS  # only with a `space`
+
+    return PARTS
+
+
+LOG: Final = StateLog(
+    spec=log_spec("pages", "CREWLET_PAGES_LOG"),
+    parts=_parts,
+    word="page",
+    path="/pages",
+    areas=lambda company: company.spaces,
+    example="space: eng",
+    tools_key="page_tools",
+    tool_settings=lambda company: company.page_tools,
+)
+
+
+@with_log(LOG)
+async def setup(host: Host) -> Parts:
+    host.use(WakeSingleton).tasks.append(partial(watch_reviews, host.state_logs, host.company))
+    return Parts(provides=(PageHooks(host),))

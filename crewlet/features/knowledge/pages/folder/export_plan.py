@@ -1,0 +1,156 @@
+"""Decides which files an export writes and removes. It never loses a change to a file."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Literal
+
+from msgspec import Struct
+
+from crewlet.features.knowledge.pages import names
+from crewlet.features.knowledge.pages.folder import page_file
+from crewlet.features.knowledge.pages.folder.file_names import stem_for
+from crewlet.features.knowledge.pages.folder.state import (
+    FolderRefused,
+    Remote,
+    State,
+    Synced,
+    digest_of,
+)
+
+
+class Step(Struct, frozen=True):
+    """`synced` is what the state file says about the page `id` after the step."""
+
+    action: Literal["write", "unchanged", "skip", "remove"]
+    path: str
+    id: str
+    synced: Synced | None = None
+    data: bytes = b""
+    note: str = ""
+
+
+def plan_export(
+    root: Path, pages: Mapping[str, Remote], state: State, *, force: bool = False
+) -> list[Step]:
+    """Return the steps, removals first. Raises FolderRefused with every problem."""
+    steps = []
+    problems = []
+    placed = list(_placed(pages, state))
+    now = {page.id: path for page, path, _ in placed}
+    for id, synced in state.pages.items():
+        if not synced.file or now.get(id) == synced.path:
+            continue
+        if (found := _digest(root, synced.path)) is None:
+            continue
+        if found == synced.file or (force and found):
+            steps.append(Step("remove", synced.path, id, note="its page has moved or is gone"))
+        else:
+            problems.append(
+                f"{synced.path}: the file has changed, and its page was renamed, moved or trashed; "
+                "move the file away, or delete it with --force"
+            )
+    removed = {step.path for step in steps}
+    folders = {place.rpartition("/")[0] for _, _, place in placed}
+    for page, path, place in placed:
+        found = None if path in removed else _digest(root, path)
+        old = state.pages.get(page.id)
+        if old and found is None and place in folders and _is_only_a_folder(page, place, old):
+            steps.append(Step("unchanged", old.path, page.id, old))
+            continue
+        step = _step(page, path, place, old if old and old.path == path else None, found, force)
+        if isinstance(step, str):
+            problems.append(f"{path}: {step}")
+        else:
+            steps.append(step)
+    if problems:
+        raise FolderRefused(*problems)
+    return steps
+
+
+def _is_only_a_folder(page: Remote, place: str, old: Synced) -> bool:
+    """Whether an import made the page for a folder without a file, and it has not changed."""
+    return not old.file and (old.place, old.content) == (place, page.content.digest)
+
+
+def _step(
+    page: Remote, path: str, place: str, old: Synced | None, found: str | None, force: bool
+) -> Step | str:
+    """Return the step, or what prevents it. `found` is the digest of the file that is there."""
+    content = page.content
+    fields = {"title": content.title, page_file.ID: page.id}
+    fields |= {"owner": content.owner} if content.owner else {}
+    fields |= {"review_by": content.review_by} if content.review_by else {}
+    data = page_file.render(fields, content.body).encode()
+    synced = Synced(
+        path=path,
+        place=place,
+        title=content.title,
+        version=page.version,
+        file=digest_of(data),
+        content=content.digest,
+    )
+    if found == "":
+        return "a folder, a file or a symbolic link is in the way; move it"
+    if found == synced.file:
+        return Step("unchanged", path, page.id, synced)
+    if found is None or force:
+        return Step("write", path, page.id, synced, data)
+    if old is None:
+        return "this file exists and is not from an export; move it, or overwrite it with --force"
+    if old.content == content.digest:
+        if found == old.file:
+            return Step("unchanged", path, page.id, old)
+        return Step("skip", path, page.id, old, note="the file is newer; import it")
+    if found == old.file:
+        return Step("write", path, page.id, synced, data)
+    return (
+        f"both the file and the page have changed; see `crewlet page diff {page.id} --from "
+        f"{old.version}`, or overwrite the file with --force"
+    )
+
+
+def _digest(root: Path, path: str) -> str | None:
+    """Return the digest of a file, None if it is missing, or "" if something else is in its way."""
+    file = root / path
+    for folder in Path(path).parents[:-1]:
+        if (root / folder).is_symlink() or (root / folder).is_file():
+            return ""
+    if file.is_symlink() or (file.exists() and not file.is_file()):
+        return ""
+    return digest_of(file.read_bytes()) if file.exists() else None
+
+
+def _placed(pages: Mapping[str, Remote], state: State) -> Iterator[tuple[Remote, str, str]]:
+    """Yield each page with its path and place. Only a rename or a move changes them."""
+    live = {id: page for id, page in pages.items() if not page.trashed}
+    below: dict[str, list[Remote]] = defaultdict(list)
+    for page in sorted(live.values(), key=lambda page: page.content.title):
+        below[page.content.parent if page.content.parent in live else ""].append(page)
+    waiting = [("", "")]
+    taken = set()
+    for parent, folder in waiting:
+        kept = {
+            page.id: old
+            for page in below[parent]
+            if (old := state.pages.get(page.id)) is not None
+            and old.title == page.content.title
+            and old.place.rpartition("/")[0] == folder.removesuffix("/")
+        }
+        # Names are compared as a file system that ignores case and accents does.
+        taken |= {names.canonical(name) for old in kept.values() for name in (old.path, old.place)}
+        for page in below[parent]:
+            if page.id in kept:
+                place = kept[page.id].place
+                path = kept[page.id].path if kept[page.id].file else f"{place}.md"
+                taken.add(names.canonical(path))
+            else:
+                place = folder + stem_for(page.content.title)
+                if taken & {names.canonical(place), names.canonical(f"{place}.md")}:
+                    place += f" ({page.id})"
+                path = f"{place}.md"
+                taken |= {names.canonical(place), names.canonical(path)}
+            waiting.append((page.id, f"{place}/"))
+            yield page, path, place

@@ -1,0 +1,243 @@
+"""Runs an import or an export. The constructor checks and plans, and `run` makes the changes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final, Protocol, TypeAlias
+
+from msgspec.structs import replace
+
+from crewlet.features.knowledge.pages import names
+from crewlet.features.knowledge.pages.folder import state
+from crewlet.features.knowledge.pages.folder.export_plan import plan_export
+from crewlet.features.knowledge.pages.folder.file_links import FileLinks
+from crewlet.features.knowledge.pages.folder.import_plan import ImportPlan, Step, placeholder
+from crewlet.features.knowledge.pages.folder.scan import Local, Scan
+from crewlet.features.knowledge.pages.folder.state import (
+    Content,
+    FolderRefused,
+    Remote,
+    State,
+    Synced,
+)
+from crewlet.features.knowledge.pages.folder.titles import with_unique_titles
+from crewlet.storage.statelog.position import Position
+
+Json: TypeAlias = dict[str, Any]
+
+BATCH: Final = 500
+LINKS_IN_NOTE: Final = 5
+
+
+class Client(Protocol):
+    """The node's verbs, and the user's terminal. `write` returns only if the write is applied."""
+
+    def read(self, verb: str, args: Mapping[str, object]) -> Json: ...
+
+    def write(self, verb: str, args: Mapping[str, object]) -> Json: ...
+
+    def progress(self, doing: str, done: int, total: int) -> None: ...
+
+    def say(self, text: str) -> None: ...
+
+
+def _row(action: str, file: str, id: str = "", note: str = "") -> Json:
+    return {"action": action, "file": file, "id": id or None, "note": note, "done": False}
+
+
+def _fetch(client: Client, folder: Path, space: str) -> tuple[dict[str, Remote], State, Json]:
+    """Return the pages of the space with its trash, the folder's state, and the company's names."""
+    known = client.read("page.names", {})
+    last = state.load(folder)
+    space = names.space_key(space) or last.space or known["default_space"]
+    if space not in known["spaces"]:
+        problem = f"there is no space {space[:64]!r}" if space else "the company has several spaces"
+        raise FolderRefused(f"{problem}; name one with --space: {', '.join(known['spaces'])}")
+    listed = [*_list(client, space, trashed=False), *_list(client, space, trashed=True)]
+    # One barrier after the lists covers the reads of all their pages.
+    position = Position(**client.read("page.names", {})["position"])
+    level = {"read_level": "session", "min_position": str(position)}
+    pages = {}
+    for done, row in enumerate(listed):
+        client.progress("reading page", done + 1, len(listed))
+        page = row if row["trashed"] else client.read("page.show", {"page": row["id"], **level})
+        content = Content(**{name: page.get(name) or "" for name in Content.__struct_fields__})
+        if page["space"] == space:
+            fields = {name: page[name] for name in ("id", "version", "by", "trashed")}
+            pages[page["id"]] = Remote(**fields, content=content)
+    return pages, last.about(space, pages), known
+
+
+def _list(client: Client, space: str, *, trashed: bool) -> list[Json]:
+    found: list[Json] = []
+    after: str | None = ""
+    while after is not None:
+        args = {"space": space, "trashed": trashed, "after": after, "limit": BATCH}
+        reply = client.read("page.ls", args)
+        if not reply["complete"]:
+            raise FolderRefused(
+                f"{reply['node']} cannot apply some changes to {space}; "
+                "upgrade it, or use another node with --on"
+            )
+        found += reply["pages"]
+        after = reply["next"]
+    return found
+
+
+def _prepared(
+    files: list[Local], pages: Mapping[str, Remote], last: State, known: Json
+) -> list[Local]:
+    """Return the files with the titles, owners and texts that their pages get."""
+    files = with_unique_titles(files, last)
+    titles = [names.canonical(page.content.title) for page in pages.values() if not page.trashed]
+    links = FileLinks(files, titles, known["spaces"])
+    roles = known["roles"]
+    prepared = []
+    for file in map(links.linked, files):
+        owner = file.fields.get("owner")
+        by_role = {"owner": roles[owner]} if owner in roles and owner not in known["seats"] else {}
+        prepared.append(replace(file, fields={**file.fields, **by_role}))
+    return prepared
+
+
+def _import_row(step: Step) -> Json:
+    file = step.local
+    dead = step.local.dead_links
+    notes = [step.note, *file.notes]
+    if dead:
+        more = f" and {len(dead) - LINKS_IN_NOTE} more" if len(dead) > LINKS_IN_NOTE else ""
+        notes.append(f"no page for: {', '.join(dead[:LINKS_IN_NOTE])}{more}")
+    id = step.remote.id if step.remote else ""
+    row = _row(step.action, file.path, id, "; ".join(filter(None, notes)))
+    return {**row, "title": file.title, "retitled": file.retitled, "dead_links": list(dead)}
+
+
+class Import:
+    """`rows` has one row for each file. Raises FolderRefused."""
+
+    def __init__(
+        self,
+        client: Client,
+        folder: Path,
+        *,
+        space: str = "",
+        force: bool = False,
+        encoding: str = "utf-8",
+        ignore_keys: Collection[str] = (),
+    ) -> None:
+        self._client = client
+        self._folder = folder
+        places = {page.place for page in state.load(folder).pages.values()}
+        scan = Scan(folder, encoding, ignore_keys=ignore_keys, places=places)
+        if scan.problems:
+            raise FolderRefused(*scan.problems)
+        if not scan.pages:
+            raise FolderRefused(f"{folder}: has no files named *.md or *.markdown")
+        pages, self._state, known = _fetch(client, folder, space)
+        files = _prepared(scan.pages, pages, self._state, known)
+        self._steps = ImportPlan(files, pages, self._state, known["seats"], force=force).steps
+        self.rows = [_import_row(step) for step in self._steps]
+        matched = {row["id"] for row in self.rows}
+        self.rows += (_row("skip", path, note=why) for path, why in scan.skipped.items())
+        self.rows += (
+            _row("skip", page.path, id, "the file is gone; `crewlet page trash` removes its page")
+            for id, page in self._state.pages.items()
+            if id not in matched and id in pages and not pages[id].trashed
+        )
+
+    def run(self) -> None:
+        created: dict[str, str] = {}
+        try:
+            for done, (step, row) in enumerate(zip(self._steps, self.rows, strict=False)):
+                self._client.progress("importing file", done + 1, len(self._steps))
+                if step.action != "skip":
+                    parent = created.get(step.content.parent, step.content.parent)
+                    row["id"] = self._write(step, replace(step.content, parent=parent))
+                    created[placeholder(step.local.place)] = row["id"]
+                row["done"] = True
+            for row in self.rows:
+                row["done"] = True
+        finally:
+            self._save()
+
+    def _write(self, step: Step, content: Content) -> str:
+        local = step.local
+        page = step.remote
+        args = {
+            "title": content.title,
+            "body": content.body,
+            "parent": content.parent or None,
+            "owner": content.owner,
+            "review_by": content.review_by or None,
+            "note": f"imported from {local.path}"[:500],
+        }
+        if page is None:
+            reply = self._client.write(
+                "page.new", {**args, "space": self._state.space, "quiet": True}
+            )
+        elif step.action == "update":
+            if content.owner == page.content.owner and content.owner:
+                del args["owner"]  # the seat may have left the company
+            reply = self._client.write(
+                "page.set", {**args, "page": page.id, "if_match": page.version}
+            )
+        else:
+            reply = {"id": page.id, "version": page.version}
+        # The file of a page that was purged now belongs to a new one.
+        if page is None:
+            known = self._state.pages
+            self._state.pages = {id: one for id, one in known.items() if one.path != local.path}
+        self._state.pages[reply["id"]] = Synced(
+            path=local.path,
+            place=local.place,
+            title=content.title,
+            version=reply["version"],
+            file=local.digest,
+            content=content.digest,
+        )
+        return str(reply["id"])
+
+    def _save(self) -> None:
+        try:
+            state.save(self._folder, self._state)
+        except OSError as error:
+            self._client.say(
+                f"crewlet: cannot write {self._folder / state.NAME} ({error.strerror}); "
+                "to import later changes of these files you will need --force"
+            )
+
+
+class Export:
+    """`rows` has one row for each file. Raises FolderRefused."""
+
+    def __init__(
+        self, client: Client, folder: Path, *, space: str = "", force: bool = False
+    ) -> None:
+        self._client = client
+        self._folder = folder
+        pages, self._state, _ = _fetch(client, folder, space)
+        self._steps = plan_export(folder, pages, self._state, force=force)
+        self.rows = [_row(step.action, step.path, step.id, step.note) for step in self._steps]
+
+    def run(self) -> None:
+        try:
+            for done, (step, row) in enumerate(zip(self._steps, self.rows, strict=True)):
+                self._client.progress("writing file", done + 1, len(self._steps))
+                if step.action == "remove":
+                    self._remove(step.path)
+                elif step.action == "write":
+                    state.write_file(self._folder / step.path, step.data)
+                if step.synced is not None:
+                    self._state.pages[step.id] = step.synced
+                row["done"] = True
+            self._state.pages = {step.id: step.synced for step in self._steps if step.synced}
+        finally:
+            state.save(self._folder, self._state)
+
+    def _remove(self, path: str) -> None:
+        (self._folder / path).unlink(missing_ok=True)
+        with suppress(OSError):
+            for folder in Path(path).parents[:-1]:
+                (self._folder / folder).rmdir()

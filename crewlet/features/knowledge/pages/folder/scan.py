@@ -1,0 +1,180 @@
+"""Reads a folder of Markdown files as a tree of pages, and collects everything that is wrong."""
+
+from __future__ import annotations
+
+import unicodedata
+from collections.abc import Collection, Mapping
+from pathlib import Path
+from typing import Final
+
+from msgspec import Struct, field
+
+from crewlet.features.knowledge.pages import names
+from crewlet.features.knowledge.pages.folder import page_file
+from crewlet.features.knowledge.pages.folder.file_names import INDEX_STEMS, SUFFIXES
+from crewlet.features.knowledge.pages.folder.page_file import BadFile
+from crewlet.features.knowledge.pages.folder.state import digest_of
+from crewlet.storage.statelog.domain import Rejected
+
+MAX_FILE_BYTES: Final = 5 * names.MAX_BODY_BYTES
+"""A larger file is not read: it is too large in any encoding."""
+
+
+class Local(Struct, frozen=True, kw_only=True):
+    """A file. If `body` is None, it is a folder that has no file of its own.
+
+    `place` is the path without a suffix, and `parent` the place of the page above it."""
+
+    path: str
+    place: str
+    parent: str
+    title: str
+    body: str | None = None
+    digest: str = ""
+    fields: Mapping[str, str] = field(default_factory=dict)
+    lines: Mapping[str, int] = field(default_factory=dict)
+    notes: tuple[str, ...] = ()
+    retitled: bool = False
+    dead_links: tuple[str, ...] = ()
+
+    def at(self, key: str) -> str:
+        """Name the file, and the line of a key of its front matter."""
+        return f"{self.path}:{self.lines.get(key, 1)}" if self.body is not None else self.path
+
+
+class Scan:
+    """`pages` has parents before their children. `skipped` maps other paths to the reason.
+
+    `places` are those of the last import or export. Titles may repeat."""
+
+    def __init__(
+        self,
+        root: Path,
+        encoding: str = "utf-8",
+        *,
+        ignore_keys: Collection[str] = (),
+        places: Collection[str] = (),
+    ) -> None:
+        self._root = root
+        self._encoding = encoding
+        self._ignore_keys = ignore_keys
+        self._places = places
+        self.problems: list[str] = []
+        self.skipped: dict[str, str] = {}
+        self.pages = self._below("", *self._entries(root), depth=1)
+        self._check_unique()
+
+    def _relative(self, path: Path) -> str:
+        return path.relative_to(self._root).as_posix()
+
+    def _entries(self, folder: Path) -> tuple[list[Path], list[Path]]:
+        files = []
+        folders = []
+        try:
+            entries = sorted(path for path in folder.iterdir() if not path.name.startswith("."))
+        except OSError as error:
+            self.problems.append(f"{self._relative(folder)}/: {error.strerror}")
+            entries = []
+        for path in entries:
+            if path.is_symlink():
+                self.skipped[self._relative(path)] = "a symbolic link"
+            elif path.is_dir():
+                folders.append(path)
+            elif path.is_file() and path.suffix.lower() in SUFFIXES:
+                files.append(path)
+            else:
+                self.skipped[self._relative(path)] = "not a Markdown file"
+        return files, folders
+
+    def _below(
+        self, parent: str, files: list[Path], folders: list[Path], *, depth: int
+    ) -> list[Local]:
+        if depth > names.MAX_DEPTH and files:
+            problem = f"pages can be nested at most {names.MAX_DEPTH} levels deep"
+            self.problems.append(f"{self._relative(files[0])}: {problem}")
+        pages = []
+        beside = set()
+        for path in files:
+            place_of_file = path if path.stem in beside else path.with_suffix("")
+            pages.append(self._file(path, place_of_file, parent))
+            beside.add(place_of_file.name)
+        for folder in folders:
+            inner, deeper = self._entries(folder)
+            index = None if folder.name in beside else self._index(folder, inner)
+            place = self._relative(folder)
+            inner = [path for path in inner if path != index]
+            children = self._below(place, inner, deeper, depth=depth + 1)
+            if index is not None:
+                pages.append(self._file(index, folder, parent))
+            elif children and folder.name not in beside:
+                title = self._title(_name(folder), f"{place}/")
+                pages.append(Local(path=f"{place}/", place=place, parent=parent, title=title))
+            pages += children
+        return pages
+
+    def _index(self, folder: Path, files: list[Path]) -> Path | None:
+        """Return the folder's page: an index, or a namesake that has no page of its own yet."""
+        namesakes = (
+            path
+            for path in files
+            if names.canonical(path.stem) == names.canonical(folder.name)
+            and self._relative(path.with_suffix("")) not in self._places
+        )
+        indexes = (path for path in files if path.stem.lower() in INDEX_STEMS)
+        return next(indexes, None) or next(namesakes, None)
+
+    def _file(self, path: Path, place: Path, parent: str) -> Local:
+        relative = self._relative(path)
+        data = b""
+        parsed = page_file.PageFile({}, {}, "")
+        try:
+            with path.open("rb") as file:
+                data = file.read(MAX_FILE_BYTES + 1)
+            if len(data) > MAX_FILE_BYTES:
+                raise BadFile(1, "a page holds at most 1 MiB; split it into several pages")
+            parsed = page_file.parse(page_file.decode(data, self._encoding), self._ignore_keys)
+            names.checked_body(parsed.body)
+        except BadFile as error:
+            self.problems.append(f"{relative}:{error.line}: {error}")
+        except Rejected as error:
+            self.problems.append(f"{relative}:1: {error}")
+        except OSError as error:
+            self.problems.append(f"{relative}: {error.strerror}")
+        title = parsed.fields.get("title") or _name(place)
+        return Local(
+            path=relative,
+            place=self._relative(place),
+            parent=parent,
+            title=self._title(title, f"{relative}:{parsed.lines.get('title', 1)}"),
+            body=parsed.body,
+            digest=digest_of(data),
+            fields=parsed.fields,
+            lines=parsed.lines,
+            notes=parsed.warnings,
+        )
+
+    def _title(self, text: str, where: str) -> str:
+        try:
+            return names.checked_title(text)
+        except Rejected as error:
+            self.problems.append(f"{where}: {error}")
+            return where
+
+    def _check_unique(self) -> None:
+        first: dict[tuple[str, str], Local] = {}
+        for page in self.pages:
+            id = page.fields.get(page_file.ID, "")
+            if any("\ud800" <= char <= "\udfff" for char in page.path):
+                self.problems.append(f"{page.path!a}: the name is not UTF-8; rename the file")
+            elif id and (other := first.setdefault(("id", id), page)) != page:
+                self.problems.append(
+                    f"{page.at(page_file.ID)}: {other.path} has the same {page_file.ID}; "
+                    "delete that line from the copy"
+                )
+            elif (other := first.setdefault(("place", page.place), page)) != page:
+                self.problems.append(f"{page.path}: only the suffix differs from {other.path}")
+
+
+def _name(path: Path) -> str:
+    """macOS writes accents in file names as separate characters."""
+    return unicodedata.normalize("NFC", path.name)

@@ -1,0 +1,65 @@
+"""Gives each file of an import a title of its own."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import count
+
+from msgspec.structs import replace
+
+from crewlet.features.knowledge.pages import names
+from crewlet.features.knowledge.pages.folder.page_file import ID
+from crewlet.features.knowledge.pages.folder.scan import Local
+from crewlet.features.knowledge.pages.folder.state import State
+
+
+def with_unique_titles(files: list[Local], state: State) -> list[Local]:
+    """Add folders or a number to a title that another file has.
+
+    A file keeps the title of its last import, so that a new file renames no page. Otherwise an
+    exported file comes first, and then the one nearest to the top."""
+    last = {page.place: page.title for page in state.pages.values()}
+    ordered = sorted(files, key=lambda one: (ID not in one.fields, one.place.count("/")))
+    titles: dict[str, str] = {}
+    taken: set[str] = set()
+
+    def give(file: Local, title: str) -> bool:
+        if file.place not in titles and names.canonical(title) not in taken:
+            titles[file.place] = title
+            taken.add(names.canonical(title))
+        return file.place in titles
+
+    for file in ordered:
+        if (title := last.get(file.place)) and _is_form_of(file, title):
+            give(file, title)
+    for file in ordered:
+        give(file, file.title)
+    for file in ordered:
+        any(give(file, _with(file.title, part)) for part in _parts(file, count(2)))
+    return [_titled(file, titles[file.place]) for file in files]
+
+
+def _parts(file: Local, numbers: Iterator[int]) -> Iterator[str]:
+    """Folders are joined by commas, because a slash in a link can name a space."""
+    folders = [one for one in file.place.split("/")[:-1] if one.isprintable()]
+    for start in reversed(range(len(folders))):
+        yield ", ".join(folders[start:])[-names.MAX_TITLE_CHARS // 2 :]
+    yield from map(str, numbers)
+
+
+def _with(title: str, part: str) -> str:
+    return f"{title[: names.MAX_TITLE_CHARS - len(part) - 3]} ({part})"
+
+
+def _is_form_of(file: Local, title: str) -> bool:
+    number = title.rpartition("(")[2].removesuffix(")")
+    parts = _parts(file, iter([int(number)] if number.isdecimal() else []))
+    added = ID not in file.fields and any(title == _with(file.title, part) for part in parts)
+    return title == file.title or added
+
+
+def _titled(file: Local, title: str) -> Local:
+    if title == file.title:
+        return file
+    note = f"titled {title!r}: {file.title!r} is taken"
+    return replace(file, title=title, retitled=True, notes=(*file.notes, note))

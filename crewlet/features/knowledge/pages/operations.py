@@ -1,0 +1,163 @@
+"""Reads and writes of pages that first check their spaces and seats against the company."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any, TypeVar
+
+from msgspec.structs import replace
+
+from crewlet.features.knowledge.pages import commands, names, questions
+from crewlet.features.knowledge.pages.arguments import (
+    Arguments,
+    ChangePage,
+    CreatePage,
+    Followers,
+    ListPages,
+    SearchPages,
+    SetSpace,
+)
+from crewlet.features.knowledge.pages.hooks import Guard, PageHooks, is_person
+from crewlet.features.knowledge.pages.results import KnownNames, PageHits, PageList, PagePreview
+from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.seats import handle_of, known_handle
+from crewlet.storage.statelog.answers import Answer, Freshness, Written
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import SYSTEM, Author
+
+Write = TypeVar("Write", CreatePage, ChangePage)
+
+
+async def declare(access: Access) -> None:
+    """Record the spaces of the company file."""
+    for key in access.company.spaces:
+        await _declare(access, key)
+
+
+async def create(access: Access, args: CreatePage) -> Written:
+    args = _with_handles(access, args)
+    space = await _writable_space(access, args.space or _default_space(access))
+    new = PagePreview(space=space, title=args.title.strip(), is_top=not args.parent, body=args.body)
+    for guard in _guards(access):
+        await guard.check(access, new)
+    return await access.write(commands.CREATE, replace(args, space=space))
+
+
+async def change(access: Access, args: ChangePage) -> Written:
+    args = _with_handles(access, args)
+    if args.space is not None:
+        await _writable_space(access, args.space)
+    if args.reviewed:
+        await _check_reviewer(access)
+    for guard in _guards(access):
+        if (changed := await _preview(access, args)) is not None:
+            await guard.check(access, changed)
+    return await access.write(commands.CHANGE, args)
+
+
+def _guards(access: Access) -> list[Guard]:
+    """An `Access` that a program has made itself provides no hooks."""
+    hooks = (one for one in access.provided if isinstance(one, PageHooks))
+    return [guard for one in hooks for guard in one.guards if guard.applies(access.company)]
+
+
+async def _preview(access: Access, args: ChangePage) -> PagePreview | None:
+    """None if the change is rejected. The write says why, or is the repeat of an earlier one."""
+    with suppress(Rejected):
+        return (await access.service.read(questions.PREVIEW, args, surface="operator")).value
+    return None
+
+
+async def _check_reviewer(access: Access) -> None:
+    if not is_person(access.by):
+        raise Rejected("forbidden", "only a person with a seat, or an admin, can review a page")
+
+
+async def list_pages(access: Access, args: ListPages) -> Answer[PageList]:
+    await _check_readable(access, args.space)
+    company = access.company
+    by = access.by
+    name = args.owner.removeprefix("@")
+    owner = name and (known_handle(company, name, by) or name)
+    answer = await access.read(questions.LIST, replace(args, owner=owner))
+    if owner and not answer.value.pages and not args.after:
+        handle_of(company, name, by)  # a seat that has left can be named while it owns pages
+    return answer
+
+
+async def search(access: Access, args: SearchPages) -> Answer[PageHits]:
+    await _check_readable(access, args.space)
+    return await access.read(questions.SEARCH, args)
+
+
+async def known_names(access: Access, args: Arguments) -> Answer[Any]:
+    answer: Answer[Any] = await access.read(questions.SPACE_KEYS, args)
+    spaces = sorted({*answer.value, *access.company.spaces})
+    seats = [seat.handle for seat in access.company.seats]
+    named = (access.company.resolve(seat.name) for seat in access.company.seats)
+    roles = {seat.name.lower(): seat.handle for seat in named if seat is not None}
+    return replace(answer, value=KnownNames(spaces, _default_space(access), seats, roles))
+
+
+async def _declare(access: Access, key: str) -> None:
+    area = access.company.spaces[key]
+    space = SetSpace(key=key, unit=area.unit or "", lead=area.lead or "")
+    await access.service.write(commands.SET_SPACE, space, by=Author(name="crewlet", role=SYSTEM))
+
+
+async def _recorded_spaces(access: Access) -> list[str]:
+    answer = await access.service.read(
+        questions.SPACE_KEYS, Arguments(), surface="rest", freshness=Freshness()
+    )
+    return answer.value
+
+
+async def _writable_space(access: Access, text: str) -> str:
+    key = names.space_key(text)
+    if key not in access.company.spaces:
+        raise _unknown_space(access, text)
+    # A write can arrive before `declare` has run for a new revision.
+    if key not in await _recorded_spaces(access):
+        await _declare(access, key)
+    return key
+
+
+async def _check_readable(access: Access, text: str) -> None:
+    """A space that has left the company file keeps its pages."""
+    key = names.space_key(text)
+    if key and key not in access.company.spaces and key not in await _recorded_spaces(access):
+        raise _unknown_space(access, text)
+
+
+def _unknown_space(access: Access, text: str) -> Rejected:
+    spaces = sorted(access.company.spaces)
+    problem = f"there is no space {text!r}" if text else "name a space"
+    return Rejected("unknown_space", f"{problem}; the spaces are {', '.join(spaces)}")
+
+
+def _default_space(access: Access) -> str:
+    """Return the caller's innermost space, else the company's own or its only one, else ''."""
+    company = access.company
+    spaces = {key: area for key, area in company.spaces.items() if key != company.skill_space}
+    outermost = [key for key, area in spaces.items() if not area.unit_path or len(spaces) == 1]
+    return company.space_of(access.by.seat) or next(iter(outermost), "")
+
+
+def _with_handles(access: Access, args: Write) -> Write:
+    """Replace each name of a seat by its handle. A seat that has left can still be removed."""
+    company = access.company
+    by = access.by
+
+    def handle(name: str) -> str:
+        return handle_of(company, name.removeprefix("@"), by)
+
+    if args.owner:
+        args = replace(args, owner=handle(args.owner))
+    if not (given := args.followers):
+        return args
+    followers = Followers(
+        add=tuple(map(handle, given.add)),
+        remove=tuple(known_handle(company, n.removeprefix("@"), by) or n for n in given.remove),
+        set=given.set and tuple(map(handle, given.set)),
+    )
+    return replace(args, followers=followers)

@@ -1,0 +1,58 @@
+"""Adds pages to the first message of a seat that has the key `learning`."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import Final
+
+import structlog
+
+from crewlet.company.sections.tool_settings import PRIVATE
+from crewlet.features.knowledge.learning.opening import Opening, Part
+from crewlet.features.knowledge.pages.hooks import PageHooks
+from crewlet.framework.feature import Host, Parts
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.refusals import BadParams, LogRefusal
+from crewlet.turns.contract.turn import Turn
+from crewlet.turns.outsiders import lacks_insiders_tools
+
+WITHIN_S: Final = 0.3
+
+HEADING: Final = "Pages that may help, each with a passage. `page_get` reads one whole:"
+
+log = structlog.get_logger(__name__)
+
+
+async def setup(host: Host) -> Parts:
+    host.use(Opening).parts.append(partial(_part, host))
+    return Parts()
+
+
+async def _part(host: Host, turn: Turn) -> Part:
+    company = host.company()
+    handle = turn.seat.handle
+    settings = company.learning.get(handle)
+    if settings is None or not settings.prefetch:
+        return Part()
+    if not company.spaces.keys() - {company.skill_space}:
+        return Part()
+    setting = company.page_tools.get(handle, PRIVATE)
+    if setting == "none" or (setting == PRIVATE and await lacks_insiders_tools(turn)):
+        return Part()
+    from crewlet.features.knowledge.prefetch.search import Search  # only with a `space`
+
+    search = Search(host.state_logs, company.skill_space, by_meaning=bool(company.embeddings))
+    try:
+        async with asyncio.timeout(WITHIN_S):
+            await search.run(turn.events)
+    except (TimeoutError, LogRefusal, Rejected, BadParams) as error:
+        log.warning("prefetch_cut_short", seat=handle, why=str(error) or f"over {WITHIN_S} s")
+    hits = search.shown
+    host.use(PageHooks).read(turn, "prefetch", {hit.id: hit.page for hit in hits})
+    lines = [f"- {hit.page}: {' '.join(hit.snippet.split())}" for hit in hits]
+    return Part(
+        text="\n".join([HEADING, *lines]) if lines else "",
+        pages=tuple(hit.id for hit in hits),
+        unreviewed=tuple(search.unreviewed),
+    )

@@ -1,0 +1,90 @@
+"""Counts a seat's loads of each skill in the row `HANDLE.skills`, and ages those without any."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+from typing import Final, Literal, TypeAlias
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.broker.coordination.store import MEMORY, Entry, update_row
+from crewlet.errors import StoreUnavailable
+from crewlet.events.bodies import (
+    SkillArchived,
+    SkillRevived,
+    SkillStaled,
+    SkillTelemetryWriteFailed,
+)
+from crewlet.features.knowledge.learning.events import publish
+from crewlet.features.knowledge.skills.shelf import Skill
+from crewlet.framework.feature import Host
+from crewlet.turns.contract.turn import Turn
+
+STALE_AFTER: Final = timedelta(days=30)
+ARCHIVED_AFTER: Final = timedelta(days=90)
+
+Age: TypeAlias = Literal["active", "stale", "archived"]
+
+_EVENTS: Final = {"active": SkillRevived, "stale": SkillStaled, "archived": SkillArchived}
+
+
+class Use(Struct, frozen=True, omit_defaults=True):
+    """`at` is the last load, or else the first turn that was offered the skill."""
+
+    at: datetime
+    loads: int = 0
+    age: Age = "active"
+
+
+Uses: TypeAlias = dict[str, Use]
+"""By the id of the skill's page."""
+
+
+def aged(skill: Skill, use: Use | None, now: datetime, *, loaded: bool = False) -> Use:
+    use = use or Use(now)
+    if loaded:
+        return Use(now, use.loads + 1)
+    is_tool_skill = skill.file is not None and bool(skill.file.tools)
+    idle = timedelta() if is_tool_skill else now - max(use.at, skill.edited)
+    age: Age = "active" if idle < STALE_AFTER else "stale" if idle < ARCHIVED_AFTER else "archived"
+    return Use(use.at, use.loads, age)
+
+
+async def uses_of(host: Host, handle: str) -> Uses:
+    """Raises StoreUnavailable."""
+    return _decoded(await host.store.get(MEMORY, f"{handle}.skills"))
+
+
+async def update(host: Host, turn: Turn, skills: Mapping[str, Skill], loaded: str = "") -> Uses:
+    """Age the seat's skills, count the load of one, and publish the changes. Raises nothing."""
+    handle = turn.seat.handle
+    now = host.clock.now()
+    old: Uses = {}
+    new: Uses = {}
+
+    def changed(entry: Entry | None) -> tuple[Uses, bool]:
+        nonlocal old, new
+        old = _decoded(entry)
+        new = {s.id: aged(s, old.get(s.id), now, loaded=s.name == loaded) for s in skills.values()}
+        return new, new != old
+
+    try:
+        what = f"the skills of {handle}"
+        await update_row(host.store, MEMORY, f"{handle}.skills", changed, tries=10, what=what)
+    except StoreUnavailable as error:
+        if loaded:
+            failed = SkillTelemetryWriteFailed(
+                agent_role=handle, turn_id=turn.turn_id, skill=loaded, reason=str(error)
+            )
+            publish(host, failed, turn)
+        return new
+    for name, skill in skills.items():
+        if skill.id in old and (age := new[skill.id].age) != old[skill.id].age:
+            publish(host, _EVENTS[age](agent_role=handle, turn_id=turn.turn_id, skill=name), turn)
+    return new
+
+
+def _decoded(entry: Entry | None) -> Uses:
+    return {} if entry is None else msgspec.json.decode(entry.value, type=Uses)

@@ -1,0 +1,136 @@
+"""Brings the vectors log up to the pages and work items. It embeds only new windows."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final, NamedTuple
+
+import msgspec
+import structlog
+
+from crewlet.features.knowledge.vectors.embedder import PROBE, Embedder, NotEmbedded, TextRefused
+from crewlet.features.knowledge.vectors.matrix import Record, Vector, VectorTable, quantized
+from crewlet.features.knowledge.vectors.windows import Window, windows
+from crewlet.storage.statelog.derived import DerivedCopy, DerivedLog
+from crewlet.storage.statelog.search.index import digest_of
+from crewlet.storage.statelog.search.indexer import Indexer
+
+BATCH: Final = 16
+"""Texts of one request."""
+
+PASS_DOCUMENTS: Final = 200
+"""After this many, a pass starts again, so that new edits and purges wait for no backlog."""
+
+MAX_UNSTORED: Final = 2000
+CATCH_UP_S: Final = 30.0
+
+log = structlog.get_logger(__name__)
+
+
+class _Document(NamedTuple):
+    id: str
+    digest: bytes
+    windows: list[Window]
+
+
+class Refill:
+    """One node runs it at a time. Every write expects the record that its copy has."""
+
+    def __init__(
+        self, source: DerivedLog, copy: DerivedCopy, table: VectorTable, embedder: Embedder
+    ) -> None:
+        self._log = source
+        self._copy = copy
+        self._table = table
+        self._embedder = embedder
+        self._unstored: dict[bytes, Vector | None] = {}
+        """By window. A write that fails must not make its windows cost again."""
+
+    async def remove(self, domain: str, indexer: Indexer) -> None:
+        """Delete the vectors of documents that are gone. It needs no model."""
+        documents = await indexer.documents()
+        if documents is None or not await self._copy.catch_up(CATCH_UP_S):
+            return
+        for id in sorted(self._table.matrices[domain].records.keys() - documents.keys()):
+            if await indexer.document(id) is None:  # the index may be behind the rows
+                await self._put(domain, id, b"")
+
+    async def add(self, domain: str, indexer: Indexer, may_work: Callable[[], bool]) -> bool:
+        """Embed some documents, the latest changes first. Return whether more may be left."""
+        documents = await indexer.documents()
+        if documents is None or not await self._copy.catch_up(CATCH_UP_S):
+            return True
+        matrix = self._table.matrices[domain]
+        batch = []
+        lacking = matrix.lacking(documents)
+        for id in reversed(lacking[-PASS_DOCUMENTS:]):
+            row = await indexer.document(id)
+            if row is not None and (digest := digest_of(*row)) != matrix.digests.get(id):
+                batch.append(_Document(id, digest, windows(*row[1:])))
+            if not may_work():
+                return True
+            if sum(len(one.windows) for one in batch) >= BATCH:
+                await self._store(domain, batch)
+                batch = []
+        await self._store(domain, batch)
+        return len(lacking) > PASS_DOCUMENTS
+
+    async def _store(self, domain: str, documents: Sequence[_Document]) -> None:
+        matrix = self._table.matrices[domain]
+        known = dict[bytes, Vector | None]()
+        for one in documents:
+            if one.id in matrix.digests:
+                known |= matrix.records[one.id].vectors()
+        texts = {window.digest: window.text for one in documents for window in one.windows}
+        if len(self._unstored) > MAX_UNSTORED:
+            self._unstored = {}
+        new = [one for one in texts.items() if one[0] not in known and one[0] not in self._unstored]
+        for start in range(0, len(new), BATCH):
+            await self._embed(dict(new[start : start + BATCH]))
+        known |= {digest: self._unstored[digest] for digest in texts.keys() - known.keys()}
+        if len({len(one.numbers) for one in known.values() if one}) > 1:
+            self._unstored = {}
+            raise NotEmbedded("the size of the model's vectors has changed")
+        writes = (self._put(domain, one.id, self._encoded(domain, one, known)) for one in documents)
+        for result in await asyncio.gather(*writes, return_exceptions=True):
+            if result is not None:
+                raise result
+        for digest in texts:
+            self._unstored.pop(digest, None)
+
+    async def _embed(self, texts: Mapping[bytes, str]) -> None:
+        """A text that the model refuses gets None, so that it holds up no other."""
+        try:
+            vectors = await self._embedder.embed(list(texts.values()))
+        except TextRefused as refused:
+            if len(texts) > 1:
+                for digest, text in texts.items():
+                    await self._embed({digest: text})
+                return
+            await self._embedder.embed([PROBE])  # raises if the text was not the cause
+            log.warning("window_not_embedded", reason=str(refused))
+            self._unstored |= dict.fromkeys(texts)
+        else:
+            self._table.expect(len(vectors[0]))
+            self._unstored.update(zip(texts, map(quantized, vectors), strict=True))
+
+    def _encoded(
+        self, domain: str, document: _Document, known: Mapping[bytes, Vector | None]
+    ) -> bytes:
+        kept = [(one, vector) for one in document.windows if (vector := known[one.digest])]
+        record = Record(
+            domain=domain,
+            id=document.id,
+            model=self._table.model,
+            digest=document.digest,
+            offsets=tuple(one.offset for one, _ in kept),
+            digests=tuple(one.digest for one, _ in kept),
+            scales=tuple(vector.scale for _, vector in kept),
+            numbers=memoryview(b"".join(vector.numbers for _, vector in kept)),
+        )
+        return msgspec.msgpack.encode(record)
+
+    async def _put(self, domain: str, id: str, body: bytes) -> None:
+        subject = self._log.subject(domain, id)
+        await self._log.put(subject, body, self._copy.seq_of(subject))

@@ -1,0 +1,214 @@
+"""Connects a node's search indexes to the company's model, and runs the duty `worker:vectors`."""
+
+from __future__ import annotations
+
+import asyncio
+import unicodedata
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from msgspec import Struct
+
+from actors.fleet.lease import WORKER, SeatLease
+from actors.machines.retry_policy import Backoff
+from actors.tasks import Tasks
+from crewlet.broker.logs import LogError
+from crewlet.company import Company
+from crewlet.company.sections.search import Embeddings, missing_extra
+from crewlet.errors import CrewletError
+from crewlet.features.knowledge.vectors.embedder import Embedder
+from crewlet.features.monitoring.alarms.feature import NodeAlarms
+from crewlet.features.spending.budgets.reservations import Budgets
+from crewlet.framework.feature import Host
+from crewlet.storage.statelog.corpus import Ranking
+from crewlet.storage.statelog.derived import DerivedLog
+
+if TYPE_CHECKING:  # a company without embeddings needs no numpy
+    from crewlet.features.knowledge.vectors.meaning import Meaning
+    from crewlet.storage.statelog.replica import Replica
+    from crewlet.storage.statelog.search.indexer import Indexer
+    from crewlet.storage.statelog.search.meaning import Similarities
+
+DUTY: Final = "vectors"
+
+LINGER_S: Final = 1.0
+LOOK_S: Final = 60.0
+RETRIES: Final = Backoff(1.0, 60.0)
+
+HAND_OFF_S: Final = 120.0
+"""A node whose model has not worked for this long gives the duty to another."""
+
+DISCARD_S: Final = 600.0
+"""Without embeddings no duty removes the vectors of purged pages. So the log is emptied after this
+time, in which a mistaken revision can be undone at no cost."""
+
+
+def is_latin(text: str) -> bool:
+    """The local model knows no other script, and finds all texts in such a script alike."""
+    letters = [char for char in text if char.isalpha()]
+    latin = sum("LATIN" in unicodedata.name(char, "") for char in letters)
+    return latin >= 0.8 * len(letters)
+
+
+class Coverage(Struct, frozen=True, kw_only=True):
+    """How many of a log's documents lack current vectors on this node; None if that is unknown.
+
+    `ranking` is that of a search now, and `problem` says what fails."""
+
+    log: str
+    model: str
+    ranking: Ranking
+    documents: int | None
+    unembedded: int | None
+    problem: str
+
+
+class Vectors:
+    def __init__(self, host: Host, log: DerivedLog) -> None:
+        self._host = host
+        self._log = log
+        alarm = partial(host.use(NodeAlarms).lasting, "search_degraded")
+        fix = "correct the cause, or remove `search.embeddings`; the node tries again by itself"
+        self._no_queries = alarm("search ranks by words only", fix)
+        self._no_refill = alarm("changed pages and items get no vectors", fix)
+        self._settings: Embeddings | None = None
+        self._meaning: Meaning | None = None
+        self._due = asyncio.Event()
+        self._discarding = Tasks()
+        host.state_logs.add_companion(self._attach)
+
+    async def follow(self, company: Company) -> None:
+        host = self._host
+        old = self._settings
+        has_logs = host.state_logs.has_data and bool(company.spaces or company.projects)
+        self._settings = new = company.embeddings if has_logs else None
+        await self._discarding.stop()
+        if has_logs and new is None:
+            self._discarding.start(self._discard(), name="vectors-discard")
+        if old is not None and new is not None and old.model == new.model:
+            return
+        await self._end_meaning()
+        if new is not None and (missing := missing_extra(new)):
+            self._no_queries.failed(missing)
+        elif new is not None:
+            from crewlet.features.knowledge.vectors.meaning import Meaning
+
+            self._meaning = Meaning(self._log, self._embedder(new), self._no_queries, self._due.set)
+            self._meaning.start()
+
+    async def stop(self) -> None:
+        await self._discarding.stop()
+        await self._end_meaning()
+
+    async def coverage(self) -> list[Coverage]:
+        rows = []
+        meaning = self._meaning
+        for domain, indexer in self._indexers().items() if self._settings else ():
+            documents = await indexer.documents()
+            lacking = None
+            if meaning is not None and documents is not None:
+                lacking = len(meaning.table.matrices[domain].lacking(documents))
+            usable = meaning is not None and meaning.usable
+            problem = self._no_queries.reason or self._no_refill.reason
+            row = Coverage(
+                log=domain,
+                model="" if meaning is None else meaning.table.model,
+                ranking="hybrid" if usable else "words",
+                documents=None if documents is None else len(documents),
+                unembedded=lacking,
+                problem=problem or ("" if usable else "the model is being loaded"),
+            )
+            rows.append(row)
+        return rows
+
+    async def run(self, lease: SeatLease) -> None:
+        """The duty. A holder that has lost its lease can at worst embed a window twice."""
+        clock = self._host.clock
+        waits = RETRIES.waits()
+        caught_up = set[str]()
+        worked_s = clock.monotonic()
+        try:
+            while True:
+                self._due.clear()
+                if self._meaning is not None and self._meaning.usable:
+                    worked_s = clock.monotonic()
+                elif clock.monotonic() - worked_s > HAND_OFF_S:
+                    worked_s = clock.monotonic()
+                    await self._host.fleet.hand_off(WORKER + DUTY)
+                try:
+                    with self._no_refill.watching():
+                        more = await self._pass(lease, caught_up)
+                except CrewletError:
+                    await asyncio.sleep(next(waits))
+                    continue
+                waits = RETRIES.waits()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(0 if more else LOOK_S):
+                        await self._due.wait()
+                await asyncio.sleep(LINGER_S / 10 if more else LINGER_S)
+        finally:
+            self._no_refill.ended()
+
+    async def _pass(self, lease: SeatLease, caught_up: set[str]) -> bool:
+        """Return whether work is left."""
+        meaning = self._meaning
+        host = self._host
+        more = False
+        if meaning is None or host.settings.retention.mode != "normal":
+            return False
+
+        def may_work() -> bool:
+            return lease.may_start(host.clock.monotonic())
+
+        # A copy that is behind the last holder's would replace new vectors by old ones.
+        copies = [one for one in host.state_logs.statuses() if not one.refusal]
+        caught_up.update(one.domain for one in copies if one.lag == 0)
+        fit = caught_up.intersection(one.domain for one in copies)
+        indexers = {name: one for name, one in self._indexers().items() if name in fit}
+        for domain, indexer in indexers.items() if may_work() else ():
+            await meaning.refill.remove(domain, indexer)
+        for domain, indexer in indexers.items() if meaning.usable else ():
+            more |= await meaning.refill.add(domain, indexer, may_work)
+        return more
+
+    def _indexers(self) -> dict[str, Indexer]:
+        logs = self._host.state_logs
+        replicas = filter(None, (logs.replica(one.name) for one in logs.domains()))
+        return {one.domain.name: one.indexer for one in replicas if one.indexer is not None}
+
+    def _attach(self, replica: Replica) -> None:
+        if replica.indexer is not None:
+            replica.indexer.search_by_meaning(partial(self._similar, replica.domain.name))
+            replica.add_listener(self._due.set)
+
+    async def _similar(self, domain: str, text: str) -> Similarities | None:
+        if self._meaning is None or self._settings is None or not text.strip():
+            return None
+        if self._settings.model is None and not is_latin(text):
+            return None
+        return await self._meaning.similar(domain, text, self._settings.min_similarity)
+
+    def _embedder(self, settings: Embeddings) -> Embedder:
+        if settings.model is not None:
+            from crewlet.features.knowledge.vectors.endpoint import EndpointEmbedder
+
+            return EndpointEmbedder(settings.model, self._host, self._host.use(Budgets))
+        from crewlet.features.knowledge.vectors.local import LocalEmbedder
+
+        folder = self._host.settings.search.model_dir
+        return LocalEmbedder(folder and str(Path(folder).expanduser().absolute()))
+
+    async def _end_meaning(self) -> None:
+        meaning = self._meaning
+        self._meaning = None
+        if meaning is not None:
+            await meaning.stop()
+        self._no_queries.ended()
+
+    async def _discard(self) -> None:
+        await asyncio.sleep(DISCARD_S)
+        if not self._host.vitals.behind() and self._host.settings.retention.mode == "normal":
+            with suppress(LogError):  # most companies never had the log
+                await self._log.logs.purge(self._log.stream, below=2**63 - 1)

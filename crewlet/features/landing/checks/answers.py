@@ -1,0 +1,85 @@
+"""Gives a person's answer to a request to the row that has asked. It starts no turn."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from crewlet.broker.queue.decode import event_of
+from crewlet.features.approvals.answers import TakeVerdicts
+from crewlet.features.landing.checks import comments, upgrade
+from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.machine import inputs
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.people import requests
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.turns.pending import PendingTurn
+from crewlet.turns.runs.events import ENDS, ended
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import Run
+
+
+async def take(keeper: Keeper, run: Run) -> None:
+    """Give the row the run's verdict, if any. End the run unless the row still needs it."""
+    asked = requests.merge_of(run)
+    if asked is None or run.request is None or run.request.used_in:
+        return
+    verdict = run.request.verdict
+    with suppress(inputs.Stale):
+        row = await upgrade.row_of_request(keeper, run, asked)
+        if verdict is not None:
+            heard = await Holds(keeper.host, keeper.seat, exact=True).heard_before(row, verdict)
+            decided = inputs.Decided(asked.commit, asked.base, verdict, run.run_id, heard)
+            row = await keeper.apply(row, decided)
+        if row.request == run.run_id and row.state in ("waiting", "approved"):
+            return
+    await requests.end(keeper.host, keeper.seat, run.run_id, is_taken=verdict is not None)
+
+
+async def take_all(keeper: Keeper) -> None:
+    """Bring the seat's requests and rows into line. It reads nothing while they agree."""
+    waiting = {row.request: row for row in keeper.rows.values() if row.state == "waiting"}
+    landing = {row.answered for row in keeper.rows.values() if row.state == "approved"}
+    for run in keeper.host.runs.of(keeper.seat):
+        is_open = waiting.pop(run.run_id, None) is not None and not run.over
+        if not is_open and run.run_id not in landing:
+            await take(keeper, run)
+    for row in waiting.values():
+        await _decline_if_unasked(keeper, row)
+
+
+async def _decline_if_unasked(keeper: Keeper, row: Landing) -> None:
+    """The request has ended without a verdict for the row, as by an operator."""
+    run = await keeper.host.runs.find(keeper.seat, row.request)
+    if row.effects or (run is not None and not run.told):
+        return
+    async with keeper.alone(row) as apply:
+        if keeper.rows.get(row.id) == row:
+            verdict = Verdict(answer="expired", at=keeper.host.clock.now())
+            await apply(inputs.Decided(row.head, row.base, verdict, row.request))
+
+
+async def take_ahead(keeper: Keeper) -> None:
+    """Take the answers that people have written as comments or in a chat."""
+    await comments.take_ahead(keeper)
+    waiting = (row for row in keeper.rows.values() if row.state == "waiting")
+    if conversations := {row.source.conversation for row in waiting}:
+        await keeper.host.use(TakeVerdicts).take_ahead(keeper.seat, conversations, keeper.fence)
+
+
+async def take_published(keeper: Keeper) -> None:
+    """Take the stored answers that wait in the mailbox, which may be paused."""
+    for run in await keeper.host.runs.all(keeper.seat):
+        if not (run.told and run.end and run.request and run.request.waits_for_lander):
+            continue
+        if not await keeper.host.ledger.worked(keeper.seat, [ended(run, run.end).id]):
+            await take(keeper, run)
+
+
+async def take_from_mail(keeper: Keeper, work: PendingTurn) -> None:
+    """Keep such an answer from starting a turn."""
+    for message in work.messages:
+        if (event := event_of(message)).type in ENDS:
+            run = await keeper.host.runs.find(keeper.seat, event.value("run_id", str, ""))
+            if run is not None and requests.merge_of(run):
+                await take(keeper, run)
+                work.finish([message.id])

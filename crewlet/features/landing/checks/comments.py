@@ -1,0 +1,183 @@
+"""Applies a person's command or courtesy to the work on its item. It then starts no turn.
+
+A yes is taken from the comment's message, and never from the item's history. Only the message
+tells a person from their assistant, and a comment that was handled before has no message.
+"""
+
+from __future__ import annotations
+
+from contextlib import aclosing, suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.broker.queue.decode import event_of
+from crewlet.errors import CorruptEvent
+from crewlet.events import Event
+from crewlet.features.approvals.answers import decide, events_ahead, verdict_from
+from crewlet.features.landing.checks import hints
+from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.machine import inputs
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.thread import Post, effects, is_waiting, request_for
+from crewlet.features.landing.checks.machine.yes import CommentEffect, Taken
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.people.threads import thread_of
+from crewlet.features.work.tracker.lookup import read_item
+from crewlet.features.work.tracker.queries import start_of
+from crewlet.framework.skipping import skip_message
+from crewlet.inbound.acts import act_in
+from crewlet.sources import Notification, native
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import OPERATOR
+from crewlet.storage.statelog.position import Position
+from crewlet.turns.pending import PendingTurn
+from crewlet.turns.runs.active import NoRun
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import IllegalInput
+
+FOR_THE_NODE: Final = "a yes, a no or courtesy about work that waits for its merge needs no turn"
+
+
+async def take_from_mail(keeper: Keeper, work: PendingTurn) -> None:
+    for message in work.messages:
+        if (comment := _comment_in(keeper, event_of(message))) and await comment.take():
+            await skip_message(keeper.host, work, message, FOR_THE_NODE)
+
+
+async def take_ahead(keeper: Keeper) -> None:
+    """Take the comments that wait in the mailbox of a paused, held or busy seat."""
+    host = keeper.host
+    keys = {key for row in keeper.rows.values() if is_waiting(row) for key in row.keys}
+    taken = {one.event_id for row in keeper.rows.values() for one in row.taken}
+    if not keys:
+        return
+    async with aclosing(events_ahead(host, keeper.seat)) as events:
+        async for event in events:
+            with suppress(CorruptEvent):
+                comment = None if event.id in taken else _comment_in(keeper, event)
+                if comment is None or comment.key not in keys:
+                    continue
+                if not await host.ledger.worked(keeper.seat, [event.id]) and await comment.take():
+                    await _record(keeper, event.id)
+
+
+def _comment_in(keeper: Keeper, event: Event) -> _Comment | None:
+    found = event.value("notification", Notification, None)
+    if found is None or found.source != native.TRACKER:
+        return None
+    has_comment = native.COMMENT_NUMBER in found.metadata or native.comment_of(found)
+    is_persons = found.metadata.get("author_role") == OPERATOR
+    return _Comment(keeper, event, found) if has_comment and is_persons else None
+
+
+async def _record(keeper: Keeper, id: str) -> None:
+    host = keeper.host
+    await host.ledger.record(
+        keeper.seat, [id], turn_id="", node=host.node_id, at=host.clock.now(), fence=keeper.fence
+    )
+
+
+class _Comment:
+    """One message to the keeper's seat. Methods raise CrewletError."""
+
+    def __init__(self, keeper: Keeper, event: Event, found: Notification) -> None:
+        self.key = found.conversation_identity.partition(":")[2]
+        self._keeper = keeper
+        self._host = keeper.host
+        self._event = event
+        self._found = found
+        self._act = act_in(found, self._host.company())
+        self._position = start_of(native.position_of(found))
+
+    async def take(self) -> bool:
+        """Return whether the message needs no turn."""
+        logs = self._host.state_logs
+        logs.raise_floor(Position.parse(native.position_of(self._found)))
+        item = await read_item(logs, self.key, stale=True)
+        rows = await self._keeper.store.of_item(item.id) if item else []
+        rows = [row for row in rows if row.passed is not None]
+        own = [row for row in rows if row.seat == self._keeper.seat]
+        if not own and self._keeper.seat in self._found.addressed:
+            return False
+        is_only = sum(map(is_waiting, rows)) <= 1
+        with suppress(Rejected, inputs.Stale):  # the item was purged, or has a new assignee
+            return any([await self._take_for(row, is_only=is_only) for row in own or rows])
+        return False
+
+    async def _take_for(self, row: Landing, *, is_only: bool) -> bool:
+        post, effect, answers = await self._read(row)
+        if post is None or post.meaning == "words":
+            return False
+        if effect == "answer" or not (is_only or post.run_id):
+            effect = "words"  # no other request has taken it, or it may mean two branches
+        if effect == "yes" and self._act.namesake_of == row.seat:
+            effect = "words"
+        if row.seat == self._keeper.seat:
+            effect = await self._given(row) or await self._apply(row, post, effect, answers=answers)
+            await hints.tell_on_items(self._host, await self._keeper.apply(row))
+        if effect == "words" or not self._found.event_type.startswith("comment"):
+            return False
+        # A turn of other handlers costs no model, and their code may want each comment.
+        return effect != "courtesy" or self._host.is_agent_or_program(self._keeper.seat)
+
+    async def _read(self, row: Landing) -> tuple[Post | None, CommentEffect, bool]:
+        """Return the post, what it does, and whether it answers the row's request."""
+        record = await Holds(self._host, row.seat, exact=False).record(self.key)
+        # After a crash, the row may have taken it while the request is still open.
+        others = tuple(one for one in row.taken if one.position != self._position)
+        thread = await thread_of(self._host, replace(row, taken=others), record)
+        if not (self._act.person and self._act.said):
+            posts = (
+                replace(one, is_approver=False) if one.position == self._position else one
+                for one in thread.posts
+            )
+            thread = replace(thread, posts=tuple(posts))
+        for post, effect in effects(row, thread):
+            if post.position == self._position and not post.is_approval:
+                return post, effect, request_for(row, thread, post) is not None
+        return None, "words", False
+
+    async def _given(self, row: Landing) -> CommentEffect | None:
+        """Return its answer to the row's request, if an earlier delivery has given one."""
+        run = await self._host.runs.find(row.seat, row.request) if row.request else None
+        if (verdict := verdict_from(self._event, run)) is None:
+            return None
+        return "yes" if verdict.answer == "yes" else "no"
+
+    async def _apply(
+        self, row: Landing, post: Post, effect: CommentEffect, *, answers: bool
+    ) -> CommentEffect:
+        """Return what the comment has done. A crash may repeat this."""
+        taken = Taken(post.position, effect, self._event.id)
+        at = post.at if post.place else self._event.timestamp
+        if effect not in ("yes", "no"):
+            await self._keeper.apply(row, inputs.Heard(taken))
+            return effect
+        verdict = Verdict(
+            answer="yes" if effect == "yes" else "no",
+            at=at,
+            by=post.by,
+            text=post.reason,
+            event_id=self._event.id,
+        )
+        if answers and await self._answer(row, taken, verdict):
+            return effect
+        if taken in row.taken:
+            return effect
+        decided = inputs.Decided(row.head, row.base, verdict, heard=post.position)
+        with suppress(inputs.Stale):  # a command needs no request
+            await self._keeper.apply(row, inputs.Heard(taken, decided))
+            return effect
+        await self._keeper.apply(row, inputs.Heard(replace(taken, effect="words")))
+        return "words"
+
+    async def _answer(self, row: Landing, taken: Taken, verdict: Verdict) -> bool:
+        """False if the request has just ended. The row gets the verdict from its run."""
+        await self._keeper.apply(row, inputs.Heard(taken))
+        try:
+            run = await self._host.runs.get(row.seat, row.request)
+            await decide(self._host.runs, run, replace(verdict, at=max(verdict.at, run.opened_at)))
+        except (NoRun, IllegalInput):
+            return False
+        return True

@@ -1,0 +1,151 @@
+"""Carries out the effects of a landing. A crash may repeat each, so each has an id from its row."""
+
+from __future__ import annotations
+
+from typing import Final, assert_never
+
+import structlog
+
+from actors.fleet.lease import Fence
+from crewlet.agents.turn_steps import CHECK
+from crewlet.errors import StoreUnavailable
+from crewlet.events import Event, Trace
+from crewlet.events.bodies import WorkChecked
+from crewlet.events.ids import derived_id
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.row import (
+    Ask,
+    AskForHelp,
+    AskReviewer,
+    CloseQuestion,
+    Comment,
+    Effect,
+    EndRequest,
+    EndReview,
+    Landing,
+    Post,
+    Record,
+    Reopen,
+    SetState,
+    Wake,
+)
+from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.people import requests
+from crewlet.features.landing.checks.people.items import ItemWriter
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.outbound.poster import Poster
+from crewlet.features.work.tracker.reviews import options_for
+from crewlet.framework.feature import Host
+from crewlet.framework.unfinished import UnfinishedStore, UnfinishedTask
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.operation_id import derived_op_id
+from crewlet.turns.contract.outcomes import reason_of
+
+POST_WITHIN_S: Final = 600.0
+"""A chat that is down for longer must not hold up the branch."""
+
+log = structlog.get_logger(__name__)
+
+
+def items_of(host: Host, row: Landing) -> ItemWriter:
+    turn_id = row.source.origin.turn_id or row.id  # a write without a turn counts as a person's
+    return ItemWriter(host.state_logs, row.seat, turn_id, outsider=not row.source.is_trusted)
+
+
+async def carry_out(host: Host, row: Landing, effect: Effect, fence: Fence | None) -> None:
+    items = items_of(host, row)
+    match effect:
+        case Ask():
+            await requests.ask(host, row, fence)
+        case EndRequest(run_id=run_id):
+            await requests.end(host, row.seat, run_id, is_taken=run_id == row.answered)
+        case Wake(verdict=verdict, text=text, advice=advice):
+            await requests.wake(host, row, verdict, text, advice)
+        case AskForHelp(is_repeated=is_repeated):
+            assert row.check is not None
+            person = next(iter(host.approvers_to_ask(row.seat)), None)
+            text = sentences.for_person(row.check, row.seat)
+            for key in row.keys:
+                if not (is_repeated and await items.has_asked(key)):
+                    await items.ask(key, person, text, _op_id(row, key, text))
+        case AskReviewer(opinion=asked):
+            text = sentences.please_review(row)
+            question = {"ask": asked.reviewer, "options": options_for(asked.commit)}
+            await items.comment(_op_id(row, text), key=asked.key, text=text, **question)
+        case EndReview(opinion=asked):
+            await items.close_question(asked.key, sentences.REVIEW_ENDED, only=asked.reviewer)
+        case CloseQuestion(text=text):
+            reviewer = row.open_review.reviewer if row.open_review else ""
+            for key in row.keys:
+                await items.close_question(key, text, but=reviewer)
+        case SetState(key=key, state=state):
+            await items.set_state(key, state)
+        case Reopen(key=key):
+            await items.reopen(key)
+        case Comment(key=key, text=text):
+            await items.comment(_op_id(row, key, text), key=key, text=text)
+        case Post(text=text):
+            await _post(host, row, text)
+        case Record(found=found):
+            await _record(host, row, found)
+        case _:
+            assert_never(effect)
+
+
+def _op_id(row: Landing, *parts: str) -> str:
+    return derived_op_id(row.changed_at, row.id, *parts, step=CHECK)
+
+
+async def _post(host: Host, row: Landing, text: str) -> None:
+    origin = row.source.origin
+    poster = host.use(Poster)
+    conversation = origin.conversation_identity
+    if not poster.can_post(row.seat, conversation):
+        return
+    key = _op_id(row, text)
+    sent = await poster.post(row.seat, conversation, text, key=key, partition=origin.partition_key)
+    if sent.retry and (host.clock.now() - row.changed_at).total_seconds() < POST_WITHIN_S:
+        raise StoreUnavailable(f"the verdict waits to be posted: {sent.reason}")
+    if not sent.posted:
+        log.warning("verdict_not_posted", seat=row.seat, reason=sent.reason)
+
+
+async def _record(host: Host, row: Landing, found: Finding) -> None:
+    if found.verdict == "merged":
+        await LandingStore(host.store).add_merge(row)
+    origin = row.source.origin
+    body = WorkChecked(
+        agent_role=row.seat,
+        turn_id=origin.turn_id,
+        conversation_key=origin.conversation_identity,
+        verdict=found.reported,
+        commit=found.merge or found.head,
+        items=row.keys,
+        sent_back=row.source.sent_back,
+        head=found.head,
+        reason=found.reason,
+        text=found.text,
+    )
+    id = derived_id(row.id, row.source.step, found.verdict, found.text)
+    trace = Trace.joined(origin.traceparent)
+    await host.queue.record(Event.new(body.TYPE, id=id, at=row.changed_at, trace=trace, body=body))
+    if not origin.conversation_identity.startswith(f"{TRACKER}:") or not row.items:
+        await _update_inbox(UnfinishedStore(host.store), row, found, trace)
+
+
+async def _update_inbox(store: UnfinishedStore, row: Landing, found: Finding, trace: Trace) -> None:
+    """Without an item, no person can be asked about a failure. It may come long after the turn."""
+    origin = row.source.origin
+    is_reverted = found.verdict == "unchanged" and not row.work.files
+    if found.verdict in ("passed", "merged") or is_reverted:
+        await store.mend(row.seat, row.branch, "check_failed")
+    elif found.verdict == "failed" and row.mender == "person" and not row.items:
+        task = UnfinishedTask(
+            turn_id=origin.turn_id,
+            at=row.changed_at,
+            how="check_failed",
+            start=await store.start_of(row.seat, trace, origin.conversation_identity),
+            reason=reason_of(found.text),
+            branch=row.branch,
+        )
+        await store.add(row.seat, task)

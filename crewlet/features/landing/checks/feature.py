@@ -1,0 +1,300 @@
+"""What checks add to a node. Without `workspace.check`, an item still shows its branch."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from actors.delivery import Defer
+from actors.fleet.lease import SeatLease
+from actors.ports import BrokerError
+from crewlet.agents.prompt import Told
+from crewlet.agents.tasks import continued_task
+from crewlet.agents.turn_workspace import has_workspace, spec_of, workspace_for
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.service import conversation_of
+from crewlet.agents.workspaces.tree import Damaged
+from crewlet.company import Company
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.errors import CrewletError, SeatBlocked, StoreUnavailable
+from crewlet.features.landing.checks.closed import freeing_checkouts
+from crewlet.features.landing.checks.git.trial import named, workspaces_of
+from crewlet.features.landing.checks.keeper import Keeper, Keepers
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.row import ENDED
+from crewlet.features.landing.checks.people.requests import merge_of
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.turn.claims import Claims, can_mend, has_checkout
+from crewlet.features.landing.checks.turn.finish import Finishing, is_asked_on_item, note_help
+from crewlet.features.landing.checks.upkeep import upkeep
+from crewlet.features.landing.checks.verbs import VERBS
+from crewlet.features.work.tracker.answers import ItemComments
+from crewlet.features.work.tracker.lookup import item_of
+from crewlet.features.work.wakes.singleton import WakeSingleton
+from crewlet.framework.feature import Companion, Host, Parts
+from crewlet.sources.native import TRACKER, Delivery
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import OPERATOR
+from crewlet.storage.statelog.refusals import LogRefusal
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.context import fence_of
+from crewlet.turns.contract.outcomes import ended_with
+from crewlet.turns.contract.turn import Outcome, Turn, Unavailable, state_of
+from crewlet.turns.hooks import Call, TurnHooks
+from crewlet.turns.pending import PendingTurn
+from crewlet.turns.runs.state_machine import Run
+
+if TYPE_CHECKING:
+    from crewlet.features.work.tracker.results import Detail
+
+AGAIN_S: Final = 2.0
+
+
+def _has_any_workspace(company: Company, handle: str) -> bool:
+    return bool(company.workspaces)
+
+
+async def setup(host: Host) -> Parts:
+    checks = Checks(host)
+    host.runs.on_verdict = checks.take_answer
+    host.use(WakeSingleton).listen_to(TRACKER, checks.answer_on_goal)
+    host.use(ItemComments).ending = checks.end_of_reply
+    host.use(ItemComments).has_other_claim = checks.has_other_claim
+    own = TurnHooks(
+        answers=(checks.take_mail,), wrap=(checks.wrap,), enter=(checks.enter, checks.start)
+    )
+    on_items = TurnHooks(answers=(checks.take_comments, checks.skip_reviews))
+    return Parts(
+        running=(
+            partial(freeing_checkouts, host),
+            partial(upkeep, host),
+        ),
+        verbs=VERBS.bound(host),
+        tools=(Finishing(host),),
+        briefing=(checks.text,),
+        hooks=own.only_for(has_workspace) + on_items.only_for(_has_any_workspace),
+        companions=(Companion("lander", checks.land, checks.needs_lander),),
+        reasons=(checks.reasons,),
+        retire=(LandingStore(host.store).unlist_all,),
+        open_ids=(LandingStore(host.store).unmerged_tasks,),
+        provides=(Claims(host), checks.keepers),
+    )
+
+
+class Checks:
+    """The modules behind it need the tracker and the programs, and are imported on first use."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self.keepers = Keepers(host)
+
+    def needs_lander(self, handle: str) -> bool:
+        spec = self._host.company().workspaces.get(handle)
+        return bool(spec and spec.repo) or any(map(merge_of, self._host.runs.of(handle)))
+
+    async def land(self, handle: str, lease: SeatLease) -> None:
+        from crewlet.features.landing.checks.lander import Lander
+
+        await Lander(self.keepers.of(handle, lease.fence), lease).run()
+
+    async def take_answer(self, run: Run) -> None:
+        if merge_of(run) and (keeper := self.keepers.latest(run.handle)):
+            from crewlet.features.landing.checks import answers
+
+            with suppress(BrokerError, CrewletError, TimeoutError):  # the lander tries again
+                await answers.take(keeper, run)
+
+    async def take_mail(self, work: PendingTurn) -> Defer | None:
+        handle = work.seat.handle
+        # Only its turn can end the program of an adopted run.
+        if handle not in self._host.company().workspaces or work.adopted_turn:
+            return None
+        from crewlet.features.landing.checks import answers
+
+        try:
+            await answers.take_from_mail(self.keepers.of(handle, work.partition.fence), work)
+        except CrewletError as error:
+            return Defer(f"the answer to a merge could not be recorded: {error}", AGAIN_S)
+        return None
+
+    async def take_comments(self, work: PendingTurn) -> Defer | None:
+        if work.adopted_turn or not work.partition.key.startswith(f"{TRACKER}:"):
+            return None
+        if not any(spec.check for spec in self._host.company().workspaces.values()):
+            return None
+        from crewlet.features.landing.checks import comments
+
+        try:
+            await comments.take_from_mail(
+                self.keepers.of(work.seat.handle, work.partition.fence), work
+            )
+        except CrewletError as error:
+            return Defer(f"a person's comment could not be recorded: {error}", AGAIN_S)
+        return None
+
+    async def answer_on_goal(self, delivery: Delivery) -> None:
+        has_auto = any(spec.merge == "auto" for spec in self._host.company().workspaces.values())
+        if has_auto and delivery.role == OPERATOR and delivery.changes:
+            from crewlet.features.landing.checks import goals
+
+            await goals.answer(self._host, delivery)
+
+    async def end_of_reply(self, handle: str, item: Detail) -> str:
+        if handle not in self._host.company().workspaces:
+            return ""
+        from crewlet.features.landing.checks import hints
+
+        return await hints.end_of_reply(self._host, handle, item)
+
+    async def has_other_claim(self, handle: str, item: Detail) -> bool:
+        rows = await LandingStore(self._host.store).of_item(item.id)
+        others = (row for row in rows if row.seat != handle and row.state not in ENDED)
+        return any(item.key in row.claims for row in others)
+
+    async def skip_reviews(self, work: PendingTurn) -> Defer | None:
+        if work.adopted_turn or not work.partition.key.startswith(f"{TRACKER}:"):
+            return None
+        company = self._host.company()
+        if not company.reviewers or not can_mend(company, work.seat.handle):
+            return None
+        from crewlet.features.landing.checks.turn import reviewer
+
+        try:
+            with suppress(Rejected):  # the item was purged
+                await reviewer.skip_needless(self._host, work)
+        except CrewletError as error:
+            return Defer(f"the item cannot be read: {error}", AGAIN_S)
+        return None
+
+    def reasons(self, handle: str) -> list[tuple[str, str]]:
+        if (keeper := self.keepers.latest(handle)) is None:
+            return []
+        return [
+            ("landing", sentences.progress(row, keeper.doing.get(row.id, "")))
+            for row in keeper.rows.values()
+            if (row.waits_for or row.state == "waiting") and not row.in_turn
+        ]
+
+    async def text(self, turn: Turn) -> Told:
+        if state_of(turn).reviews:
+            from crewlet.features.landing.checks.turn import reviewer
+
+            return await reviewer.told(self._host, turn)
+        if (spec := self._spec_of(turn)) is None or not spec.check:
+            return Told()
+        rows = self._keeper_of(turn).rows.values()
+        own = [row for row in rows if row.source.conversation == conversation_of(turn)]
+        again = [sentences.claim_again(row) for row in own if row.claims]
+        again += await self._hint_for(turn)
+        states = [sentences.STATES[spec.merge]] if spec.merge != "off" and item_of(turn) else []
+        if states and any(row.has_work and not row.is_offered for row in own):
+            states = [sentences.not_offered(item_of(turn))]
+        if states and spec.reviewer:
+            states.append(sentences.reviewed_first(spec.reviewer))
+        if await Finishing(self._host).tools(turn):
+            states.append(sentences.WITHOUT_ITEM)
+            again += [sentences.FINISH_AGAIN for row in own if row.hold and not row.claims]
+        elif spec.merges and is_asked_on_item(turn):
+            states.append(sentences.AS_HELP)
+        elif spec.forge and not states:
+            states.append("Set an item to done when its work is finished.")
+        if spec.forge:
+            states.append(sentences.PULL_REQUEST)
+        if spec.merges and any(row.passed and row.has_work for row in own):
+            states.append(sentences.NO_COMMENT_IS_A_YES)
+        rules = [f"Your pushed work must pass {named(spec.check)}.", *states, *again]
+        return Told(" ".join(rules), state_of(turn).taken_out)
+
+    async def _hint_for(self, turn: Turn) -> list[str]:
+        rows = [row for row in self._keeper_of(turn).rows.values() if item_of(turn) in row.keys]
+        if not rows or rows[0].passed is None:
+            return []
+        from crewlet.features.landing.checks.hints import hints_on
+
+        with suppress(CrewletError):  # the reply still ends with it
+            found, _ = await hints_on(self._host, rows[0], item_of(turn))
+            return [sentences.told_by_node(one.text) for one in found[-1:]]
+        return []
+
+    async def wrap(self, call: Call, turn: Turn) -> Outcome | Stopped:
+        if (spec := spec_of(turn)) is not None:
+            state_of(turn).owner_of = partial(self._owner_of, turn, spec.repo)
+            try:
+                await self._continue_task(turn, spec)
+                if spec.merge == "auto":
+                    await note_help(self._host, turn)
+            except SeatBlocked as error:
+                return ended_with(error)
+            except (OSError, StoreUnavailable) as error:
+                return Unavailable(f"the task's checkout could not be found ({error})")
+        if (spec := self._spec_of(turn)) is None:
+            return await call(turn)
+        from crewlet.features.landing.checks.turn import reviewer
+        from crewlet.features.landing.checks.turn.checked_turn import CheckedTurn
+        from crewlet.features.landing.checks.turn.start import find_branches
+
+        try:
+            is_reviewer = turn.seat.handle in self._host.company().reviewers
+            if is_reviewer and await reviewer.prepare(self._host, turn):
+                return await call(turn)
+            await find_branches(self._keeper_of(turn), turn, spec)
+            return await CheckedTurn(self._keeper_of(turn), call, spec).run(turn)
+        except (SeatBlocked, GitFailed, Damaged) as error:
+            return ended_with(error)  # git's failure on one branch must not hold the whole seat
+        except (OSError, StoreUnavailable, LogRefusal, Rejected) as error:
+            return Unavailable(f"the work could not be checked ({error})")
+
+    async def _continue_task(self, turn: Turn, spec: WorkspaceSpec) -> None:
+        """A model remembers its edits, so its checkout follows its log."""
+        workspaces = self._host.workspaces()
+        task = await continued_task(turn)
+        if not workspaces or not has_checkout(self._host.company(), turn.seat.handle):
+            return
+        if task:
+            await workspaces.continue_task(turn, spec, task)
+        if task or turn.delegation_chain:
+            from crewlet.features.landing.checks.turn.help import find_help_branch
+
+            await find_help_branch(self._keeper_of(turn), workspaces, turn, spec)
+
+    def enter(self, turn: Turn) -> AbstractAsyncContextManager[None] | None:
+        """`coding` reads the branch of a model or a program. This does it for other handlers."""
+        if (spec := self._spec_of(turn)) is None or can_mend(
+            self._host.company(), turn.seat.handle
+        ):
+            return None
+        return self._reading_branch(turn, spec)
+
+    @asynccontextmanager
+    async def _reading_branch(self, turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[None]:
+        async with workspace_for(turn) as workspace:
+            assert workspace is not None
+            yield
+            try:
+                state_of(turn).branch = await workspaces_of(turn).branch(workspace, spec)
+            except (GitFailed, Damaged, SeatBlocked, OSError) as error:
+                state_of(turn).work = f"unknown whether anything was pushed: {error}"
+
+    def start(self, turn: Turn) -> AbstractAsyncContextManager[None] | None:
+        if (spec := self._spec_of(turn)) is None:
+            return None
+        from crewlet.features.landing.checks.turn.start import starting
+
+        return starting(self._keeper_of(turn), turn, spec)
+
+    async def _owner_of(self, turn: Turn, repo: str, branch: str) -> str:
+        keeper = self._keeper_of(turn)
+        row = await keeper.store.get((await keeper.blank_row(repo, branch, item_of(turn))).id)
+        return row.seat if row is not None and row.made_for else ""
+
+    def _spec_of(self, turn: Turn) -> WorkspaceSpec | None:
+        """None unless the turn has a checkout for its own work, and a check or an item."""
+        spec = None if state_of(turn).reviews else spec_of(turn)
+        if spec is None or not spec.repo or not (spec.check or item_of(turn)):
+            return None
+        return spec if has_checkout(self._host.company(), turn.seat.handle) else None
+
+    def _keeper_of(self, turn: Turn) -> Keeper:
+        return self.keepers.of(turn.seat.handle, fence_of(turn))

@@ -1,0 +1,21 @@
+"""Moves a base branch to the commit that has passed, if it is still where that check found it."""
+
+from __future__ import annotations
+
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.repository import Repository
+from crewlet.features.landing.checks.git.own_checkout import checkouts_of
+from crewlet.features.landing.checks.git.trial import Tips
+
+
+async def land(repository: Repository, tips: Tips, commit: str) -> str:
+    """Return what the server has said. The commit comes from the clone, which no check can write.
+
+    Raises GitFailed. Only a fetch then tells whether the base has the commit."""
+    if not tips.base:
+        raise GitFailed("it has no base branch yet")
+    for checkout in await checkouts_of(repository.url):
+        if checkout.branch == tips.base_name:  # a push cannot move that
+            await checkout.advance(repository.clone.path, tips.base, commit)
+            return ""
+    return await repository.push(tips.base_name, tips.base, commit)

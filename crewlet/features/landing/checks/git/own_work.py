@@ -1,0 +1,115 @@
+"""Keeps from a merge what is not the item's own: commits that the base has lost, or of others."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed
+from crewlet.agents.workspaces.lost import LOG_OPTIONS, Split, read_log, split
+from crewlet.agents.workspaces.repository import Repository
+from crewlet.common.wording import CHECK_FAILED, counted
+from crewlet.features.landing.checks.git.trial import Tips, Trials
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.verdict import Finding, one_line
+from crewlet.turns.contract.branch import listed, shown
+
+REPLACED: Final = "refs/crewlet/replaced/"
+"""In the node's clone, the heads that a replay has replaced."""
+
+MAY_LACK_A_PART: Final = "It may lack a part of the agent's change, so a person decides."
+
+
+class OwnWork(Struct, frozen=True):
+    """`tips` has the head after any replay, and `note` tells of that replay.
+
+    With a `verdict` there is nothing to check. `doubt` says why `auto` must ask. So does
+    `needs_person`, whose cause no later check can see."""
+
+    tips: Tips
+    note: str = ""
+    doubt: str = ""
+    verdict: Finding | None = None
+    needs_person: str = ""
+
+
+async def own_work(
+    trials: Trials, tips: Tips, row: Landing, check_fence: Callable[[], Awaitable[None]]
+) -> OwnWork:
+    """Replay and push the branch if it has commits that the base has lost. Raises as `Trials`."""
+    if not trials.spec.merges or not tips.base:
+        return OwnWork(tips)
+    repository = await trials.repository()
+    merged = await _merged_heads(repository, tips, row)
+    commits = await _commits(repository, tips, row, merged)
+    doubt = _doubt(tips, row, commits)
+    if not commits.lost:
+        return OwnWork(tips, doubt=doubt, verdict=_conflict(tips, commits.left_out))
+    fate = "has got by a merge" if commits.lost[-1] in merged else "has lost"
+    lost = f"{counted(len(commits.lost), 'commit')} that {tips.base_name} {fate}"
+    if not commits.own:
+        text = f"Nothing to check: the branch has only {lost}."
+        return OwnWork(tips, verdict=Finding(verdict="unchanged", head=tips.head, text=text))
+    async with trials.checkout(tips) as checkout:
+        head, left_out = await checkout.replay(tips.base, tips.head, commits)
+    await repository.git("update-ref", REPLACED + tips.head, tips.head)
+    await check_fence()
+    try:
+        await repository.push(tips.branch, tips.head, head)
+    except GitFailed as error:
+        if (await repository.fetch(tips.branch)).get(HEADS + tips.branch) != head:
+            said = one_line(error.said, SAID_CHARS)
+            text = f"{CHECK_FAILED}: the branch has {lost}, and could not be replaced ({said})."
+            return OwnWork(tips, verdict=Finding(verdict="failed", head=tips.head, text=text))
+    note = f"The work was replayed without {lost}; the node's clone keeps {tips.head[:12]}."
+    tips = replace(tips, refs={**tips.refs, HEADS + tips.branch: head})
+    if mixed := listed([shown(path) for path in commits.mixed]):
+        note += f" A `git merge` on the branch may have undone its changes to {mixed}."
+    return OwnWork(tips, note, doubt, _conflict(tips, left_out), mixed and MAY_LACK_A_PART)
+
+
+async def _merged_heads(repository: Repository, tips: Tips, row: Landing) -> list[str]:
+    """Return the branch's earlier heads whose merges the base still has."""
+    if not (commits := [one.commit for one in row.merges if one.commit]):
+        return []
+    lost = await repository.git("rev-list", "--ignore-missing", *commits, f"^{tips.base}", "--")
+    return [one.head for one in row.merges if one.commit and one.commit not in lost]
+
+
+async def _commits(repository: Repository, tips: Tips, row: Landing, merged: list[str]) -> Split:
+    if not (starts := [one for one in row.starts if one not in ("", tips.base)]):
+        return Split()
+    text = await repository.git("log", *LOG_OPTIONS, tips.head, *starts, f"^{tips.base}", "--")
+    return await asyncio.to_thread(lambda: split(read_log(text), tips.head, starts, merged))
+
+
+def _doubt(tips: Tips, row: Landing, commits: Split) -> str:
+    if commits.returned:
+        files = listed([shown(path) for path in commits.returned])
+        return f"It brings back what {tips.base_name} has lost of {files}, so a person decides."
+    if row.needs_person:
+        return ""
+    earlier = set(commits.own or (one.id for one in row.work.commits)) - {tips.head}
+    for ref, commit in tips.refs.items():
+        if commit in earlier and ref.startswith(HEADS) and commit != tips.base:
+            return f"It contains the branch {shown(ref.removeprefix(HEADS))}, so a person decides."
+    return ""
+
+
+def _conflict(tips: Tips, left_out: str) -> Finding | None:
+    if not left_out:
+        return None
+    text = (
+        f"{CHECK_FAILED}: {tips.base_name} was rewritten. Because of a conflict, "
+        f"{tips.head[:7]} lacks the changes to {one_line(left_out, SAID_CHARS)}."
+    )
+    advice = (
+        f"Make those changes again, without what {tips.base_name} has lost. "
+        "If none is needed, push a commit made with `git commit --allow-empty`."
+    )
+    return Finding(verdict="failed", head=tips.head, text=text, output=advice, reason="conflict")

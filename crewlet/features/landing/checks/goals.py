@@ -1,0 +1,98 @@
+"""Answers a person who writes on a goal whose parts `auto` merges, and records an approver's yes.
+
+Only the delivery of a comment tells a person from their assistant. So the node notes each yes in a
+comment of its own, which tracker/surroundings.py finds.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Final
+
+import structlog
+
+from crewlet.features.approvals.grammar import Reading, read_comment
+from crewlet.features.approvals.names import own_names
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.thread import is_waiting, second_of
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.people.items import ItemWriter
+from crewlet.features.landing.checks.people.threads import TASK_FIELDS
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.work.tracker.queries import start_of
+from crewlet.features.work.tracker.results import Detail
+from crewlet.features.work.tracker.surroundings import GOAL_STEP, GOAL_YES
+from crewlet.framework.feature import Host
+from crewlet.sources.native import NAMESAKE_OF, NODE, TRACKER, Change, Delivery
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.operation_id import derived_op_id
+from crewlet.storage.statelog.position import Position
+from crewlet.storage.statelog.refusals import LogRefusal
+
+_WORDS: Final = Reading("words")
+
+log = structlog.get_logger(__name__)
+
+
+async def answer(host: Host, delivery: Delivery) -> None:
+    """A log that refuses must not hold up the wakes. The parts then ask, and name the step."""
+    host.state_logs.raise_floor(Position.parse(delivery.position))
+    try:
+        await _answer(host, delivery, delivery.changes[0])
+    except (Rejected, LogRefusal) as error:
+        log.warning("goal_not_answered", position=delivery.position, error=str(error))
+
+
+async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
+    company = host.company()
+    holds = Holds(host, "", exact=False)
+    key = change.conversation.removeprefix(f"{TRACKER}:")
+    specs = {one: company.workspaces.get(one) for one in (await holds.around(key)).part_seats}
+    if not (seats := [one for one, spec in specs.items() if spec and spec.merge == "auto"]):
+        return
+    position = start_of(delivery.position)
+    fields = await holds.changes_at(key, position)
+    if fields.keys().isdisjoint((*TASK_FIELDS, "comment")):
+        return
+    at = datetime.fromisoformat(next(iter(fields.values())).at)
+    goal = await holds.thread(key)
+    is_edit = not fields.keys().isdisjoint(TASK_FIELDS)
+    read = _WORDS if is_edit else _reading(host, goal, fields["comment"].new)
+    approvers = list(dict.fromkeys(one for seat in seats for one in company.approvers_of(seat)))
+    approvers = list(host.disabled.without(approvers))
+    is_own = "said" in change.metadata and NAMESAKE_OF not in change.metadata
+    if read.meaning == "go-ahead" and (read.run_id or await _has_request(host, goal, at)):
+        return
+    if read.meaning == "go-ahead" and is_own and delivery.sender in approvers:
+        mark = f"{GOAL_YES}{position}"
+        text = sentences.goal_approved(key, delivery.sender)
+    elif read.meaning == "courtesy" or (read.meaning != "go-ahead" and _is_told(goal)):
+        return
+    else:
+        mark = GOAL_STEP
+        text = sentences.goal_step(key, approvers)
+    writer = ItemWriter(host.state_logs, goal.assignee or "", mark, outsider=False)
+    await writer.comment(derived_op_id(at, delivery.position, step="goal"), key=key, text=text)
+
+
+def _reading(host: Host, goal: Detail, number: str | None) -> Reading:
+    comment = next((one for one in goal.comments if str(one.number) == number), None)
+    if comment is None:
+        return _WORDS
+    read = read_comment(comment.text, own_names(host.company(), goal.assignee or ""), goal.key)
+    return _WORDS if read.meaning == "courtesy" and comment.answers else read
+
+
+async def _has_request(host: Host, goal: Detail, at: datetime) -> bool:
+    """Whether a yes in that second may be for a call, or for the goal's own work."""
+    return any(map(is_waiting, await LandingStore(host.store).of_item(goal.id))) or any(
+        run.origin.conversation_identity == f"{TRACKER}:{goal.key}"
+        for run in await host.runs.all()
+        if run.request and second_of(run.opened_at) <= at and (run.end is None or run.end.at >= at)
+    )
+
+
+def _is_told(goal: Detail) -> bool:
+    """The step is named once, and again after each yes."""
+    marks = (one.turn for one in reversed(goal.comments) if one.by == NODE)
+    return next((one for one in marks if one.startswith((GOAL_STEP, GOAL_YES))), "") == GOAL_STEP

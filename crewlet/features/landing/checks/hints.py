@@ -1,0 +1,129 @@
+"""Tells a person on an item what merges its work. forge/hints.py does the same on a forge."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Final
+
+from msgspec.structs import replace
+
+from actors.delivery import MAX_BATCH
+from crewlet import topics
+from crewlet.broker.queue.decode import conversation_identity
+from crewlet.errors import CorruptEvent
+from crewlet.events import decode
+from crewlet.features.approvals.namesakes import namesake_of
+from crewlet.features.landing.checks.effects import items_of
+from crewlet.features.landing.checks.machine.hint import Hint, hints
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.thread import is_waiting
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.people.threads import Record, is_nodes, thread_of
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.work.tracker.queries import start_of
+from crewlet.features.work.tracker.results import Detail
+from crewlet.framework.feature import Host
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.operation_id import derived_op_id
+
+REPLY_WITHIN: Final = timedelta(minutes=10)
+"""So long a hint waits for the agent's reply, which ends with it."""
+
+
+async def hints_on(
+    host: Host,
+    row: Landing,
+    key: str,
+    approvers: Sequence[str] | None = None,
+    logins: Mapping[str, str] | None = None,
+) -> tuple[list[Hint], Record]:
+    """A forge gives the arguments of its `Audience`. Raises as the methods of `Holds`."""
+    record = await Holds(host, row.seat, exact=False).record(key)
+    thread = await thread_of(host, row, record)
+    if approvers is None:
+        approvers = host.disabled.without(host.company().approvers_of(row.seat))
+        if namesake := await namesake_of(host, row.seat):
+            approvers = [one for one in approvers if one != namesake]
+            posts = (
+                replace(one, is_approver=False) if one.by == namesake and not one.place else one
+                for one in thread.posts
+            )
+            thread = replace(thread, posts=tuple(posts))
+    found = hints(row, thread, approvers, logins)
+    if found and await has_several(host, row, record.item.id, key):
+        found = hints(row, thread, approvers, logins, has_several=True)
+    return found, record
+
+
+async def has_several(host: Host, row: Landing, item_id: str, key: str) -> bool:
+    """Whether a yes on the item could also mean another branch or another request."""
+    rows = await LandingStore(host.store).of_item(item_id)
+    return any(one.id != row.id and is_waiting(one) for one in rows) or any(
+        run.origin.conversation_identity == f"{TRACKER}:{key}"
+        for run in await host.runs.all()
+        if run.request and not run.over and run.run_id != row.request
+    )
+
+
+async def end_of_reply(host: Host, handle: str, item: Detail) -> str:
+    """Return the hint for the seat's answer, if a person has last written on the item itself."""
+    for row in await LandingStore(host.store).of_item(item.id):
+        if row.seat == handle and is_waiting(row):
+            found, _ = await hints_on(host, row, item.key)
+            return found[-1].text if found and not found[-1].post.place else ""
+    return ""
+
+
+async def tell_on_items(host: Host, row: Landing) -> None:
+    for key in row.keys if is_waiting(row) else ():
+        found, record = await hints_on(host, row, key)
+        for hint in (one for one in found if not one.post.place):
+            if _is_told(host, hint, record) or await awaits_reply(host, row, hint, record):
+                continue
+            op_id = derived_op_id(
+                max(hint.since, hint.post.at), row.id, key, hint.step, step="hint"
+            )
+            await items_of(host, row).comment(op_id, key=key, text=hint.text)
+
+
+def _is_told(host: Host, hint: Hint, record: Record) -> bool:
+    return any(
+        one.text.endswith(hint.step) and datetime.fromisoformat(one.at) >= hint.since
+        for one in record.item.comments
+        if one.turn or is_nodes(host.company(), one)
+    )
+
+
+async def awaits_reply(
+    host: Host, row: Landing, hint: Hint, record: Record, posted: int | None = None
+) -> bool:
+    """On a forge, the agent's comments are `posted` up to that position."""
+    post = hint.post
+    is_overdue = host.clock.now() - (post.read_at or post.at) > REPLY_WITHIN
+    if is_overdue or not (hint.follows_words and row.source.posts):
+        return False
+    if (latest := _latest_reply(row, record)) > post.position:
+        return posted is not None and latest > posted
+    key = record.item.key
+    if not await _has_turn_ended(host, row, key, post.position):
+        return not await host.is_paused(row.seat)
+    # The turn may have replied since the record was read.
+    return _latest_reply(row, await Holds(host, row.seat, exact=True).record(key)) > latest
+
+
+def _latest_reply(row: Landing, record: Record) -> int:
+    comments = (one for one in record.changes if one.field == "comment" and one.turn)
+    return max((start_of(one.position) for one in comments if one.by == row.seat), default=0)
+
+
+async def _has_turn_ended(host: Host, row: Landing, key: str, position: int) -> bool:
+    """The turn may run on another node, but its message stays in the mailbox until it ends."""
+    if any(item.key == key and item.read < position for item in row.items):
+        return False
+    for message in await host.broker.peek(topics.inbox_of(row.seat), MAX_BATCH):
+        with suppress(CorruptEvent):
+            if conversation_identity(decode(message.body)) == f"{TRACKER}:{key}":
+                return False
+    return True

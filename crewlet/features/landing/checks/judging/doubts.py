@@ -1,0 +1,121 @@
+"""Finds out why a person should look at work that has passed its check.
+
+Work lands by itself if it passes the tests as they were and its own, does not change how they
+are run, and keeps what the base has gained.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from msgspec import Struct, structs
+
+from crewlet.common.wording import counted
+from crewlet.company.projects.patterns import patterns_of
+from crewlet.company.sections.workspace import WorkspaceSpec, is_test
+from crewlet.features.landing.checks.git.listing import Listing, restored, texts_of
+from crewlet.features.landing.checks.git.trial import Ran, Tips, Trials
+from crewlet.features.landing.checks.judging.node_files import changed_node_files
+from crewlet.features.landing.checks.judging.protect import protected
+from crewlet.features.landing.checks.judging.scripts import has_commands
+from crewlet.features.landing.checks.judging.undoing import Undone, undone_by
+from crewlet.features.landing.checks.judging.weakening import CONTEXT_LINES, weakening_of
+from crewlet.features.landing.checks.machine.verdict import Finding, one_line
+from crewlet.turns.contract.branch import listed, shown
+
+NAMED_COMMITS: Final = 3
+MAX_TEST_FILES: Final = 1000
+"""Their names must fit on one command line."""
+
+
+class Candidate(Struct, frozen=True):
+    """The merge `commit` of the `tips`. `changes` has git's status letter for each path.
+
+    The work began at the base's commit `start`."""
+
+    tips: Tips
+    commit: str
+    changes: Mapping[str, str]
+    start: str = ""
+
+
+async def with_doubt(passed: Finding, trials: Trials, work: Candidate) -> Finding:
+    """Return the pass with its `doubt`, if there is one. It may run the check again.
+
+    Raises as the methods of `Trials` do."""
+    base = await trials.listing(work.tips.base)
+    guarded = await _guarded(trials, work, base)
+    patterns = trials.spec.tests or ()
+    tests = [path for path in work.changes if is_test(path, patterns)]
+    reasons = ["was not tested"] if passed.skipped else []
+    reasons += await _undoings(trials, work)
+    if guarded:
+        reasons.append(f"changes {listed([shown(path) for path in guarded])}")
+    if tests and work.tips.base:
+        reasons += await _weakenings(trials, work, tests)
+    if tests and not passed.skipped and any(is_test(path, patterns) for path in base):
+        ran = await _run_old_tests(trials, work, base, tests)
+        if ran.failure or ran.skipped:
+            reasons.append(f"does not pass the tests as {work.tips.base_name} has them")
+            passed = structs.replace(passed, output=f"With the old tests:\n{ran.output}")
+    if not reasons:
+        return passed
+    doubt = f"It {' and '.join(reasons)}, so a person decides.{_advice(trials.spec, guarded, base)}"
+    return structs.replace(passed.adding(doubt), doubt=doubt)
+
+
+async def _undoings(trials: Trials, work: Candidate) -> list[str]:
+    undone = await undone_by(await trials.repository(), work.start, work.tips.base, work.commit)
+    return [f"undoes {listed([*map(_named, undone)], NAMED_COMMITS)}"] if undone else []
+
+
+def _named(undone: Undone) -> str:
+    files = listed([shown(path) for path in undone.paths])
+    return f'{undone.commit.id[:7]} "{one_line(undone.commit.subject, 72)}" in {files}'
+
+
+async def _guarded(trials: Trials, work: Candidate, base: Listing) -> list[str]:
+    repository = await trials.repository()
+    recipes = await texts_of(repository, {path: base[path] for path in filter(has_commands, base)})
+    paths = await asyncio.to_thread(protected, work.changes, trials.spec, recipes)
+    own = await changed_node_files(work.changes, repository, trials.agents)
+    return list(dict.fromkeys([*own, *paths]))
+
+
+async def _weakenings(trials: Trials, work: Candidate, tests: Sequence[str]) -> list[str]:
+    if len(tests) > MAX_TEST_FILES:
+        return [f"changes {counted(len(tests), 'test file')}"]
+    repository = await trials.repository()
+    options = ("--patch", "--find-renames", f"--unified={CONTEXT_LINES}")
+    paths = (f":(literal){path}" for path in tests)
+    patch = await repository.git("diff-tree", *options, work.tips.base, work.commit, "--", *paths)
+    found = await asyncio.to_thread(weakening_of, patch)
+    reasons = [f"turns tests off with `{one_line(line, 80)}`" for line in found.skips[:1]]
+    if found.lost_lines:
+        reasons.append(f"shortens the tests by {counted(found.lost_lines, 'line')}")
+    return reasons
+
+
+async def _run_old_tests(trials: Trials, work: Candidate, base: Listing, tests: list[str]) -> Ran:
+    """New tests are left out too, because importing one could switch an old one off."""
+    commit = await restored(await trials.repository(), work.commit, base, tests)
+
+    async def run() -> Ran:
+        async with trials.checkout(work.tips, commit) as checkout:
+            return await trials.run(checkout, work.tips)
+
+    ran = await run()
+    return await run() if ran.failure and not ran.timed_out else ran
+
+
+def _advice(spec: WorkspaceSpec, guarded: Sequence[str], base: Listing) -> str:
+    """The line of the company file with which a changed test would not have needed a person."""
+    if spec.tests is not None or spec.protect is not None:
+        return ""
+    patterns = patterns_of([*guarded, *base])
+    if not any(is_test(path, patterns) for path in guarded):
+        return ""
+    return f" To judge tests by running them, add `tests: {json.dumps(patterns)}` to `workspace`."

@@ -1,0 +1,129 @@
+"""Checks a branch on its current base."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from msgspec import structs
+
+from crewlet.agents.workspaces.checkout import Conflicts
+from crewlet.common.wording import CHECK_FAILED
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.landing.checks.git.trial import Ran, Tips, Trials, named
+from crewlet.features.landing.checks.judging.doubts import Candidate, with_doubt
+from crewlet.features.landing.checks.judging.halves import GitTooOld, restored_by
+from crewlet.features.landing.checks.machine.verdict import Finding, one_line
+from crewlet.turns.contract.branch import listed, shown
+
+OLD_GIT: Final = (
+    "The base has changed the same files, and only git 2.39 or later can tell whether the merge "
+    "loses a correction, so a person decides."
+)
+
+
+class Judge:
+    """Methods raise as those of `Trials`. `on_ran` gets each run of the check on the branch.
+
+    `start` is the commit of the base at which the work began."""
+
+    def __init__(
+        self,
+        trials: Trials,
+        spec: WorkspaceSpec,
+        on_ran: Callable[[Ran], Awaitable[None]],
+        *,
+        is_approved: bool = False,
+        start: str = "",
+    ) -> None:
+        self._trials = trials
+        self._spec = spec
+        self._start = start
+        self._on_ran = on_ran
+        self._is_approved = is_approved
+
+    async def check(self, tips: Tips, message: str = "") -> Finding:
+        """`message` is that of the merge commit."""
+        head = tips.head
+        base = f"{tips.base_name} at {tips.base[:7]}" if tips.base else "no base"
+        async with self._trials.checkout(tips) as checkout:
+            try:
+                commit = await checkout.merge(head, message or f"Merge {tips.branch}")
+            except Conflicts as error:
+                where = listed([shown(path) for path in error.paths]) or one_line(str(error), 300)
+                text = f"{CHECK_FAILED}: {head[:7]} has a conflict with {base}: {where}."
+                return Finding(verdict="failed", head=head, text=text, reason="conflict")
+            doubt = ""
+            try:
+                repository = await self._trials.repository()
+                if restored := await restored_by(repository, tips.base, head, commit):
+                    return _with_restored(head, base, restored)
+            except GitTooOld:
+                doubt = OLD_GIT
+            changes = await self._changes(tips.base, commit)
+            if not changes:
+                return unchanged(tips)
+            if marked := await checkout.markers(tips.base):
+                return _with_markers(head, marked)
+            ran = await self._trials.run(checkout, tips)
+        await self._on_ran(ran)
+        place = f"on {head[:7]} with {base}"
+        lacking = one_line(" ".join(checkout.unfilled.values()), 600)
+        if ran.failure:
+            return (await self._failed(tips, ran, place)).adding(lacking)
+        found = passed_by(ran, head, f"{named(self._spec.check)} {place}").adding(lacking)
+        if self._spec.merges and not self._is_approved:
+            work = Candidate(tips, commit, changes, self._start)
+            found = await with_doubt(found, self._trials, work)
+        return structs.replace(found.adding(doubt), tested=commit, doubt=found.doubt or doubt)
+
+    async def _failed(self, tips: Tips, ran: Ran, place: str) -> Finding:
+        text = f"{CHECK_FAILED}: {ran.failure} {place}."
+        found = Finding(verdict="failed", head=tips.head, text=text, output=ran.output)
+        found = structs.replace(found, timed_out=ran.timed_out, in_setup=ran.in_setup)
+        # A base that has passed before may fail now, as when a service or a registry is down.
+        if tips.base and (await self._trials.run_on_base(tips)).failure:
+            red = f"The base is red already: {tips.base_name} fails without this work."
+            return structs.replace(found.adding(red), reason="base")
+        return structs.replace(found, reason="check")
+
+    async def _changes(self, base: str, commit: str) -> dict[str, str]:
+        repository = await self._trials.repository()
+        start = base or await repository.fork_point(base, commit)
+        plain = ("-r", "-z", "--name-status", "--ignore-submodules=none")
+        words = (await repository.git("diff-tree", *plain, start, commit)).split("\0")
+        return dict(zip(words[1::2], words[::2], strict=False))
+
+
+def passed_by(ran: Ran, head: str, what: str) -> Finding:
+    text = f"Check passed: {what}."
+    if ran.skipped:
+        text = f"Not checked: {what} ran nothing, because {ran.skipped}."
+    return Finding(
+        verdict="passed", head=head, text=text, output=ran.output, skipped=bool(ran.skipped)
+    )
+
+
+def _with_restored(head: str, base: str, paths: set[str]) -> Finding:
+    where = listed([shown(path) for path in sorted(paths)])
+    text = (
+        f"{CHECK_FAILED}: {head[:7]} has a conflict with {base}, which has a copy of its earlier "
+        f"commits. The merge would restore what the branch has taken back in {where}."
+    )
+    advice = "Git reports no conflict. After the merge, make your correction again in those files."
+    return Finding(verdict="failed", head=head, text=text, output=advice, reason="conflict")
+
+
+def _with_markers(head: str, paths: list[str]) -> Finding:
+    where = listed([shown(path) for path in paths])
+    text = f"{CHECK_FAILED}: {head[:7]} adds the markers of a conflict to {where}."
+    advice = (
+        "Resolve each conflict, and remove its lines <<<<<<<, ======= and >>>>>>>. "
+        "A file that must have such lines needs `conflict-marker-size=32` in .gitattributes."
+    )
+    return Finding(verdict="failed", head=head, text=text, output=advice, reason="check")
+
+
+def unchanged(tips: Tips) -> Finding:
+    text = f"Nothing to check: no change to {tips.base_name or 'the repository'}."
+    return Finding(verdict="unchanged", head=tips.head, text=text)

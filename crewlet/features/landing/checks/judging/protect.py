@@ -1,0 +1,91 @@
+"""Decides which changes `merge: auto` leaves to a person. No I/O."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterable, Mapping
+from fnmatch import fnmatchcase
+from functools import lru_cache
+from typing import Final
+
+from crewlet.company.sections.workspace import PROTECT, WorkspaceSpec
+from crewlet.features.landing.checks.judging.scripts import scripts_of
+
+ALWAYS: Final = (
+    *("AGENTS.md", "AGENTS.*.md", "CLAUDE.md", "CLAUDE.*.md", "GEMINI.md"),
+    *(".claude", ".codex", ".gemini", ".mcp.json"),
+    *(".github/workflows", ".github/actions", ".gitea/workflows", ".forgejo/workflows"),
+    *(".gitlab-ci*", ".gitlab/ci", ".ci", ".circleci", ".buildkite", ".woodpecker*", ".teamcity"),
+    *(".travis.yml", ".drone.*", ".cirrus.*", "*appveyor.yml", "Jenkinsfile*"),
+    *("*azure-pipelines*", "bitbucket-pipelines.yml", "cloudbuild.*", "buildspec.yml"),
+)
+"""Instructions for later agents, and what CI runs with its secrets. New files count too."""
+
+RUNS_TESTS: Final = (
+    *(".*", "*.toml", "*.cfg", "*.ini", "*.config.*", "*.conf.*", "*.opts", "*.setup.*"),
+    *("*.sh", "*.bash", "*.bat", "*.cmd", "*.ps1"),
+    *("Makefile", "Makefile.*", "GNUmakefile", "*.mk", "justfile", "Taskfile.*", "Rakefile"),
+    *("CMakeLists.txt", "CMake*Presets.json", "*.cmake", "meson.build", "configure.ac"),
+    *("conftest.py", "noxfile.py", "sitecustomize.py", "usercustomize.py", "*.pth", "*.pyc"),
+    *("tsconfig*.json", "vitest.workspace.*", "turbo.json", "nx.json", "gulpfile.*", "Gruntfile.*"),
+    *("build.rs", "rust-toolchain", "*.bazel", "*.bzl", "build.zig*", "*.rake", "phpunit*.xml*"),
+    *("gradlew", "mvnw", "gradle*.properties", "junit-platform.properties", "testng.xml"),
+    *("build.xml", "*.sln", "*.props", "*.targets", "*.runsettings", "dart_test.yaml"),
+)
+"""Shell scripts, and the names that a build tool or a test runner reads by itself."""
+
+NAMES_PACKAGES: Final = (
+    *("*.lock", "*.lockb", "*.lockfile", "*-lock.json", "*.lock.json", "*-lock.yaml"),
+    *("*requirements*.txt", "*requirements*.in", "*constraints*.txt", "setup.py", "Pipfile"),
+    *("environment.y*ml", "*.dist-info", "*.egg-info", "node_modules"),
+    *("package.json", "npm-shrinkwrap.json", "pnpm-workspace.yaml", "deno.json*"),
+    *("go.mod", "go.sum", "go.work*", "pom.xml", "*.gradle", "*.gradle.kts", "*.sbt", "deps.edn"),
+    *("Gemfile", "*.gemspec", "composer.json", "mix.exs", "pubspec.yaml", "*.cabal", "stack.yaml"),
+    *("*.??proj", "nuget.config", "Package.swift", "Package.resolved", "Podfile"),
+    *("conanfile.*", "vcpkg.json", "*.nix"),
+)
+"""Manifests and lock files. They choose code that will run on the user's machine."""
+
+_RELEASE_NOTE: Final = re.compile(
+    r"(?<![^/])\.(changesets?|changelogs?|changes|nx/version-plans)/(?=[^/]+\.(md|rst|txt)$)"
+    r"|(?<![^/])\.(changes/unreleased|yarn/versions)/(?=[^/]+\.ya?ml$)"
+)
+"""The dot folder of a note that a release tool wants with each change."""
+
+
+def protected(
+    changes: Mapping[str, str], spec: WorkspaceSpec, files: Mapping[str, str] | None = None
+) -> list[str]:
+    """Return the paths that need a person. `changes` has git's status letter for each path.
+
+    `files` has the base's text of each file that `has_commands`."""
+    recipes = files if files and spec.protect is None else {}
+    scripts = {path.lower() for path in scripts_of(f"{spec.setup}\n{spec.check}", recipes)}
+    return [
+        path
+        for path, status in changes.items()
+        if path.lower() in scripts or _is_named(path, spec, is_new=status == "A")
+    ]
+
+
+def _is_named(path: str, spec: WorkspaceSpec, *, is_new: bool) -> bool:
+    if _matches(path, ALWAYS):
+        return True
+    if spec.protect is not None:
+        return not is_new and _matches(path, spec.protect)
+    path = _RELEASE_NOTE.sub("", path)
+    if spec.tests is None and not is_new and _matches(path, PROTECT):
+        return True
+    return posixpath.basename(path) != ".gitignore" and _matches(path, RUNS_TESTS + NAMES_PACKAGES)
+
+
+def _matches(path: str, patterns: Iterable[str]) -> bool:
+    """A pattern names a file or a folder at any depth, in any case."""
+    return any(fnmatchcase(f"/{path.lower()}/", _glob(one)) for one in patterns)
+
+
+@lru_cache(maxsize=1024)
+def _glob(pattern: str) -> str:
+    name = posixpath.normpath(pattern).strip("/").replace("**/", "*").lower()
+    return f"*/{name}/*"

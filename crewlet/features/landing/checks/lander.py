@@ -1,0 +1,309 @@
+"""The lander: moves a seat's landings on outside its turns. It runs while the node has the seat.
+
+The rows are its queue, so a restart needs no recovery. It calls no model, so it runs also while
+its seat is paused or has no budget.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import Final
+
+import structlog
+
+from actors.fleet.lease import Fenced, SeatLease
+from actors.ports import BrokerError
+from actors.tasks import cancel_and_wait
+from crewlet.agents.job import Job
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.tree import Damaged
+from crewlet.errors import CrewletError
+from crewlet.features.landing.checks import answers, upgrade
+from crewlet.features.landing.checks.by_hand import MergesByHand
+from crewlet.features.landing.checks.git.trial import Tips
+from crewlet.features.landing.checks.hints import tell_on_items
+from crewlet.features.landing.checks.keeper import Keeper, is_in_turn
+from crewlet.features.landing.checks.leftovers import Leftovers, has_mail, is_idle
+from crewlet.features.landing.checks.machine import inputs, pull_inputs, retries
+from crewlet.features.landing.checks.machine.person_rules import waits_only_for_goal
+from crewlet.features.landing.checks.machine.row import ENDED, PAUSED, Landing, Mender
+from crewlet.features.landing.checks.machine.verdict import Finding, one_line
+from crewlet.features.landing.checks.merge import Merger
+from crewlet.features.landing.checks.moves import take_moves
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.repositories import is_same_repo
+from crewlet.features.landing.checks.turn import reviewer
+from crewlet.features.landing.checks.turn.claims import can_mend
+from crewlet.framework.feature import Host
+from crewlet.turns.contract.turn import SeatView
+
+LOOK_S: Final = 2.0
+LOAD_S: Final = 30.0
+"""How often the rows are read anew, those that wait for no merge are looked at, and the base of
+waiting work is fetched."""
+
+QUIET_S: Final = 10.0
+"""What ends a hold usually wakes the agent, whose turn comes first."""
+
+AGAIN_S: Final = (5.0, 10.0, 30.0, 60.0, 120.0, *[300.0] * 11)
+"""The waits after errors such as an unreachable repository. After that hour a person is asked."""
+
+RECHECKS_AT_ONCE: Final = 2
+
+_AT_REST: Final = ("pushed", "passed", "declined", "submitted")
+_ERRORS: Final = (BrokerError, CrewletError, GitFailed, Damaged, OSError)
+
+log = structlog.get_logger(__name__)
+
+
+class Lander:
+    def __init__(self, keeper: Keeper, lease: SeatLease) -> None:
+        self._keeper = keeper
+        self._host = keeper.host
+        self._seat = keeper.seat
+        self._lease = lease
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._free_since: dict[str, float] = {}
+        self._rechecks = asyncio.Semaphore(RECHECKS_AT_ONCE)
+
+    async def run(self) -> None:
+        await self._keeper.load()
+        await upgrade.catch_up(self._keeper)
+        await answers.take_published(self._keeper)
+        loaded = self._now()
+        watching = asyncio.create_task(self._watch_bases(), name=f"bases of {self._seat}")
+        try:
+            while True:
+                self._keeper.changed.clear()
+                is_full = self._now() - loaded >= LOAD_S
+                loaded = self._now() if is_full else loaded
+                await self._look(is_full=is_full)
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(LOOK_S):
+                        await self._keeper.changed.wait()
+        finally:
+            await cancel_and_wait(watching, *self._tasks.values())
+
+    async def _watch_bases(self) -> None:
+        """Apart from `_look`, so that a slow fetch holds up no answer of a person."""
+        merges = MergesByHand(self._keeper)
+        leftovers = Leftovers(self._keeper)
+        while True:
+            with self._logging(), suppress(Fenced):  # the lander is about to be stopped
+                await leftovers.look()
+            await asyncio.sleep(LOAD_S)
+            with self._logging(), suppress(Fenced):
+                await merges.look()
+
+    async def _look(self, *, is_full: bool) -> None:
+        rows = self._keeper.rows
+        with self._logging():
+            if is_full and rows:
+                await self._keeper.load()
+                await answers.take_ahead(self._keeper)
+            await answers.take_all(self._keeper)
+        for row in list(rows.values()):
+            if is_full or row.effects or row.moves or row.state not in _AT_REST:
+                with self._logging():
+                    await self._look_at(row, is_full=is_full)
+        for row in list(rows.values()) if is_full else ():
+            with self._logging():
+                await tell_on_items(self._host, row)
+        self._free_since = {id: since for id, since in self._free_since.items() if id in rows}
+        for id, task in self._tasks.items():
+            if id not in rows or rows[id].state in ("pushed", "declined"):
+                task.cancel()  # a person has decided, so its check can tell nothing
+
+    async def _look_at(self, row: Landing, *, is_full: bool) -> None:
+        keeper = self._keeper
+        if row.effects:
+            row = await keeper.apply(row)
+        spec = self._host.company().workspaces.get(self._seat)
+        if row.has_pull and not row.is_for_forge(spec):
+            row = await keeper.apply(row, pull_inputs.Left())
+        if row.state in ENDED:
+            return
+        row = await self._after_moves(row)
+        holds = Holds(self._host, self._seat, exact=False)
+        is_moved = spec is not None and not is_same_repo(self._host, spec.repo, row.repo)
+        if spec is None or is_moved or (row.check and not spec.check):
+            await keeper.apply(row, inputs.Withdrawn())
+        elif lost := await self._lost(row):
+            await keeper.apply(row, inputs.Withdrawn(lost))
+        elif remarks := await holds.since_yes(row):
+            await keeper.apply(row, inputs.Remarked(remarks))
+        elif waits_only_for_goal(row) and not await holds.on_goal(row):
+            await keeper.apply(row, inputs.GoalApproved())
+        elif row.state == "waiting":
+            await self._hold(row)
+        elif (asked := row.open_review) and asked.reviewer == spec.reviewer:
+            if opinion := await reviewer.verdict_on(self._host, row, asked):
+                rounds = spec.check_retries if can_mend(self._host.company(), self._seat) else 0
+                await keeper.apply(row, inputs.Reviewed(opinion, rounds))
+                keeper.changed.set()
+        elif row.id not in self._tasks and await self._is_due(row, is_full=is_full):
+            self._start(row)
+
+    async def _after_moves(self, row: Landing) -> Landing:
+        if row.moves:
+            async with self._keeper.alone(row) as apply:
+                row = await apply(None)  # a turn may have claimed it again since the look began
+                for move in () if is_in_turn(self._keeper, row) else row.moves:
+                    row = await apply(inputs.MovedBack(move))
+        return await take_moves(self._keeper, row)
+
+    async def _lost(self, row: Landing) -> tuple[str, ...]:
+        """An exact read appends to the tracker's log, so it only confirms."""
+        if not await Holds(self._host, self._seat, exact=False).lost(row):
+            return ()
+        return await Holds(self._host, self._seat, exact=True).lost(row)
+
+    async def _hold(self, row: Landing) -> None:
+        hold = await Holds(self._host, self._seat, exact=False).on_items(row)
+        if hold is not None:
+            async with self._keeper.alone(row) as apply:
+                if self._keeper.rows.get(row.id) == row:  # else a turn has just read the words
+                    await apply(inputs.Held(hold))
+
+    async def _is_due(self, row: Landing, *, is_full: bool) -> bool:
+        if row.state == "approved":
+            return not row.in_turn
+        turns = self._host.turns.all_of(self._seat)
+        if any(turn.conversation == row.source.conversation for turn in turns):
+            self._free_since.pop(row.id, None)
+            return False
+        if row.state == "reviewing":
+            return True
+        if row.state == "held":
+            return await self._is_free(row)
+        if row.state != "failed" or row.check is None or row.check.reason != "base":
+            return False
+        return is_full or retries.is_setup_due(row, self._host.clock.now())
+
+    async def _is_free(self, row: Landing) -> bool:
+        """Whether the hold has ended, and no turn is going to take up the work."""
+        since = self._free_since.setdefault(row.id, self._now())
+        if hold := await Holds(self._host, self._seat, exact=False).on_items(row):
+            del self._free_since[row.id]
+            if hold != row.hold:
+                await self._hold(row)
+            return False
+        if row.hold is not None and row.hold.code == PAUSED:
+            if await self._host.is_paused(self._seat):
+                return False
+            if row.needs_claim:  # words on an item would be a hold; those of a chat are only mail
+                return True
+        if self._now() - since < QUIET_S:
+            return False
+        del self._free_since[row.id]
+        if await has_mail(self._host, self._seat):
+            return False
+        if not (row.items or row.is_claimed or await is_idle(self._host, row)):
+            return False  # half of a task would be offered
+        return await Holds(self._host, self._seat, exact=False).first(row) is None
+
+    # -- checking and merging -----------------------------------------------------------
+
+    def _start(self, row: Landing) -> None:
+        if self._lease.may_start(self._now()):
+            task = asyncio.create_task(self._keep_trying(row), name=f"landing {row.branch}")
+            task.add_done_callback(partial(self._ended, row.id))
+            self._tasks[row.id] = task
+
+    def _ended(self, id: str, task: asyncio.Task[None]) -> None:
+        del self._tasks[id]
+        self._keeper.doing.pop(id, None)
+        if not task.cancelled() and (error := task.exception()):
+            log.error("landing_failed", seat=self._seat, exc_info=error)
+
+    async def _keep_trying(self, row: Landing) -> None:
+        for wait_s in AGAIN_S:
+            try:
+                with suppress(inputs.Stale):
+                    await self._advance(await self._keeper.apply(row))
+                return
+            except _ERRORS as error:
+                reason = one_line(str(error), 300)
+            log.warning("landing_delayed", seat=self._seat, branch=row.branch, error=reason)
+            self._report(row, f"is tried again after an error: {reason}")
+            await asyncio.sleep(wait_s)
+        with self._logging():
+            refusal = f"Not merged: {reason}. Remove the cause, and then say yes."
+            await self._keeper.apply(row, inputs.Refused(row.head, refusal))
+
+    async def _advance(self, row: Landing) -> None:
+        report = partial(self._report, row)
+        merger = Merger(self._keeper, job_for(self._keeper, row), row, in_turn=False, report=report)
+        if row.state == "approved":
+            await self._attempt(merger)
+        elif row.state in ("held", "reviewing", "failed"):
+            async with self._rechecks:
+                await self._attempt(merger)
+
+    async def _attempt(self, merger: Merger) -> None:
+        tips = await merger.fetch(merger.row.base)
+        row = merger.row
+        if tips.head and not tips.base and (now := await merger.fetch("")).base:
+            work = await merger.work_at(now)
+            await merger.apply(inputs.Pushed(work, in_turn=False, new_base=now.base_name))
+            return
+        if not tips.head or not tips.base:
+            missing = tips.base_name if tips.head else row.branch
+            await merger.apply(
+                inputs.Refused(row.head, f"Not merged: there is no branch {missing}.")
+            )
+            return
+        if tips.head != row.head:
+            await merger.apply(inputs.Pushed(await merger.work_at(tips), in_turn=False))
+            return
+        is_still_red = row.state == "failed" and row.check and row.check.base == tips.base
+        if is_still_red and not retries.is_setup_due(row, self._host.clock.now()):
+            return
+        await check_again(self._host, merger, tips)
+
+    def _report(self, row: Landing, text: str) -> None:
+        self._keeper.doing[row.id] = text
+
+    def _now(self) -> float:
+        return self._host.clock.monotonic()
+
+    @contextmanager
+    def _logging(self) -> Iterator[None]:
+        """The next look tries again."""
+        try:
+            with suppress(inputs.Stale):
+                yield
+        except _ERRORS as error:
+            log.warning("landing_not_tended", seat=self._seat, error=str(error))
+
+
+async def check_again(host: Host, merger: Merger, tips: Tips) -> None:
+    """Give the row a verdict outside any turn."""
+    row = merger.row
+    found = await merger.attempt(tips, row.check)
+    if _mender(host, row, found) == "person" and retries.needs_second_try(found, row.check):
+        found = await merger.attempt(await merger.fetch(row.base), found)
+    if found.verdict == "failed":
+        await merger.apply(inputs.Failed(found, _mender(host, row, found), in_turn=False))
+
+
+def _mender(host: Host, row: Landing, found: Finding) -> Mender:
+    if found.reason != "base" and can_mend(host.company(), row.seat):
+        return "agent"
+    return retries.mender_of(found, row.rechecks + 1)
+
+
+def job_for(keeper: Keeper, row: Landing) -> Job:
+    if (seat := keeper.host.company().seat(keeper.seat)) is None:
+        raise inputs.Stale(f"{keeper.seat} has left the company")
+    return Job(
+        agents=keeper.host.agents(),
+        seat=SeatView(handle=seat.handle, name=seat.name, email=seat.email),
+        id=row.source.origin.turn_id,
+        traceparent=row.source.origin.traceparent,
+        fence=keeper.fence,
+        is_trusted=row.source.is_trusted,
+    )

@@ -1,0 +1,150 @@
+"""Finds a seat's passed work that no turn will take up, and offers it or has the report name it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import timedelta
+from typing import Final
+
+from crewlet import topics
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.repository import Repository
+from crewlet.features.landing.checks import upgrade
+from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.machine import inputs, leftover_rules
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.people import colleagues
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.people.requests import merge_of
+from crewlet.features.landing.checks.repositories import is_same_repo
+from crewlet.features.work.tracker.lookup import read_item
+from crewlet.framework.feature import Host
+
+WATCHED: Final = timedelta(days=1)
+"""For this long after a branch is named, the node notices that a person merges or deletes it."""
+
+
+class Leftovers:
+    """Methods raise as those of `Keeper`, `Holds` and `Repository`."""
+
+    def __init__(self, keeper: Keeper) -> None:
+        self._keeper = keeper
+        self._host = keeper.host
+        self._seat = keeper.seat
+        self._is_loaded = False
+        self._compared: set[tuple[str, str]] = set()
+
+    async def look(self) -> None:
+        keeper = self._keeper
+        spec = self._host.company().workspaces.get(self._seat)
+        if spec is None or not spec.merges or (workspaces := self._host.workspaces()) is None:
+            return
+        if not self._is_loaded:
+            await self._load()
+        for row in list(keeper.rows.values()):
+            if row.state == "held":
+                await self._offer_if_stranded(row)
+        for row in list(keeper.unmerged.values()):
+            if row.left_at is not None and self._host.clock.now() - row.left_at > WATCHED:
+                del keeper.unmerged[row.id]
+        rows = list(filter(leftover_rules.is_at_rest, keeper.unmerged.values()))
+        rows = [row for row in rows if row.left_at or await self._has_ended(row)]
+        gone = []
+        if here := [row for row in rows if is_same_repo(self._host, row.repo, spec.repo)]:
+            gone = await self._gone(await workspaces.repository(spec), here)
+        for row in rows:
+            if row in gone:
+                await self._apply(row, inputs.Cleared())
+            elif row.left_at is None:
+                await self._apply(row, await self._ending_of(row))
+
+    async def _load(self) -> None:
+        keeper = self._keeper
+        now = self._host.clock.now()
+        for note in await keeper.store.unmerged(self._seat):
+            if not note.is_left or now - note.at <= WATCHED:
+                await keeper.load_unmerged(note.id)
+        await upgrade.note_overlooked(keeper)
+        self._is_loaded = True
+
+    async def _offer_if_stranded(self, row: Landing) -> None:
+        """The channels are read first: the reply of a closed one is in the mailbox, or was."""
+        channels = await colleagues.unsettled(self._host, row)
+        if not channels or any(one.state != "closed" for one in channels):
+            return
+        if row.has_pull and any(colleagues.came_during(one, row.source) for one in channels):
+            return  # a review would merge it, and its writer is not shown that reply
+        if await Holds(self._host, self._seat, exact=False).on_items(row):
+            return
+        if await is_idle(self._host, row):
+            ids = (*row.source.given_up, *(one.id for one in channels))
+            await self._apply(row, inputs.Stranded(ids, self._may_have_guests()))
+
+    async def _has_ended(self, row: Landing) -> bool:
+        if {"todo", "doing"} & await self._item_states(row):
+            return False
+        channels = await colleagues.unsettled(self._host, row)
+        return all(one.state == "closed" for one in channels) and await is_idle(self._host, row)
+
+    async def _ending_of(self, row: Landing) -> inputs.Input:
+        if "dropped" in await self._item_states(row):
+            return inputs.Cleared()
+        is_help = row.state == "passed" and leftover_rules.is_help(row)
+        if is_help and self._host.is_agent_or_program(self._seat):  # only in old rows
+            return inputs.Stranded((), self._may_have_guests())
+        return inputs.LeftOver(self._host.clock.now())
+
+    async def _item_states(self, row: Landing) -> set[str]:
+        items = [await read_item(self._host.state_logs, key, stale=True) for key in row.keys]
+        return {item.state for item in items if item is not None}
+
+    def _may_have_guests(self) -> bool:
+        """Only a turn knows whether a guest has written on its item."""
+        return any(spec.forge for spec in self._host.company().workspaces.values())
+
+    async def _gone(self, repository: Repository, rows: list[Landing]) -> list[Landing]:
+        """Return those that a person has deleted or merged. One fetch serves all."""
+        refs = await repository.fetch(*{name for row in rows for name in (row.base, row.branch)})
+        gone = [row for row in rows if await self._is_gone(repository, *_tips(row, refs))]
+        self._compared = {_tips(row, refs) for row in rows if row not in gone}
+        return gone
+
+    async def _is_gone(self, repository: Repository, base: str, head: str) -> bool:
+        if (base, head) in self._compared:
+            return False
+        return not head or await repository.contains(base, head)
+
+    async def _apply(self, row: Landing, given: inputs.Input) -> None:
+        """Do nothing if a turn or a person has changed the row since it was read."""
+        with suppress(inputs.Stale):  # its item was purged, or another seat has the branch
+            async with self._keeper.alone(row) as apply:
+                if await apply(None) == row:
+                    await apply(given)
+        await self._keeper.load_unmerged(row.id)
+
+
+async def is_idle(host: Host, row: Landing) -> bool:
+    """Whether no message and no suspended turn can lead to a further turn on the branch.
+
+    A message can become a run, and a run a message, so the runs are read twice."""
+    if await _is_suspended(host, row) or await has_mail(host, row.seat):
+        return False
+    return not await _is_suspended(host, row)
+
+
+async def has_mail(host: Host, seat: str) -> bool:
+    return any(box.waiting + box.in_flight for box in await host.broker.list(topics.inbox(seat)))
+
+
+async def _is_suspended(host: Host, row: Landing) -> bool:
+    for origin in (run.origin for run in host.runs.of(row.seat) if not merge_of(run)):
+        if origin.conversation_identity in row.conversations:
+            return True
+        if await colleagues.continues(host, row.seat, origin.turn_id, row.source):
+            return True
+    return False
+
+
+def _tips(row: Landing, refs: Mapping[str, str]) -> tuple[str, str]:
+    return refs.get(HEADS + row.base, ""), refs.get(HEADS + row.branch, "")

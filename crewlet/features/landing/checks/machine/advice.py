@@ -1,0 +1,80 @@
+"""Decides which step merges work that waits for a person. No I/O.
+
+The hint (hint.py) and the status comment (forge/status_text.py) only put that step into words.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from msgspec import Struct
+
+from crewlet.common.wording import argument
+from crewlet.features.approvals.grammar import APPROVE
+from crewlet.features.landing.checks.machine.pull import Objections
+from crewlet.features.landing.checks.machine.row import Landing
+
+
+class Audience(Struct, frozen=True):
+    """Where the advice is read. The comment of one of `approvers` can be a yes there.
+
+    `logins` has people's names on a forge, by handle. With `has_several`, the item has another
+    request or another waiting branch, so a comment must say which it means."""
+
+    approvers: Sequence[str]
+    logins: Mapping[str, str] = {}
+    has_several: bool = False
+
+    def name_of(self, person: str) -> str:
+        return self.logins.get(person) or person.rpartition(":")[2]
+
+    def listed(self, people: Iterable[str], word: str = "and") -> str:
+        return f" {word} ".join(f"`{self.name_of(one)}`" for one in people)
+
+
+class Step(Struct, frozen=True, kw_only=True):
+    """What the forge demands, and whether that leaves the work without a yes."""
+
+    needs_dismissal: bool = False
+    """A disabled person has requested changes."""
+    reviewers: tuple[str, ...] = ()
+    """They have requested changes, so they must approve."""
+    needs_review: bool = False
+    """The protection demands any writer's approving review."""
+    needs_approver: bool = False
+    """No such review is a yes, so an approver must use `comment` or else `command`."""
+    comment: str = ""
+    command: str = ""
+
+
+def step_for(
+    row: Landing,
+    objections: Objections,
+    audience: Audience,
+    *,
+    has_yes: bool,
+    reviewers: Collection[str] = (),
+) -> Step:
+    """`reviewers` are the writers who would approve, unless a request for changes names others."""
+    vetoes = row.pull.vetoes if row.pull else ()
+    if vetoes:
+        reviewers = [one.by for one in vetoes if one.may_say_yes and not one.is_disabled]
+    review_is_yes = objections.allow(reviewers) and bool(reviewers or not vetoes)
+    is_asking = row.state == "waiting"
+    id = row.request if is_asking else next(iter(row.keys), "KEY")
+    comment = APPROVE
+    if audience.has_several:
+        comment = f"{APPROVE} {row.request}" if is_asking else ""
+    return Step(
+        needs_dismissal=any(one.is_disabled for one in vetoes),
+        reviewers=tuple(one.by for one in vetoes if not one.is_disabled),
+        needs_review=row.pull is not None and bool(row.pull.needs_review) and not vetoes,
+        needs_approver=not (has_yes or review_is_yes),
+        comment=comment if audience.approvers else "",
+        command=f"crewlet approve {argument(id)}",
+    )
+
+
+def who_objects(objections: Objections, audience: Audience) -> str:
+    """Return the start of a sentence."""
+    return f"{audience.listed(objections.by) or 'A person'} may have asked to wait"

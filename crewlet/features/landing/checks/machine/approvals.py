@@ -1,0 +1,97 @@
+"""Makes an approving review the yes of its landing, once, and ends that yes. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.objections import standing
+from crewlet.features.landing.checks.machine.pull import Review
+from crewlet.features.landing.checks.machine.pull_inputs import Seen
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.transitions import (
+    after_remarks,
+    submitted,
+    with_check,
+    with_yes,
+)
+from crewlet.features.landing.checks.machine.yes import Yes, objection
+
+MAX_USED: Final = 100
+
+
+def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
+    """Return the row with the yes that stands now. `commits` are the heads with its change."""
+    pull = row.pull
+    assert pull is not None
+    current = (one for one in seen.reviews if one.approves and not one.is_agents)
+    approvals = {one.id: one for one in _without_words(current, seen)}
+    # One that has ended before it counted is used too, or the thread would wait for it.
+    ended = (one.id for one in seen.past_approvals if one.id not in pull.used_reviews)
+    used = (*ended, *pull.used_reviews)[-MAX_USED:]
+    row = replace(row, pull=replace(pull, used_reviews=used))
+    unused = [one for one in approvals.values() if one.id not in used and one.commit in commits]
+    is_void = row.needs_approver or bool(standing(row, seen.remarks, approvals_in(seen)))
+    if row.yes is not None and row.yes.review is not None:
+        if is_void or (review := approvals.get(row.yes.review)) is None:
+            row = replace(after_remarks(row, seen.remarks), yes=None)
+        else:
+            row = replace(row, yes=_yes_of(review, row))
+    row = after_remarks(row, seen.remarks)
+    row = _with_objections(
+        row, (*approvals.values(), *_without_words(seen.past_approvals, seen)), seen
+    )
+    if row.approved_by:
+        return row
+    outdated_at = row.yes.at if row.yes else row.refused_at
+    # In their order, because one person's approval may count where a later one does not.
+    for review in sorted(unused, key=lambda one: (one.at, one.id)):
+        if not row.approved_by and (outdated_at is None or review.at > outdated_at):
+            used = (*used, review.id)[-MAX_USED:]
+            yes = _yes_of(review, row)
+            row = replace(row, pull=replace(pull, used_reviews=used), yes=yes)
+            row = after_remarks(row, seen.remarks)
+            if is_void:
+                row = replace(row, yes=None)
+    return _moved_on(row)
+
+
+def _without_words(reviews: Iterable[Review], seen: Seen) -> list[Review]:
+    """The words of an approval may be a condition, so it is no yes."""
+    worded = {one.review for one in seen.remarks}
+    return [one for one in reviews if one.id not in worded]
+
+
+def _moved_on(row: Landing) -> Landing:
+    """A new yes replaces a claim, the verdict of the seat's `reviewer` and an earlier no."""
+    if row.yes is None or not row.approved_by:
+        return row
+    row = with_yes(row, row.yes)
+    if row.check is None or row.state not in ("passed", "reviewing", "declined"):
+        return row
+    return submitted(with_check(row, row.check.held_by("")))
+
+
+def _with_objections(row: Landing, approvals: Iterable[Review], seen: Seen) -> Landing:
+    """A word after an approval counts also if a new commit or a dismissal has ended it since."""
+    for review in () if row.yes or row.needs_person else approvals:
+        if later := objection(_yes_of(review, row), seen.remarks):
+            word = "yes" if review.approves else "review"  # GitHub hides a dismissed verdict
+            return replace(row, needs_person=sentences.yes_ended(review.by, later.by, word))
+    return row
+
+
+def _yes_of(review: Review, row: Landing) -> Yes:
+    return Yes(by=review.by, commit=row.head, at=review.at, review=review.id)
+
+
+def approvals_in(seen: Seen) -> tuple[Yes, ...]:
+    current = (one for one in seen.reviews if one.approves)
+    return (*seen.approved, *map(as_approval, current))
+
+
+def as_approval(review: Review) -> Yes:
+    return Yes(by=review.person or review.by, commit=review.commit, at=review.at, review=review.id)

@@ -1,0 +1,50 @@
+"""What the node has seen of the work on an item. It names commits, so it outlasts the checkout."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from crewlet.agents.workspaces.repository import Commit
+from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.turns.contract.branch import FileChange
+
+
+class Work(Struct, frozen=True, kw_only=True):
+    """One seat's branch for an item, after its last turn. The diff runs from `start` to `head`.
+
+    `unpushed` describes what only the checkout has. `check` is the verdict on this head, if any.
+
+    Only a reader gets the rest. `merges`: the seat's `workspace.merge` is on. `approved`: a
+    yes waits for its merge. `mergeable`: a yes would merge it. `state`, `base`, `waits_for` and the
+    agent's `answer` are those of its landing, and `pull_request` is a URL. `reason` says why
+    the node merges it, or has done so.
+    """
+
+    seat: str
+    branch: str
+    start: str = ""
+    head: str = ""
+    commits: tuple[Commit, ...] = ()
+    commit_count: int = 0
+    files: tuple[FileChange, ...] = ()
+    file_count: int = 0
+    unpushed: str = ""
+    check: Finding | None = None
+    sent_back: int = 0
+    merges: bool = False
+    approved: bool = False
+    mergeable: bool = False
+    state: str = ""
+    base: str = ""
+    waits_for: str = ""
+    pull_request: str = ""
+    answer: str = ""
+    reason: str = ""
+
+    @property
+    def verdict(self) -> str:
+        return "" if self.check is None else self.check.verdict
+
+    @property
+    def is_unmerged(self) -> bool:
+        return bool(self.unpushed) or (bool(self.files) and self.verdict != "merged")

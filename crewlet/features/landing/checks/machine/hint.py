@@ -1,0 +1,212 @@
+"""Decides when a person who has commented is told what merges the work, and says it. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.common.wording import counted
+from crewlet.features.approvals.grammar import APPROVE
+from crewlet.features.landing.checks.machine import thread as threads
+from crewlet.features.landing.checks.machine.advice import Audience, Step, step_for, who_objects
+from crewlet.features.landing.checks.machine.objections import words_in
+from crewlet.features.landing.checks.machine.pull import Objections
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.snapshot import head_of
+from crewlet.features.landing.checks.machine.thread import Effects, Post, Thread
+from crewlet.features.landing.checks.machine.yes import CommentEffect
+
+NOT_YET: Final = "This is not merged yet:"
+BY_COMMENT: Final = f"Comment `{APPROVE}` to merge."
+BY_REVIEW: Final = "Approve the pull request in a review without a text to merge."
+_OWN_REVIEW: Final = "approve in a review without a text"
+
+READ_LATE: Final = timedelta(days=1)
+"""After a long pause of the node, an older comment on a forge is no yes."""
+
+
+class Hint(Struct, frozen=True):
+    """The `text` for the place of `post`. It is said once for each `step`, `since` the commit
+    passed or had its last yes, also one that did not count. If `follows_words`, the agent is
+    going to reply to the post."""
+
+    post: Post
+    text: str
+    step: str
+    since: datetime
+    follows_words: bool
+
+
+def hints(
+    row: Landing,
+    thread: Thread,
+    approvers: Sequence[str],
+    logins: Mapping[str, str] | None = None,
+    *,
+    has_several: bool = False,
+) -> list[Hint]:
+    """Return one for each place where a person has written. That of the latest post is the last.
+
+    The other arguments are those of `Audience`."""
+    if thread.merge == "off" or not threads.is_waiting(row):
+        return []
+    is_asking = row.hold is not None and row.hold.code == "question"  # a comment would answer it
+    if is_asking or row.passed is None or row.passed.shown_at is None:
+        return []
+    found = threads.effects(row, thread)
+    audience = Audience(approvers, logins or {}, has_several)
+    if not (why := _what_is_missing(row, thread, found, audience)):
+        return []
+    yeses = (post.at for post, effect in found if effect == "yes" or _has_failed(post, effect))
+    since = max([threads.second_of(row.passed.at), *yeses])
+    has_yes = bool(row.approved_by) and not _yeses_since_words(found)[1]
+    is_held = row.has_pull and not has_yes
+    objections = threads.objections_in(row, thread, found) if is_held else Objections()
+    written = _latest_by_place(found)
+    number = row.pull.number if row.pull and objections.by else 0
+    if number and all(post.place != number for post, _ in written):  # reviewers look there
+        written = [(Post(by="", at=since, place=number), "courtesy"), *written]
+    told = []
+    for post, effect in written:
+        reviewers = [post.by] if _is_writers(post) else []
+        step = step_for(row, objections, audience, has_yes=has_yes, reviewers=reviewers)
+        who, how = _in_words(row, step, post, audience)
+        text = " ".join(filter(None, (_held(step, objections, audience), who, how)))
+        follows_words = effect == "words" and bool(post.position)
+        told.append(Hint(post, f"{NOT_YET} {why}. {text}", how, since, follows_words))
+    return told
+
+
+def without_hint(reply: str) -> str:
+    """An item's hint names handles, so the reply gets a new one on a forge."""
+    words, _, last = reply.rpartition("\n\n")
+    return words if words and last.startswith(NOT_YET) and last.endswith("to merge.") else reply
+
+
+def _latest_by_place(found: Effects) -> Effects:
+    written = [(post, effect) for post, effect in found if _has_place(post) and effect != "answer"]
+    latest = {post.place: post for post, _ in written}
+    return [(post, effect) for post, effect in written if latest[post.place] is post]
+
+
+def _is_writers(post: Post) -> bool:
+    """The item gets no copy of what other people write."""
+    return bool(post.position) or post.is_approval
+
+
+def _has_place(post: Post) -> bool:
+    """A command is written in no place."""
+    return bool(post.place) or not post.is_approval
+
+
+def _what_is_missing(row: Landing, thread: Thread, found: Effects, audience: Audience) -> str:
+    yeses, ended_by = _yeses_since_words(found)
+    commits = ("", row.head, *head_of(row).earlier)
+    if any(post.commit in commits and threads.is_pending(row, thread, post) for post in yeses):
+        return ""
+    if row.pull is not None and row.pull.needs_review:
+        return row.pull.needs_review
+    if row.state == "waiting" and head_of(row).waiver:
+        return "CI has not passed, and this step merges it without CI"
+    if row.approved_by and not ended_by:
+        return ""
+    if row.state == "declined" and row.refused_at:
+        return "a person has said no"
+    if found and _has_failed(*found[-1]):
+        return _why_failed(found[-1][0], audience)
+    if ended_by and threads.was_shown(row, max(one.at for one, does in found if does == "yes")):
+        return f"{audience.listed([ended_by])} wrote after the last approval"
+    return "it needs an approval" if _needs_yes(row, thread, found) else ""
+
+
+def _has_failed(post: Post, effect: CommentEffect) -> bool:
+    return post.is_approver and post.meaning == "go-ahead" and effect == "words"
+
+
+def _why_failed(yes: Post, audience: Audience) -> str:
+    start = f"the last yes of {audience.listed([yes.by])} did not count"
+    if (age := (yes.read_at or yes.at) - yes.at) > READ_LATE:
+        return f"{start}, because it was {counted(age.days, 'day')} old when the node read it"
+    return f"{start}, because it was not their own new comment about this commit alone"
+
+
+def _yeses_since_words(found: Effects) -> tuple[list[Post], str]:
+    """Return the yeses that no person's words follow, or else who has ended the last one."""
+    yeses: list[Post] = []
+    ended_by = ""
+    for post, effect in found:
+        if effect == "yes":
+            yeses.append(post)
+            ended_by = ""
+        elif yeses and effect in ("words", "no"):
+            yeses = []
+            ended_by = post.by
+    return yeses, ended_by
+
+
+def _needs_yes(row: Landing, thread: Thread, found: Effects) -> bool:
+    """While CI runs, this foresees that `auto` will ask."""
+    if thread.merge != "auto" or row.needs_person or row.state in ("waiting", "declined", "passed"):
+        return True
+    if row.state == "submitted" and row.pull is not None and row.pull.needs_yes:
+        return True
+    return bool(row.said or words_in(threads.remarks_in(thread, found)))
+
+
+# -- the words -------------------------------------------------------------------------
+
+
+def _held(step: Step, objections: Objections, audience: Audience) -> str:
+    if step.needs_approver and not objections.allow(step.reviewers):
+        if objections.needs_approver:
+            return f"{who_objects(objections, audience)}, and a review alone does not end that."
+        needed = audience.listed(objections.reviewers)
+        return (
+            f"{who_objects(objections, audience)}, so no review merges it without that of {needed}."
+        )
+    if set(objections.by) <= set(step.reviewers):
+        return ""
+    return f"{who_objects(objections, audience)}, so a colleague's review is no yes."
+
+
+def _in_words(row: Landing, step: Step, post: Post, audience: Audience) -> tuple[str, str]:
+    """Return who may say yes, and the step for the writer of the post."""
+    names = audience.listed(audience.approvers, "or")
+    may_comment = post.is_approver and bool(step.comment)
+    yes = f"run `{step.command}`"
+    if step.comment:
+        yes = f"{'' if may_comment else f'ask {names} to '}comment `{step.comment}`"
+    review = _review(step, post, audience)
+    if step.needs_dismissal:  # its message may end a yes
+        rest = [review, yes if step.needs_approver else ""]
+        return "", _to_merge(", then ".join(filter(None, ["dismiss that review", *rest])))
+    if step.needs_approver:
+        return "", _to_merge(f"{yes}, and also {review}," if review else yes)
+    if review:
+        is_own = review == _OWN_REVIEW
+        return "A comment cannot replace that review.", BY_REVIEW if is_own else _to_merge(review)
+    if may_comment:
+        but = "" if _is_writers(post) else ", but not by a review if they may not push"
+        return f"{names} may approve{but}.", _to_merge(yes)
+    who = "No comment can approve."
+    if step.comment:
+        who = f"Only {names} may comment `{step.comment}`."
+    if not row.has_pull or head_of(row).waiver:  # a review waives no CI
+        return who, _to_merge(f"run `{step.command}`")
+    if _is_writers(post):
+        return who, BY_REVIEW
+    return who, "An approving review merges it if crewlet knows that its author may push."
+
+
+def _review(step: Step, post: Post, audience: Audience) -> str:
+    """Return the review that the forge demands, or ''."""
+    if step.reviewers not in ((), (post.by,)):
+        return f"ask {audience.listed(step.reviewers)} to {_OWN_REVIEW}"
+    return _OWN_REVIEW if step.reviewers or step.needs_review else ""
+
+
+def _to_merge(order: str) -> str:
+    return f"{order[0].upper()}{order[1:]} to merge."

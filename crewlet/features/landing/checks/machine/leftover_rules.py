@@ -1,0 +1,77 @@
+"""Keeps track of passed work that no item looks after, until it is merged or refused. No I/O.
+
+leftovers.py finds out when its task has ended. A person is then asked, or the report names it.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine import inputs, sentences
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.transitions import offered
+
+
+def with_pass(row: Landing) -> Landing:
+    """The head has passed, and the seat merges. An item is chased, so its work needs no note."""
+    return replace(row, unmerged=row.head if row.is_unattended else "")
+
+
+def is_at_rest(row: Landing) -> bool:
+    """Whether only a further turn would offer or merge the work."""
+    if row.has_pull or row.effects:
+        return False
+    if row.state == "approved":
+        return row.in_turn
+    return row.state != "waiting" and row.hold is None
+
+
+def was_overlooked(row: Landing) -> bool:
+    """Whether passed work was put aside without a note in the store."""
+    if row.unmerged or row.check is None or row.check.verdict != "passed" or not row.is_unattended:
+        return False
+    is_meant_to_merge = bool(row.check.obstacle)  # `merge: off` names none
+    return is_meant_to_merge and row.state in ("passed", "withdrawn")
+
+
+def is_help(row: Landing) -> bool:
+    """Whether a colleague has asked for this work on an item, which its author cannot claim."""
+    origin = row.source.origin
+    was_asked = bool(origin.chain) and not origin.conversation_identity
+    return was_asked and row.needs_claim and row.has_work and not row.items
+
+
+def as_help(row: Landing, *, has_guest: bool) -> Landing:
+    """Part the work from the item, so that it is offered, and can go back after the item's end.
+
+    Later turns lack the item's limit on tools, so with a guest they count as an outsider's."""
+    source = row.source
+    assert source.origin.work_item is not None
+    key = source.origin.work_item.id
+    origin = replace(source.origin, work_item=None)
+    source = replace(source, origin=origin, is_trusted=source.is_trusted and not has_guest)
+    why = row.needs_person or sentences.asked_for(key)
+    return replace(row, source=source, helps=key, needs_person=why)
+
+
+def overlooked(row: Landing, given: inputs.Overlooked) -> Landing:
+    return with_pass(row) if was_overlooked(row) else row
+
+
+def stranded(row: Landing, given: inputs.Stranded) -> Landing:
+    if row.state not in ("held", "passed") or row.check is None or row.check.verdict != "passed":
+        raise inputs.Stale(f"the work is {row.state}")
+    found = row.check
+    if is_help(row):
+        row = as_help(row, has_guest=given.has_guest)
+    row = replace(row, source=replace(row.source, given_up=given.channels))
+    why = sentences.STRANDED if given.channels else row.needs_person
+    return offered(with_pass(row), found.held_by(why))
+
+
+def left_over(row: Landing, given: inputs.LeftOver) -> Landing:
+    return replace(row, left_at=row.left_at or given.at)
+
+
+def cleared(row: Landing, given: inputs.Cleared) -> Landing:
+    return replace(row, unmerged="", left_at=None)

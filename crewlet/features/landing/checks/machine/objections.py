@@ -1,0 +1,42 @@
+"""Decides whose words stand against an approving review. No I/O.
+
+The node cannot tell "Please wait until Monday" from other words, and a model may claim its work
+whatever it has read. So all words stand, until their writer approves without words or an
+approver says yes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from crewlet.features.landing.checks.machine.pull import Objections
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.yes import Remark, Yes, objection
+
+
+def words_in(remarks: Iterable[Remark]) -> list[Remark]:
+    return [one for one in remarks if not (one.is_yes or one.is_drop)]
+
+
+def standing(row: Landing, remarks: Sequence[Remark], approvals: Sequence[Yes]) -> list[Remark]:
+    """Return the words that void each review. `approvals` are all approving reviews so far."""
+    yeses = [one for one in remarks if one.is_yes]
+
+    def stands(words: Remark) -> bool:
+        own = (one for one in approvals if one.by == words.by)
+        return all(objection(yes, (words, *yeses)) for yes in (*own, row.go_ahead) if yes)
+
+    return [*filter(stands, words_in(remarks))]
+
+
+def objections(row: Landing, remarks: Sequence[Remark], approvals: Sequence[Yes]) -> Objections:
+    """Apply the rule to a review that is yet to be given."""
+    words = standing(row, remarks, approvals)
+    reviewers = {one.by for one in words}
+    is_unknown = any(one.is_copied and not one.position for one in words)  # their review is no yes
+    stopped_by = {row.stopped_by} - {""}
+    return Objections(
+        by=tuple(sorted(reviewers | stopped_by)),
+        reviewers=tuple(sorted(reviewers)),
+        needs_approver=row.needs_approver or is_unknown,
+    )

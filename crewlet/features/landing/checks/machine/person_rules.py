@@ -1,0 +1,151 @@
+"""What a person's yes, no or comment does to a landing. Their latest word decides. No I/O."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.inputs import (
+    Decided,
+    GoalApproved,
+    Heard,
+    Remarked,
+    Stale,
+)
+from crewlet.features.landing.checks.machine.leftover_rules import with_pass
+from crewlet.features.landing.checks.machine.row import (
+    ENDED,
+    Comment,
+    Hold,
+    Landing,
+    SetState,
+    Wake,
+)
+from crewlet.features.landing.checks.machine.snapshot import head_of
+from crewlet.features.landing.checks.machine.transitions import (
+    after_remarks,
+    approved,
+    entered,
+    held,
+    owing,
+    posted,
+    submitted,
+    with_check,
+    with_yes,
+)
+from crewlet.features.landing.checks.machine.yes import Yes
+from crewlet.turns.runs.request import Verdict
+
+MAX_TAKEN: Final = 100
+
+
+def decided(row: Landing, given: Decided) -> Landing:
+    if given.run_id and given.run_id == row.answered:
+        return row
+    verdict = given.verdict
+    row = replace(row, answered=given.run_id or row.answered)
+    if verdict.answer == "expired":
+        _expect_offer(row, given)
+        return _declined(with_pass(row), verdict)
+    row = replace(row, needs_person=row.needs_person or sentences.ASKED_BEFORE)
+    if verdict.answer == "yes":
+        return _accepted(row, given)
+    return _refused(replace(row, claim=""), verdict)
+
+
+def heard(row: Landing, given: Heard) -> Landing:
+    others = (one for one in row.taken if one.position != given.taken.position)
+    row = replace(row, taken=(*others, given.taken)[-MAX_TAKEN:])
+    if given.decided is None:
+        return row
+    verdict = given.decided.verdict
+    yes = row.yes if row.approved_by else None
+    if verdict.answer == "no":  # no review ends a refusal
+        yes = row.go_ahead
+    return row if yes and yes.at > verdict.at else decided(row, given.decided)
+
+
+def remarked(row: Landing, given: Remarked) -> Landing:
+    new = after_remarks(row, given.remarks)
+    if new.yes == row.yes or new.state not in ("approved", "submitted"):
+        return new
+    return held(new, Hold("check", "a new yes, because a person wrote after the last"))
+
+
+def goal_approved(row: Landing, given: GoalApproved) -> Landing:
+    """The request ends and the claim stays, so `auto` decides again."""
+    if not waits_only_for_goal(row):
+        raise Stale(f"the work is {row.state}")
+    if row.has_pull:
+        return submitted(row)
+    return replace(entered(row, "held"), hold=Hold("check", "its check"))
+
+
+def waits_only_for_goal(row: Landing) -> bool:
+    """Each other reason to ask about claimed work lasts, or is a trouble with CI."""
+    is_asked = row.state == "waiting" and row.is_claimed and bool(row.claims)
+    return is_asked and not (row.needs_person or head_of(row).waiver)
+
+
+def _accepted(row: Landing, given: Decided) -> Landing:
+    _expect_offer(row, given)
+    if row.refused_at is not None and given.verdict.at < row.refused_at:
+        raise Stale("a person has said no since")
+    yes = Yes(
+        by=given.verdict.by,
+        commit=row.head,
+        at=given.verdict.at,
+        heard=given.heard,
+        is_comment=any(one.event_id == given.verdict.event_id for one in row.taken),
+        despite=row.hold.code if row.state == "held" and row.hold else "",
+        waives=head_of(row).waiver,
+    )
+    if given.verdict.event_id and not given.run_id:  # its writer was shown no hold and no trouble
+        yes = replace(yes, despite="", waives=row.yes.waives if row.yes else "")
+    if row.yes is not None:
+        yes = replace(yes, despite=yes.despite or row.yes.despite)
+    row = replace(with_yes(row, yes), go_ahead=yes, stopped_by="")
+    if not row.has_pull:
+        return approved(row, sentences.said_yes(row), in_turn=False)
+    return submitted(with_check(row, row.check.held_by("")) if row.check else row)
+
+
+def _refused(row: Landing, verdict: Verdict) -> Landing:
+    """A no counts in every open state, also if the agent has just pushed another commit."""
+    if row.state in ENDED:
+        raise Stale(f"the work is {row.state}")
+    row = replace(row, yes=None, refused_at=verdict.at, stopped_by=verdict.by)
+    if warning := sentences.still_queued(row):
+        row = posted(row, warning)
+    if verdict.text:
+        return _sent_back(row, verdict)
+    row = replace(row, unmerged="")
+    if row.work.verdict == "passed" and row.state != "pushed":
+        return _declined(row, verdict)
+    if row.state == "approved":  # and replayed
+        row = held(row, Hold("check", "a check of its new commit"))
+    return posted(row, sentences.declined(row, verdict))
+
+
+def _declined(row: Landing, verdict: Verdict) -> Landing:
+    if row.state == "declined":
+        return row
+    return posted(entered(row, "declined"), sentences.declined(row, verdict))
+
+
+def _sent_back(row: Landing, verdict: Verdict) -> Landing:
+    row = replace(entered(row, "pushed"), send_backs=row.send_backs + 1)
+    for key in row.claims or row.keys:
+        row = owing(row, Comment(key, sentences.sent_back(verdict)), SetState(key, "doing"))
+    return owing(row, Wake(verdict))
+
+
+def _expect_offer(row: Landing, given: Decided) -> None:
+    if given.head != row.head:
+        raise Stale(f"the branch is at {row.head[:7]} now")
+    if given.base != row.base:
+        raise Stale(f"the work is for {row.base} now")
+    if not row.is_mergeable and row.state != "approved":
+        raise Stale(f"the work is {row.state}")

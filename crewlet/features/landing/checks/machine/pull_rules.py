@@ -1,0 +1,362 @@
+"""What each input does to a landing that goes through a pull request. No I/O.
+
+Such a row is `submitted` where another would be `approved`, so the lander never pushes its base.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from crewlet.events.bodies import WorkItem
+from crewlet.features.landing.checks.machine import bots, pull_inputs, queue, sentences
+from crewlet.features.landing.checks.machine.approvals import with_reviews
+from crewlet.features.landing.checks.machine.inputs import Failed, Input, Passed, Stale
+from crewlet.features.landing.checks.machine.pull import Head, Pull
+from crewlet.features.landing.checks.machine.reason import Facts, Offer, outranks, ruling
+from crewlet.features.landing.checks.machine.retries import MAX_CONFLICTS
+from crewlet.features.landing.checks.machine.row import (
+    ENDED,
+    NEVER,
+    AskForHelp,
+    Hold,
+    Landing,
+    SetState,
+    State,
+    Wake,
+)
+from crewlet.features.landing.checks.machine.snapshot import (
+    for_forge,
+    for_person,
+    head_of,
+    pull_of,
+    with_head,
+    with_needs,
+    with_pull,
+)
+from crewlet.features.landing.checks.machine.transitions import (
+    asking,
+    carried_over,
+    entered,
+    held,
+    judged,
+    merged,
+    owing,
+    submitted,
+    with_check,
+    with_new_work,
+    withdrawn,
+)
+from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.yes import CLOCK_ERROR
+from crewlet.sources.native import TRACKER
+
+JUDGED: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed")
+"""The states in which all that the forge shows counts, and not only a review."""
+
+MAX_EARLIER: Final = 100
+
+SHOWN_WITHIN: Final = timedelta(minutes=5)
+"""A forge takes a moment to show a push on its pull request."""
+
+FOREIGN: Final = sentences.FOREIGN
+
+
+def passed(row: Landing, given: Passed) -> Landing:
+    """The rule for a pass with `workspace.forge`."""
+    found = given.found
+    row = bots.after_answer(row)
+    if row.has_pull and row.state != "submitted":
+        row = with_head(row, place=None)
+    if not row.is_offered:
+        return judged(entered(row, "passed"), found.held_by(sentences.UNCLAIMED))
+    if given.hold is not None and not outranks(row, given.hold, on_forge=True):
+        row = held(with_check(row, found), given.hold)
+        return judged(row, row.check or found)
+    is_shown = pull_of(row).state == "open"
+    if given.merge == "auto" and not (row.claims or row.is_claimed or is_shown):
+        ruled = ruling(row, Facts(merge=given.merge, found=found))
+        if isinstance(ruled, Offer):  # it may be an experiment, which colleagues need not see
+            return asking(row, found, ruled)
+    if row.state == "waiting" and row.check is not None and is_shown:
+        return judged(row, found.held_by(row.check.obstacle))
+    row = submitted(with_pull(_wanting_pull(row), merge=given.merge))
+    is_unmended = head_of(row).was_returned
+    return judged(row, found.held_by("This commit has failed on the forge." if is_unmended else ""))
+
+
+def described(row: Landing) -> Landing:
+    """Keep the answer of the first claim that passes, because later ones tell only of repairs."""
+    was_opened = pull_of(row).state in ("open", "closed")
+    if row.description or was_opened or not (row.is_claimed and row.answer.strip()):
+        return row
+    return replace(row, description=row.answer, described_in=row.source.origin.turn_id)
+
+
+def _wanting_pull(row: Landing) -> Landing:
+    """A closed pull request is opened again, and work after a merge gets a new one."""
+    pull = pull_of(row)
+    if pull.is_followed:
+        return row
+    reopened = Pull(
+        number=pull.number,
+        title=pull.title,
+        used_reviews=pull.used_reviews,
+        heard=pull.heard,
+        was_closed=True,
+        replaced=pull.replaced,
+    )
+    return replace(row, pull=reopened if pull.state == "closed" else Pull())
+
+
+def without_pull(row: Landing) -> Landing:
+    """A yes to a pull request is none to a push, which would wait for neither CI nor reviews."""
+    return replace(row, pull=None, yes=None if row.has_pull else row.yes)
+
+
+def counted_failure(row: Landing, given: Failed) -> tuple[Landing, Failed]:
+    """Bound how often the base's moves send work back. A person mends their own commits."""
+    conflicts = pull_of(row).conflicts
+    if given.mender != "agent":
+        return row, given
+    if conflicts >= MAX_CONFLICTS or (head_of(row).is_foreign and given.found.reason != "conflict"):
+        return row, replace(given, mender="person")
+    return with_pull(row, conflicts=conflicts + 1), given
+
+
+# -- opening ---------------------------------------------------------------------------
+
+
+def _filed(row: Landing, given: pull_inputs.Filed) -> Landing:
+    """From now on, the work goes back to the agent in the item's turns."""
+    _expect(row, "submitted")
+    conversation = f"{TRACKER}:{given.item.key}"
+    origin = replace(
+        row.source.origin,
+        partition_key=conversation,
+        conversation_identity=conversation,
+        work_item=WorkItem(backend=TRACKER, id=given.item.key),
+    )
+    source = replace(row.source, origin=origin, conversation=conversation)
+    row = replace(row, items=(given.item,), source=source)
+    if row.is_claimed or pull_of(row).merge == "auto":
+        return row
+    # Here each answer offers its work, but a later change to `auto` must not merge it.
+    return replace(row, claim=row.head, needs_person=row.needs_person or sentences.OPENED_EARLY)
+
+
+def _opening(row: Landing, given: pull_inputs.Opening) -> Landing:
+    _expect(row, "submitted")
+    pull = pull_of(row)
+    first = pull.first_try or given.at
+    row = with_pull(_replacing(row), title=given.title)
+    return with_pull(row, number=0, tries=pull.tries + 1, first_try=first, last_try=given.at)
+
+
+def _opened(row: Landing, given: pull_inputs.Opened) -> Landing:
+    if given.found.number != pull_of(row).number:
+        row = _replacing(row)
+    return with_pull(row, state="open", number=given.found.number, url=given.found.url)
+
+
+def _replacing(row: Landing) -> Landing:
+    pull = pull_of(row)
+    if not pull.number:
+        return row
+    return with_pull(row, replaced=(*pull.replaced, pull.number)[-MAX_EARLIER:])
+
+
+def _reopened(row: Landing, given: pull_inputs.Reopened) -> Landing:
+    """Without news, a claim counts again. A yes has ended with the closing."""
+    _expect(row, "withdrawn")
+    found = given.found
+    if found.state != "open" or found.head != row.head or row.work.verdict != "passed":
+        raise Stale("its pull request is not open with the passed commit")
+    is_claimed = pull_of(row).closed_claim == row.head and not given.has_news
+    row = with_pull(row, state="open", closed_claim="", review_request=None)
+    row = with_head(row, since=None, green_since=None, queued_since=None)
+    if not is_claimed:
+        return entered(row, "passed")
+    items = tuple(replace(item, claim="done") for item in row.items)
+    return submitted(replace(row, items=items, claim=row.head))
+
+
+def _titled(row: Landing, given: pull_inputs.Titled) -> Landing:
+    return with_pull(row, title=given.title) if row.has_pull else row
+
+
+def _requested(row: Landing, given: pull_inputs.Requested) -> Landing:
+    _expect(row, *JUDGED)
+    return with_pull(row, review_request=given.request)
+
+
+def _left(row: Landing, given: pull_inputs.Left) -> Landing:
+    row = without_pull(row)
+    if row.state not in ("submitted", "waiting"):
+        return row
+    return held(row, Hold("check", "a check with the new `workspace`"))
+
+
+def _unreachable(row: Landing, given: pull_inputs.Unreachable) -> Landing:
+    due = pull_of(row).due
+    # It may fail each time, for this branch alone.
+    if due in ("check", "update") or (due == "merge" and given.is_lasting):
+        row = with_head(row, place=None)
+    wait = for_person if given.is_lasting else for_forge
+    return with_pull(wait(row, f"the forge: {given.reason}"), due="")
+
+
+# -- following -------------------------------------------------------------------------
+
+
+def is_read(row: Landing) -> bool:
+    """Whether more counts of its pull request than that it is open."""
+    return row.pull is not None and (row.state in JUDGED or row.is_mergeable)
+
+
+def _seen(row: Landing, given: pull_inputs.Seen) -> Landing:
+    _expect_read(row)
+    if given.found.head == row.head and not given.found.shows(row.head):
+        return _not_shown(row, given)
+    # Only a claimed item has holds, so a yes to unclaimed work needs a further read.
+    if row.state not in JUDGED or (row.state == "declined" and not row.is_offered):
+        return _only_reviews(row, given)
+    return queue.after_reading(row, given)
+
+
+def _not_shown(row: Landing, seen: pull_inputs.Seen) -> Landing:
+    """Gitea keeps showing the old commit of a pull request that its API has reopened."""
+    since = head_of(row).since or seen.at
+    row = with_pull(with_head(row, since=since), due="")
+    what = f"the pull request to show {seen.found.head[:7]}"
+    if seen.at - since < SHOWN_WITHIN:
+        return for_forge(row, what)
+    return for_person(with_head(row, place=None), f"{what}: close and reopen it on its page")
+
+
+def _only_reviews(row: Landing, seen: pull_inputs.Seen) -> Landing:
+    """The work has passed, but is not left to its pull request. Only an approval moves it on."""
+    if seen.found.head == row.head:
+        row = with_reviews(row, seen, (row.head, *head_of(row).earlier))
+        return with_pull(with_needs(row, seen), due="")
+    approved = (one.commit for one in seen.reviews if one.approves and not one.is_agents)
+    return with_pull(row, due="fetch" if seen.found.head in approved else "")
+
+
+def _fetched(row: Landing, given: pull_inputs.Fetched) -> Landing:
+    _expect_read(row)
+    if given.old != row.head:
+        raise Stale(f"the branch is at {row.head[:7]} now")
+    old = head_of(row)
+    commit = given.work.head
+    row = with_pull(row, compared=given.compared)
+    if commit == row.head:
+        return row
+    new = submitted(with_new_work(row, given.work))
+    if commit == old.update:
+        return _updated(row, new)
+    return with_head(replace(new, needs_person=FOREIGN, foreign=commit), is_foreign=True)
+
+
+def _updated(row: Landing, new: Landing) -> Landing:
+    """`new` has the node's own merge with the base as its head, which is the commit that passed."""
+    old = head_of(row)
+    head = Head(
+        commit=new.head,
+        earlier=(*old.earlier, row.head)[-MAX_EARLIER:],
+        is_foreign=old.is_foreign,
+        waiver=old.waiver,
+        place=old.place and replace(old.place, undecided_since=None),
+    )
+    if row.check is not None and row.check.tested == new.head:
+        new = with_check(new, replace(row.check, head=new.head))
+    opinion = None if row.open_review else row.opinion
+    return with_pull(replace(carried_over(row, new), opinion=opinion), head=head)
+
+
+def _postponed(row: Landing, given: pull_inputs.Postponed) -> Landing:
+    _expect(row, "submitted")
+    if given.result.outcome == "rebase":
+        return _not_rebased(row, can_mend=given.seen is not None and given.seen.retries > 0)
+    return queue.after_postponing(row, given)
+
+
+def _not_rebased(row: Landing, *, can_mend: bool) -> Landing:
+    """The node's check merges, so it misses a conflict that only a rebase has."""
+    head = head_of(row)
+    conflicts = pull_of(row).conflicts
+    text = f"The forge merges by a rebase, and {row.head[:7]} then has a conflict with {row.base}."
+    found = Finding(verdict="failed", head=row.head, text=text, reason="conflict", on_forge=True)
+    row = owing(entered(row, "failed"), *(SetState(key, "doing") for key in row.claims))
+    row = with_pull(with_head(judged(row, found), was_returned=True), due="", is_rebased=True)
+    if head.was_returned or head.is_foreign or conflicts >= MAX_CONFLICTS or not can_mend:
+        return owing(replace(row, mender="person"), AskForHelp())
+    return owing(with_pull(replace(row, mender="agent"), conflicts=conflicts + 1), Wake())
+
+
+def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
+    found = given.found
+    if found.state == "closed":
+        is_done = row.state in ("submitted", "waiting") and "review" not in row.claims.values()
+        row = with_pull(row, state="closed", closed_claim=row.claim if is_done else "")
+        row = replace(row, refused_at=_closed_at(row, given))
+        return row if row.state in ENDED else withdrawn(row)
+    check = row.check
+    if given.late and check is not None and not row.source.verdict:
+        # The turn's answer may not be on the forge yet, and is not about this merge.
+        row = replace(row, source=replace(row.source, verdict=check.text))
+    if check is None or check.head != found.head:
+        text = f"Not checked: the node has no verdict on {found.head[:7]}."
+        if given.late and given.late == row.head:  # which has replaced any verdict on that commit
+            text = f"The pull request ended at {found.head[:7]}."
+        check = Finding(verdict="passed", head=found.head, text=text, skipped=True)
+    check = check.merged(found.base, found.merge)
+    if found.merged_by and given.by_node is None:
+        check = check.adding(f"The account {found.merged_by} merged it.")
+    if given.by_node and head_of(row).waiver:
+        check = check.adding("A person has waived CI.")
+    row = replace(
+        row,
+        reason=row.reason if given.by_node or head_of(row).queued_since else "",
+        work=given.work or replace(row.work, head=found.head),
+        late=given.late,
+        items=tuple(replace(item, claim="done") for item in row.items),
+    )
+    return merged(row, replace(check.adding(given.note), reason=""), in_turn=False)
+
+
+def _closed_at(row: Landing, given: pull_inputs.Ended) -> datetime | None:
+    """A closing is a no to each earlier approval, also to one that the node has not read."""
+    approved_at = row.yes.at if row.yes else None
+    noticed_at = max(given.at - CLOCK_ERROR, row.opened_at or NEVER) if given.at else None
+    return max(filter(None, (row.refused_at, approved_at, noticed_at)), default=None)
+
+
+def _expect_read(row: Landing) -> None:
+    if not is_read(row):
+        raise Stale(f"the work is {row.state}")
+
+
+def _expect(row: Landing, *states: State) -> None:
+    if row.state not in states or row.pull is None:
+        raise Stale(f"the work is {row.state}")
+
+
+RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
+    pull_inputs.Filed: _filed,
+    pull_inputs.Opening: _opening,
+    pull_inputs.Opened: _opened,
+    pull_inputs.Reopened: _reopened,
+    pull_inputs.Titled: _titled,
+    pull_inputs.Requested: _requested,
+    pull_inputs.Seen: _seen,
+    pull_inputs.Fetched: _fetched,
+    pull_inputs.Postponed: _postponed,
+    pull_inputs.Dequeued: queue.after_dequeuing,
+    pull_inputs.Ended: _ended,
+    pull_inputs.Unreachable: _unreachable,
+    pull_inputs.Left: _left,
+}

@@ -1,0 +1,64 @@
+"""Decides whether a check runs again, and who acts after a failure. No I/O."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import Final
+
+from crewlet.features.landing.checks.machine.row import Landing, Mender
+from crewlet.features.landing.checks.machine.verdict import CheckNote, Finding
+
+PASS_HOLDS: Final = timedelta(days=1)
+MAX_CONFLICTS: Final = 10
+
+SETUP_WAITS: Final = tuple(timedelta(minutes=minutes) for minutes in (1, 4, 10))
+"""After `setup` has failed on the base too, as in a registry's outage."""
+
+
+def still_holds(found: Finding, head: str, base: str, settings: str, now: datetime) -> bool:
+    """Whether a pass makes a check of these commits needless."""
+    if found.verdict != "passed" or found.at is None or now - found.at > PASS_HOLDS:
+        return False
+    return (found.head, found.base, found.settings) == (head, base, settings)
+
+
+def is_repeated(found: Finding, earlier: Finding | None) -> bool:
+    """Whether the agent has had this failure, and has not changed its work."""
+    return earlier is not None and (earlier.head, earlier.reason) == (found.head, found.reason)
+
+
+def is_new_conflict(found: Finding, note: CheckNote) -> bool:
+    if found.reason != "conflict" or len(note.conflicts) >= MAX_CONFLICTS:
+        return False
+    return found.base not in note.conflicts
+
+
+def goes_back(found: Finding, earlier: Finding | None, note: CheckNote, retries: int) -> bool:
+    """Whether a failure goes back to the agent in its turn. A new conflict uses no retry.
+
+    A red base goes back once, because mending it may be the agent's task."""
+    if found.reason not in ("check", "conflict", "base") or is_repeated(found, earlier):
+        return False
+    knows_red_base = note.found is not None and note.found.reason == "base"
+    if found.reason == "base" and (found.in_setup or knows_red_base):
+        return False
+    return is_new_conflict(found, note) or note.sent_back - len(note.conflicts) < retries
+
+
+def mender_of(found: Finding, rechecks: int) -> Mender:
+    """For a failure that no agent gets."""
+    is_outage = found.reason == "base" and found.in_setup
+    return "node" if is_outage and rechecks < len(SETUP_WAITS) else "person"
+
+
+def needs_second_try(found: Finding, earlier: Finding | None) -> bool:
+    """Whether the check runs once more before a person is asked."""
+    if found.reason not in ("check", "base") or found.timed_out:
+        return False
+    return not is_repeated(found, earlier)
+
+
+def is_setup_due(row: Landing, now: datetime) -> bool:
+    if row.state != "failed" or row.mender != "node" or not row.check or not row.check.at:
+        return False
+    return now >= row.check.at + SETUP_WAITS[row.rechecks]

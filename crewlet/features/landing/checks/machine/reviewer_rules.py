@@ -1,0 +1,57 @@
+"""What `workspace.reviewer` does to a landing. It can only hold work back. No I/O."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.inputs import Passed, Reviewed, Stale
+from crewlet.features.landing.checks.machine.row import (
+    AskReviewer,
+    Hold,
+    Landing,
+    Opinion,
+    SetState,
+    Wake,
+)
+from crewlet.features.landing.checks.machine.transitions import entered, judged, offered, owing
+
+
+def held_back(row: Landing, given: Passed) -> Landing | None:
+    """Return the row of a pass that lacks the reviewer's yes; None if it may go on."""
+    if not given.reviewer or row.approved_by or not row.is_offered or given.hold is not None:
+        return None
+    found = given.found
+    if row.state == "waiting" and row.check is not None:  # a person is deciding already
+        return judged(row, found.held_by(row.check.obstacle))
+    if not row.claims:
+        return offered(row, found.held_by(sentences.reviews_only_items(given.reviewer)))
+    opinion = row.opinion
+    if opinion is None or opinion.reviewer != given.reviewer:
+        row = _asking(row, given.reviewer)
+    elif opinion.verdict == "yes":
+        return None
+    elif opinion.verdict:
+        return offered(row, found)
+    return judged(row, found.held_by(f"Not merged: it waits for {row.waits_for}."))
+
+
+def _asking(row: Landing, reviewer: str) -> Landing:
+    """The items are not in `review`, because that state asks a person."""
+    opinion = Opinion(reviewer=reviewer, key=min(row.claims), commit=row.head)
+    hold = Hold("reviewer", f"a review by {reviewer}")
+    row = replace(entered(row, "reviewing"), opinion=opinion, hold=hold)
+    return owing(row, *(SetState(key, "doing") for key in row.claims), AskReviewer(opinion))
+
+
+def reviewed(row: Landing, given: Reviewed) -> Landing:
+    """Unless the work goes back, the lander looks at the base and the holds once more."""
+    opinion = given.opinion
+    if row.open_review is None or row.open_review.commit != opinion.commit:
+        raise Stale(f"{opinion.commit[:7]} is not under review")
+    if opinion.verdict == "no" and row.rejections < given.rounds:
+        row = replace(row, opinion=opinion, rejections=row.rejections + 1)
+        wake = Wake(text=sentences.rejected(opinion), advice=sentences.AFTER_REVIEW)
+        return owing(entered(row, "pushed"), wake)
+    hold = Hold("queued", "a last check after its review")
+    return replace(entered(row, "reviewing"), opinion=opinion, hold=hold)

@@ -1,0 +1,479 @@
+"""The row of one branch on its way to the base, and the effects that it may owe. No I/O."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Final, Literal, TypeAlias
+
+from msgspec import Struct
+
+from crewlet.agents.log_store import digest_of
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.pull import Pull
+from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.yes import Pass, Remark, Taken, Yes
+from crewlet.sources.native import TRACKER
+from crewlet.turns.contract.branch import MergeRecord
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import Origin
+
+State: TypeAlias = Literal[
+    "pushed",
+    "failed",
+    "passed",
+    "held",
+    "reviewing",
+    "waiting",
+    "declined",
+    "approved",
+    "submitted",
+    "merged",
+    "withdrawn",
+]
+
+ENDED: Final[tuple[State, ...]] = ("merged", "withdrawn")
+MERGEABLE: Final[tuple[State, ...]] = (
+    "passed",
+    "held",
+    "reviewing",
+    "waiting",
+    "declined",
+    "submitted",
+)
+"""The states in which a person's yes counts."""
+
+Mender: TypeAlias = Literal["agent", "node", "person"]
+"""Who acts next after a failure."""
+
+PAUSED: Final = "held"
+"""The code of the hold for a paused seat, which the report has for such a seat's items too."""
+
+NEVER: Final = datetime.fromtimestamp(0, UTC)
+
+
+class Item(Struct, frozen=True, omit_defaults=True):
+    """An item that the branch is for. `claim` is the state that the agent has asked for.
+
+    The agent has `read` the item's history up to this packed position."""
+
+    key: str
+    id: str
+    claim: str = ""
+    read: int = 0
+
+
+class Hold(Struct, frozen=True):
+    """Why work is neither merged nor offered yet. `text` follows the words "waits for"."""
+
+    code: str
+    text: str
+
+
+class Move(Struct, frozen=True, omit_defaults=True):
+    """A move of the item `key` back to `todo` or `doing`. `step` names the seat's own turn."""
+
+    key: str
+    by: str
+    at: datetime
+    step: str = ""
+
+
+class Opinion(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The review of `commit` for which `reviewer` is asked on the item `key`.
+
+    Its `verdict` is empty while it is open. It is given `by` the reviewer or a person."""
+
+    reviewer: str
+    key: str
+    commit: str
+    verdict: Literal["", "yes", "no", "none"] = ""
+    by: str = ""
+    reason: str = ""
+
+
+class Source(Struct, frozen=True, kw_only=True):
+    """The last turn that answered for the branch, and the name of its `conversation`.
+
+    `step` is equal in all attempts of that turn. `is_trusted`: only insiders woke it. `posts`: its
+    answer is posted. `sent_back` counts the failures that it got. `verdict` is the text of its
+    verdict, if the row has that on other work. `given_up` has the channels whose reply no turn
+    has taken up, so that a person decides."""
+
+    origin: Origin = Origin(turn_id="")
+    conversation: str = ""
+    step: str = ""
+    began: datetime = NEVER
+    is_trusted: bool = False
+    posts: bool = False
+    sent_back: int = 0
+    verdict: str = ""
+    given_up: tuple[str, ...] = ()
+
+
+# -- effects: each may be repeated -----------------------------------------------------
+
+
+class Ask(Struct, frozen=True, tag=True):
+    """Open the request to merge."""
+
+
+class EndRequest(Struct, frozen=True, tag=True):
+    run_id: str
+
+
+class AskForHelp(Struct, frozen=True, tag=True, omit_defaults=True):
+    """Ask a person on each item what the agent should do about the failure.
+
+    If it `is_repeated`, the earlier question stays while it is open."""
+
+    is_repeated: bool = False
+
+
+class AskReviewer(Struct, frozen=True, tag=True):
+    opinion: Opinion
+
+
+class EndReview(Struct, frozen=True, tag=True):
+    opinion: Opinion
+
+
+class CloseQuestion(Struct, frozen=True, tag=True):
+    text: str
+
+
+class SetState(Struct, frozen=True, tag=True):
+    key: str
+    state: str
+
+
+class Reopen(Struct, frozen=True, tag=True):
+    key: str
+
+
+class Comment(Struct, frozen=True, tag=True):
+    key: str
+    text: str
+
+
+class Post(Struct, frozen=True, tag=True):
+    """Post in a conversation that is no item."""
+
+    text: str
+
+
+class Record(Struct, frozen=True, tag=True):
+    """Record `work_checked`."""
+
+    found: Finding
+
+
+class Wake(Struct, frozen=True, tag=True):
+    """Start a turn with a person's `verdict`, with `text`, or else with the failure.
+
+    `advice` is the end of `text` that the node wrote."""
+
+    verdict: Verdict | None = None
+    text: str = ""
+    advice: str = ""
+
+
+Effect: TypeAlias = (
+    Ask
+    | EndRequest
+    | AskForHelp
+    | AskReviewer
+    | EndReview
+    | CloseQuestion
+    | SetState
+    | Reopen
+    | Comment
+    | Post
+    | Record
+    | Wake
+)
+
+
+class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One branch of `repo`. `work` has its seat, name, commits and verdict."""
+
+    repo: str
+    work: Work
+    state: State = "pushed"
+    base: str = ""
+    starts: tuple[str, ...] = ()
+    """The commits of the base that the work was given. The unmerged work began at the first."""
+    merges: tuple[MergeRecord, ...] = ()
+    """The latest merges of the branch's earlier work."""
+    late: str = ""
+    """A head that came too late for the merge. It is new work only from the next turn on."""
+    made_for: str = ""
+    """The id of the item whose conversation has made the branch."""
+    is_aside: bool = False
+    """A colleague of that item's assignee has made it, so no new assignee takes it over."""
+    items: tuple[Item, ...] = ()
+    helps: str = ""
+    """The key of the item for which a colleague has asked for this work. It is not in `items`."""
+    source: Source = Source()
+    answer: str = ""
+    """The start of the agent's last answer."""
+    description: str = ""
+    """The answer for the body of its pull request, from the turn `described_in`."""
+    described_in: str = ""
+
+    claim: str = ""
+    """The commit that the agent has called finished. News for the agent clears it."""
+    passed: Pass | None = None
+    taken: tuple[Taken, ...] = ()
+    """The latest commands and courtesy. No later state changes the effect of one."""
+    chat: str = ""
+    asked_at: datetime = NEVER
+    said: tuple[Remark, ...] = ()
+    """Work that began outside an item: its conversation, its task's time, and later words there."""
+    has_outsider: bool = False
+    """An outsider's turn could write to the checkout."""
+    yes: Yes | None = None
+    last_yes: Yes | None = None
+    """It may have ended, or be for an earlier change. It merges nothing."""
+    go_ahead: Yes | None = None
+    """The last yes that was no review. It has ended all earlier holds, also for later commits."""
+    yes_ended: str = ""
+    """Which words have ended the last yes to this change."""
+    refused_at: datetime | None = None
+    """The time of the last no, move back, or closing of its pull request. No earlier yes counts."""
+    stopped_by: str = ""
+    """Who has last said no or moved the item back, other than the seat."""
+    moves: tuple[Move, ...] = ()
+    """Those of the agent's running turn. They hold the merge until it answers or ends."""
+    is_deleted: bool = False
+    """The branch was gone at the last pass."""
+    foreign: str = ""
+    """The last head that no turn has pushed."""
+    reason: str = ""
+    """Why the work is being merged, or was."""
+
+    unmerged: str = ""
+    """The last commit that has passed while `is_unattended`, until it is merged or refused."""
+    left_at: datetime | None = None
+    """Since when nothing is going to offer or merge that commit."""
+
+    hold: Hold | None = None
+    needs_person: str = ""
+    """Why `auto` asks. It stays until the branch is merged."""
+    tasks: tuple[str, ...] = ()
+    """The ids of the latest tasks that have had its checkout since its last merge."""
+
+    request: str = ""
+    """The run that asks, or has asked, about this head."""
+    requests: int = 0
+    answered: str = ""
+    """The last run whose verdict the row has."""
+    send_backs: int = 0
+    in_turn: bool = False
+    """The turn that checked the work lands it too, and not the lander."""
+
+    opinion: Opinion | None = None
+    rejections: int = 0
+    """How often a review has sent the work back."""
+
+    mender: Mender = "agent"
+    rechecks: int = 0
+    """The lander's failed checks of this head."""
+
+    pull: Pull | None = None
+
+    effects: tuple[Effect, ...] = ()
+    changed_at: datetime = NEVER
+
+    @property
+    def id(self) -> str:
+        return digest_of(f"{self.repo}\0{self.branch}".encode(errors="replace"))
+
+    @property
+    def seat(self) -> str:
+        return self.work.seat
+
+    @property
+    def branch(self) -> str:
+        return self.work.branch
+
+    @property
+    def head(self) -> str:
+        return self.work.head
+
+    @property
+    def check(self) -> Finding | None:
+        return self.work.check
+
+    @property
+    def merge(self) -> MergeRecord | None:
+        """None unless the work is merged. Of a squash by hand, only the base after it is known."""
+        if self.state != "merged":
+            return None
+        commit = "" if self.check is None else self.check.merge or self.check.base
+        return MergeRecord(self.head, commit)
+
+    @property
+    def keys(self) -> tuple[str, ...]:
+        return tuple(sorted(item.key for item in self.items))
+
+    @property
+    def claims(self) -> dict[str, str]:
+        return {item.key: item.claim for item in self.items if item.claim}
+
+    @property
+    def is_claimed(self) -> bool:
+        return bool(self.claim) and self.claim == self.head
+
+    @property
+    def opened_at(self) -> datetime | None:
+        """The second in which its pull request opened. It is NEVER if the node cannot tell."""
+        pull = self.pull
+        if pull is None or pull.state == "merged":
+            return None
+        if pull.first_try is None or pull.was_closed:
+            return NEVER if pull.number or pull.was_closed else None
+        return pull.first_try.replace(microsecond=0)
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether the work was refused, set back or closed since its pull request opened.
+
+        That may be a person's hold, so the agent can claim neither this commit nor a later one.
+        A go-ahead frees the later ones."""
+        if self.refused_at is None or self.pull is None or self.pull.state == "merged":
+            return False
+        shown_at = self.passed.shown_at if self.passed else None
+        if shown_at is not None and self.refused_at > shown_at:
+            return True
+        if self.go_ahead is not None and self.go_ahead.at > self.refused_at:
+            return False
+        return self.opened_at is not None and self.refused_at >= self.opened_at
+
+    @property
+    def needs_approver(self) -> bool:
+        """Whether no review is a yes, because of a stop before or after the opening."""
+        if self.go_ahead and self.refused_at and self.go_ahead.at > self.refused_at:
+            return False
+        return self.is_stopped or bool(self.stopped_by)
+
+    @property
+    def approved_by(self) -> str:
+        """The person whose yes stands for this change, or ''."""
+        yes = self.yes
+        if yes is None or yes.commit != self.head:
+            return ""
+        return yes.by
+
+    def has_yes_since(self, moment: datetime) -> bool:
+        return self.yes is not None and self.yes.at > moment
+
+    def is_stopped_by(self, key: str) -> bool:
+        """Whether a move of this item is about the work that could be merged."""
+        return self.has_work and key in (self.claims or self.keys)
+
+    @property
+    def conversations(self) -> set[str]:
+        """Those in which a turn may change or claim the work."""
+        return {self.source.conversation, *(f"{TRACKER}:{key}" for key in self.keys)}
+
+    @property
+    def needs_claim(self) -> bool:
+        """Outside the tracker, each answer offers its work to a person."""
+        item = self.source.origin.work_item
+        return item is not None and item.backend == TRACKER
+
+    @property
+    def has_work(self) -> bool:
+        """Whether pushed changes are still to be merged."""
+        return bool(self.work.files) and self.work.verdict != "merged"
+
+    @property
+    def has_edits(self) -> bool:
+        """Whether the branch or its checkout has changes that are not merged."""
+        return self.has_work or bool(self.work.unpushed)
+
+    @property
+    def is_unattended(self) -> bool:
+        """Whether no item stays open for this work."""
+        return self.is_aside or not self.items
+
+    @property
+    def is_unmerged(self) -> bool:
+        """Whether passed work would be forgotten if its task ended now."""
+        return bool(self.unmerged) and self.is_unattended and self.has_work
+
+    @property
+    def is_offered(self) -> bool:
+        return bool(self.claims) or not self.needs_claim
+
+    @property
+    def is_shown(self) -> bool:
+        """Whether a person was asked about this head, or can see it on a pull request."""
+        return bool(self.request) or (self.pull is not None and self.pull.state == "open")
+
+    @property
+    def open_review(self) -> Opinion | None:
+        return None if self.opinion is None or self.opinion.verdict else self.opinion
+
+    @property
+    def is_mergeable(self) -> bool:
+        if self.pull is not None and self.pull.merge == "off":
+            return False
+        is_left_to_turn = self.state == "approved" and self.in_turn  # which may have been stopped
+        return (self.state in MERGEABLE or is_left_to_turn) and self.work.verdict == "passed"
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the lander looks at it."""
+        is_idle = self.state in ("pushed", "passed") and not self.items
+        return bool(self.effects) or self.has_pull or not (is_idle or self.state in ENDED)
+
+    @property
+    def has_pull(self) -> bool:
+        """Whether its pull request is open, or about to be opened."""
+        return self.pull is not None and self.pull.is_followed
+
+    @property
+    def is_rebased(self) -> bool:
+        return self.pull is not None and self.pull.is_rebased
+
+    def is_for_forge(self, spec: WorkspaceSpec | None) -> bool:
+        return bool(spec and spec.forge and plain_url(spec.repo) == plain_url(self.repo))
+
+    @property
+    def is_under_way(self) -> bool:
+        """Whether it goes on towards its merge without a person."""
+        if self.state == "submitted":
+            return self.hold is None or self.hold.code not in ("review", PAUSED)
+        return self.state == "approved"
+
+    @property
+    def account(self) -> str:
+        """The agent's words, for the person who decides about the whole change."""
+        if self.description in ("", self.answer):
+            return self.answer
+        return f"{self.description}\n\n{self.answer}".strip()
+
+    @property
+    def reviewers(self) -> tuple[str, ...] | None:
+        """The logins that were asked on the forge to review this commit. None if it needs none."""
+        request = None if self.pull is None else self.pull.review_request
+        return request.asked if request and request.commit == self.head else None
+
+    @property
+    def waits_for(self) -> str:
+        if self.state == "approved":
+            return f"its merge ({self.reason})" if self.reason else "its merge"
+        if self.hold is not None and self.hold.code == "review" and self.reviewers == ():
+            return f"{self.hold.text}; the node could ask no reviewer, so ask a colleague"
+        return "" if self.hold is None else self.hold.text
+
+
+def plain_url(url: str) -> str:
+    """A server takes a repository's URL with or without these endings."""
+    return url.rstrip("/").removesuffix(".git")
+
+
+def new_landing(repo: str, seat: str, branch: str) -> Landing:
+    return Landing(repo=repo, work=Work(seat=seat, branch=branch))

@@ -1,0 +1,371 @@
+"""What each input does to a landing. docs/internals/landing.md has the table. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from crewlet.common.wording import with_work
+from crewlet.features.landing.checks.machine import (
+    inputs,
+    leftover_rules,
+    person_rules,
+    pull_rules,
+    reviewer_rules,
+    sentences,
+    stops,
+)
+from crewlet.features.landing.checks.machine.inputs import Input, Stale
+from crewlet.features.landing.checks.machine.reason import Facts, Keep, Merge, Offer, ruling
+from crewlet.features.landing.checks.machine.row import (
+    ENDED,
+    AskForHelp,
+    CloseQuestion,
+    Hold,
+    Item,
+    Landing,
+    Record,
+    Reopen,
+    SetState,
+    Wake,
+)
+from crewlet.features.landing.checks.machine.transitions import (
+    approved,
+    asking,
+    carried_over,
+    entered,
+    held,
+    judged,
+    merged,
+    offered,
+    owing,
+    posted,
+    settled,
+    unclaimed,
+    with_check,
+    with_new_work,
+    withdrawn,
+)
+from crewlet.features.landing.checks.machine.verdict import Finding
+
+MAX_STARTS: Final = 200
+MAX_MERGES: Final = 20
+MAX_TASKS: Final = 100
+MAX_WRITERS: Final = 100
+
+
+def step(row: Landing, given: Input) -> Landing:
+    """Return the row after the input, with the effects that it owes. Raises Stale."""
+    return RULES[type(given)](row, given)
+
+
+# -- the agent works -------------------------------------------------------------------
+
+
+def _started(row: Landing, given: inputs.Started) -> Landing:
+    is_at_tip = given.has_tip or not row.work.unpushed
+    begins_anew = not row.starts or (row.state == "merged" and is_at_tip)
+    if given.tip:
+        row = replace(row, late="")
+    first = [given.tip] if given.tip and begins_anew else []
+    starts = tuple(dict.fromkeys([*first, *row.starts, *given.starts]))
+    if len(starts) > MAX_STARTS:  # the later ones contain those between, unless they were lost
+        starts = (*starts[: MAX_STARTS // 2], *starts[-MAX_STARTS // 2 :])
+    for item in given.items[:1]:
+        is_aside = given.is_aside and (row.is_aside or not (row.made_for or row.head))
+        row = replace(row, made_for=item.id, is_aside=is_aside)
+    if given.chat:
+        row = _in_chat(row, given)
+    row = replace(row, has_outsider=row.has_outsider or given.has_outsider)
+    row = replace(row, tasks=tuple(dict.fromkeys((*row.tasks, *given.tasks)))[-MAX_TASKS:])
+    return replace(_with_items(row, given.items), base=row.base or given.base, starts=starts)
+
+
+def _in_chat(row: Landing, given: inputs.Started) -> Landing:
+    """The message that begins the work is its task. Of the others, each writer's last matters."""
+    if given.asked_at and not row.has_edits:
+        row = replace(row, asked_at=given.asked_at, said=())
+    words = tuple(one for one in given.said if one.read_at and one.read_at > row.asked_at)
+    latest = {one.by: one for one in sorted((*row.said, *words), key=lambda one: one.at)}
+    row = replace(row, chat=given.chat, said=tuple(latest.values())[-MAX_WRITERS:])
+    return person_rules.remarked(row, inputs.Remarked(words))
+
+
+def _pushed(row: Landing, given: inputs.Pushed) -> Landing:
+    work = given.work
+    row = replace(row, has_outsider=row.has_outsider or given.has_outsider)
+    is_known = work.head in ("", row.head, row.late) or (row.state == "merged" and not work.files)
+    if is_known and not given.new_base:
+        # A branch that was merged or deleted has no diff, so the earlier one stays.
+        row = replace(row, work=replace(row.work, unpushed=work.unpushed))
+        return row if row.state in ENDED else _with_items(row, given.items)
+    if not given.in_turn:
+        _expect(row, "approved", "held", "reviewing", "failed")
+        row = replace(row, base=given.new_base or row.base)
+        if not is_known:
+            row = replace(row, foreign=work.head)
+        return held(with_new_work(row, work), Hold("check", "a check of its new commit"))
+    if row.merge is not None:
+        row = replace(row, merges=(*row.merges, row.merge)[-MAX_MERGES:], late="")
+        row = owing(row, *(Reopen(item.key) for item in given.items))
+    if row.state in ENDED:
+        row = replace(row, description="", described_in="")
+        ids = {item.id for item in given.items}
+        row = replace(row, items=tuple(item for item in row.items if item.id in ids))
+    return _with_items(with_new_work(row, work), given.items)
+
+
+def _with_items(row: Landing, items: Iterable[Item]) -> Landing:
+    known = {item.id for item in row.items}
+    return replace(row, items=(*row.items, *(one for one in items if one.id not in known)))
+
+
+def _replayed(row: Landing, given: inputs.Replayed) -> Landing:
+    """It is the same change, so a claim and a yes stay. The new head has yet to pass."""
+    _expect_head(row, given.old)
+    row = replace(row, needs_person=row.needs_person or given.needs_person)
+    row = carried_over(row, replace(row, work=replace(given.work, check=None), starts=given.starts))
+    return entered(row, "pushed") if row.state in ("passed", "waiting", "declined") else row
+
+
+def _read(row: Landing, given: inputs.Read) -> Landing:
+    items = tuple(
+        replace(item, read=max(item.read, given.position)) if item.key == given.key else item
+        for item in row.items
+    )
+    return replace(row, items=items, claim="" if given.had_words else row.claim)
+
+
+def _answered(row: Landing, given: inputs.Answered) -> Landing:
+    row = stops.after_answer(row, given)
+    if row.state == "withdrawn":  # only an open row is told what a turn reads
+        for item in given.items:
+            row = _read(row, inputs.Read(item.key, item.read, had_words=False))
+    is_decided = row.state not in ENDED and row.yes is not None
+    claims = {item.id: item.claim for item in given.items if item.claim or not is_decided}
+    items = _with_items(row, given.items).items
+    claimed = row.claim if row.is_stopped else row.head
+    new = replace(
+        row,
+        source=given.source,
+        base=given.base,
+        answer=given.answer,
+        items=tuple(replace(one, claim=claims.get(one.id, one.claim)) for one in items),
+        claim={"new": claimed, "kept": row.claim, "lapsed": ""}[given.claim],
+        needs_person=row.needs_person or given.needs_person,
+        work=replace(row.work, sent_back=max(row.work.sent_back, given.source.sent_back)),
+    )
+    if row.state == "merged":
+        return new
+    if given.offers_help and leftover_rules.is_help(new):
+        new = leftover_rules.as_help(new, has_guest=given.has_guest)
+    if row.base not in ("", given.base):
+        return with_new_work(new, new.work)
+    is_offered = row.state in ("waiting", "submitted")
+    asks_for_other_items = is_offered and new.claims.keys() != row.claims.keys()
+    return entered(new, "pushed") if row.state == "withdrawn" or asks_for_other_items else new
+
+
+def _flagged(row: Landing, given: inputs.Flagged) -> Landing:
+    return replace(row, needs_person=sentences.FLAGGED)
+
+
+# -- the node checks -------------------------------------------------------------------
+
+
+def _passed(row: Landing, given: inputs.Passed) -> Landing:
+    found = given.found
+    _expect_check(row, found, in_turn=given.in_turn)
+    if row.state == "merged":  # by the lander, during the turn's check
+        return row
+    if given.merge != "off":
+        row = leftover_rules.with_pass(row)
+    if row.state == "withdrawn":
+        why = sentences.ASIDE if row.is_aside else sentences.CLOSED
+        return judged(row, found if given.merge == "off" else found.held_by(why))
+    row = stops.with_branch(row, is_deleted=given.is_deleted)
+    if row.state != "approved":
+        row = owing(row, CloseQuestion(sentences.no_answer_needed(found)))
+    if given.submits:
+        row = pull_rules.described(row)
+    if (unreviewed := reviewer_rules.held_back(row, given)) is not None:
+        return unreviewed
+    if given.submits:
+        return pull_rules.passed(row, given)
+    return _as_ruled(pull_rules.without_pull(row), given)
+
+
+def _as_ruled(row: Landing, given: inputs.Passed) -> Landing:
+    """The node pushes only right after this has left the row approved."""
+    found = given.found
+    facts = Facts(
+        merge=given.merge,
+        found=found,
+        hold=given.hold,
+        is_paused=given.is_paused,
+        doubt=given.doubt,
+        has_words=given.has_words,
+        on_goal=given.on_goal,
+    )
+    match ruling(row, facts):
+        case Merge(reason=reason):
+            is_landers = row.state == "approved" and row.approved_by and not row.in_turn
+            in_turn = given.in_turn and not is_landers
+            return approved(with_check(row, found), reason, in_turn=in_turn)
+        case Offer() as offer:
+            return asking(row, found, offer)
+        case Hold() as hold:
+            row = held(with_check(row, found), hold)
+            return judged(row, row.check or found)
+        case Keep(why=why):
+            state = "" if row.is_claimed else "review"
+            return settled(judged(entered(row, "passed"), found.held_by(why)), state)
+
+
+def _failed(row: Landing, given: inputs.Failed) -> Landing:
+    """The claim and a yes stay, in case the same commit passes later."""
+    found = given.found
+    _expect_check(row, found, in_turn=given.in_turn)
+    if row.state in ENDED:
+        return row if given.mender == "agent" else _for_the_turn(row, found)
+    if row.has_pull and not given.in_turn:
+        row, given = pull_rules.counted_failure(row, given)
+    was_asked = row.state == "failed" and row.mender == "person"
+    rechecks = 0 if given.in_turn else row.rechecks + 1
+    new = replace(entered(row, "failed"), mender=given.mender, rechecks=rechecks)
+    if given.mender == "agent" and given.in_turn:
+        return with_check(new, found)  # the turn goes on, and records only its last verdict
+    if row.requests or row.has_pull:
+        new = owing(new, *(SetState(key, "doing") for key in row.claims))
+    new = judged(new, found)
+    if given.mender == "agent":
+        return owing(new, CloseQuestion(sentences.no_answer_needed(found)), Wake())
+    if given.mender == "node":
+        return replace(new, hold=Hold("setup", "another try of `setup`"))
+    if found.reason == "base":
+        new = replace(new, hold=Hold("base", f"{row.base} to be mended"))
+    if was_asked and not given.in_turn:
+        return new
+    if row.items or given.in_turn:
+        return owing(new, AskForHelp(is_repeated=was_asked and given.is_rerun))
+    return posted(new, with_work("", found.text))
+
+
+def _unchanged(row: Landing, given: inputs.Unchanged) -> Landing:
+    found = given.found
+    _expect_head(row, found.head)
+    if row.state not in ENDED:
+        was_merged_by_hand = row.work.files and row.work.verdict == "passed"
+        row = entered(row if was_merged_by_hand else with_check(row, found), "passed")
+    row = replace(row, unmerged="")
+    row = owing(_for_the_turn(row, found), CloseQuestion(sentences.no_answer_needed(found)))
+    return settled(row, "" if given.merge == "off" else "review", but=given.goals)
+
+
+def _for_the_turn(row: Landing, found: Finding) -> Landing:
+    """Record a verdict that may not be about the row's work."""
+    source = replace(row.source, verdict="" if found == row.check else found.text)
+    return owing(replace(row, source=source), Record(found))
+
+
+def _held(row: Landing, given: inputs.Held) -> Landing:
+    _expect(row, "waiting", "held")
+    return held(row, given.hold)
+
+
+# -- the item changes ------------------------------------------------------------------
+
+
+def _withdrawn(row: Landing, given: inputs.Withdrawn) -> Landing:
+    if row.state in ENDED:
+        return row
+    others = tuple(item for item in row.items if item.key not in given.keys)
+    if given.keys and others and row.claims.keys().isdisjoint(given.keys):
+        return replace(row, items=others)
+    if others or not (row.needs_claim or row.made_for):  # the branch goes on, for other work
+        row = replace(row, needs_person=row.needs_person or sentences.HAS_WITHDRAWN_WORK)
+    return withdrawn(row)
+
+
+def _moved(row: Landing, given: inputs.Moved) -> Landing:
+    """The former seat's lander ends its request."""
+    if given.seat == row.seat:
+        return row
+    work = replace(row.work, seat=given.seat, unpushed="")
+    if row.state == "merged":
+        return replace(row, work=work)
+    return replace(unclaimed(entered(replace(row, request=""), "pushed")), work=work, yes=None)
+
+
+# -- the node merges -------------------------------------------------------------------
+
+
+def _refused(row: Landing, given: inputs.Refused) -> Landing:
+    _expect(row, "approved", "reviewing")
+    _expect_head(row, given.head)
+    if row.check is None:
+        return held(replace(row, yes=None), Hold("check", "a check of its new commit"))
+    return offered(row, row.check.held_by(given.reason))
+
+
+def _merged(row: Landing, given: inputs.Merged) -> Landing:
+    """The base has the work, whatever was decided meanwhile."""
+    found = given.found
+    _expect_head(row, found.head)
+    if row.state == "merged":
+        return row
+    return merged(unclaimed(row) if given.has_news else row, found, in_turn=given.in_turn)
+
+
+def _adopted(row: Landing, given: inputs.Adopted) -> Landing:
+    return given.row
+
+
+def _expect_check(row: Landing, found: Finding, *, in_turn: bool) -> None:
+    """The lander's check is void if a turn or a person has acted meanwhile."""
+    _expect_head(row, found.head)
+    if not in_turn:
+        _expect(row, "approved", "held", "reviewing", "failed", "submitted")
+
+
+def _expect(row: Landing, *states: str) -> None:
+    if row.state not in states:
+        raise Stale(f"the work is {row.state}")
+
+
+def _expect_head(row: Landing, head: str) -> None:
+    if head != row.head:
+        raise Stale(f"the branch is at {row.head[:7]} now")
+
+
+RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
+    inputs.Started: _started,
+    inputs.Pushed: _pushed,
+    inputs.Replayed: _replayed,
+    inputs.Read: _read,
+    inputs.Answered: _answered,
+    inputs.Flagged: _flagged,
+    inputs.Passed: _passed,
+    inputs.Reviewed: reviewer_rules.reviewed,
+    inputs.Failed: _failed,
+    inputs.Unchanged: _unchanged,
+    inputs.Held: _held,
+    inputs.Decided: person_rules.decided,
+    inputs.Heard: person_rules.heard,
+    inputs.GoalApproved: person_rules.goal_approved,
+    inputs.Remarked: person_rules.remarked,
+    inputs.TakingBack: stops.taking_back,
+    inputs.MovedBack: stops.moved_back,
+    inputs.Withdrawn: _withdrawn,
+    inputs.Moved: _moved,
+    inputs.Refused: _refused,
+    inputs.Merged: _merged,
+    inputs.Adopted: _adopted,
+    inputs.Stranded: leftover_rules.stranded,
+    inputs.Overlooked: leftover_rules.overlooked,
+    inputs.LeftOver: leftover_rules.left_over,
+    inputs.Cleared: leftover_rules.cleared,
+    **pull_rules.RULES,
+}

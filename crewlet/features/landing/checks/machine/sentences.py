@@ -1,0 +1,343 @@
+"""What people and agents read about a landing. No code depends on this wording. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from crewlet.agents.prompt import fenced
+from crewlet.agents.tools.limits import cut
+from crewlet.common.wording import code_block
+from crewlet.features.approvals.grammar import APPROVE
+from crewlet.features.landing.checks.machine.row import Landing, Move, Opinion
+from crewlet.features.landing.checks.machine.verdict import Finding, one_line
+from crewlet.features.work.tracker.reviews import options_for
+from crewlet.turns.runs.request import Verdict
+
+REASON_CHARS: Final = 4000
+QUESTION_CHARS: Final = 1500
+"""Of the check's output, in the question to a person."""
+
+UNCLAIMED: Final = "Not merged: the agent has not set its item to review or done."
+CLOSED: Final = "Not merged: its item was closed or reassigned."
+ASIDE: Final = "Not merged: the node merges only the branch of the item's assignee."
+
+ASKED_BEFORE: Final = "A person was asked about this branch before, and decides again."
+OUTSIDER: Final = "An outsider woke the agent, so a person decides."
+TASK_STOPPED: Final = "A task that was cancelled or stopped has worked on it, so a person decides."
+WANTS_REVIEW: Final = "The agent set the item to review, so a person decides."
+NOT_CLAIMED: Final = "The agent has not called it finished, so a person decides."
+NOT_CLAIMED_AGAIN: Final = (
+    "The agent has not called it finished since its last commit or news, so a person decides."
+)
+STOPPED: Final = "This work was set back or refused, so a person decides."
+OPENED_EARLY: Final = (
+    "Its pull request was opened before the agent called it finished, so a person decides."
+)
+HAS_WITHDRAWN_WORK: Final = "It has the work of an item that was closed, so a person decides."
+FOREIGN: Final = "It has commits of a person, so a person decides."
+DISCUSSED: Final = "A person has written about this work, so a person decides."
+UNREAD_NOTE: Final = "The agent has not read a note from `seat tell`, so a person decides."
+STRANDED: Final = "No later turn took it up after a colleague's reply, so a person decides."
+FLAGGED: Final = (
+    "The model's provider has stopped a turn on this work as unsafe, so a person decides."
+)
+BRANCH_DELETED: Final = "Its branch was deleted, so a person decides."
+
+STATES: Final = {
+    "auto": "The state done then merges it, and review makes it wait for a person.",
+    "ask": "The state done then asks a person to merge it, who reads your answer.",
+}
+
+NO_COMMENT_IS_A_YES: Final = (
+    f'A comment such as "yes" or "approve" merges nothing; an approver must comment `{APPROVE}`.'
+)
+
+PULL_REQUEST: Final = (
+    "The node opens or updates the pull request. Its title is the subject of your first commit, "
+    "and your commits' text goes into the history, so follow the repository's conventions. Its "
+    "description is your answer when finished work first passes the check: until then, describe "
+    "the whole change in each such answer, in the repository's template if it has one, within "
+    "4,000 characters. Later answers are comments. To change the title, reword that commit and "
+    "force the push."
+)
+
+FINISH: Final = "workspace_finish"
+WITHOUT_ITEM: Final = (
+    f"A push merges nothing. Call `{FINISH}` if the task asks for this change and it is finished: "
+    "that merges your whole branch, without a person. Do not call it for an experiment or a draft."
+)
+FINISH_AGAIN: Final = (
+    f"Your branch is not merged yet, and a call of `{FINISH}` in an earlier turn no longer counts."
+)
+AS_HELP: Final = "After your answer, a person is asked to merge what you have pushed."
+
+NOT_POSTED: Final = "Your answer was not posted."
+BACK: Final = (
+    "{how}, push, and answer again. Do not weaken the check. "
+    "If you cannot mend it, say why without a new commit; the check then runs once more, and if "
+    "it still fails, a person is asked."
+)
+
+
+def said_yes(row: Landing) -> str:
+    return f"{row.approved_by} said yes"
+
+
+def called_finished(row: Landing) -> str:
+    return f"{row.seat} called it finished"
+
+
+def yes_ended(approver: str, writer: str, word: str = "yes") -> str:
+    return f"{writer} wrote after the {word} of {approver}, so a person decides again."
+
+
+def moved_back(move: Move) -> str:
+    return f"Not merged: {move.by} has moved {move.key} back."
+
+
+def moved_after_yes(move: Move, approver: str) -> str:
+    return f"{move.by} moved {move.key} back after the yes of {approver}, so a person decides."
+
+
+def pushed_by_person(commit: str) -> str:
+    return f"A person has pushed {commit[:7]} to its branch, so a person decides."
+
+
+def unknown_wrote(writer: str) -> str:
+    return f"{writer} has commented, and may have the right to push, so a person decides."
+
+
+def told_by_node(hint: str) -> str:
+    return (
+        f'The node ends your reply with this fact, so do not repeat it: "{hint}" '
+        "Do not say that the work will be merged."
+    )
+
+
+def goal_dropped(key: str, goal: str) -> str:
+    return f"{key} is a part of {goal}, which was dropped, so a person decides."
+
+
+def goal_changed(key: str, goal: str, writer: str) -> str:
+    return (
+        f"{writer} has added to its goal {goal} since {key} was filed, so a person decides. "
+        f"An approver's comment `{APPROVE}` on {goal} ends that for all its parts."
+    )
+
+
+def goal_step(goal: str, approvers: Sequence[str]) -> str:
+    start = f"That may change the open parts of {goal}, so each is now merged only after a yes."
+    if not approvers:
+        return start
+    who = " or ".join(f"`{one}`" for one in approvers)
+    return f"{start} To let them merge by themselves again, {who} can comment `{APPROVE}` here."
+
+
+def goal_approved(goal: str, approver: str) -> str:
+    return f"`{approver}` has approved, so the words above no longer hold the parts of {goal}."
+
+
+def filed_for_outsider(key: str) -> str:
+    return f"{key} goes back to a stranger's text, so a person decides."
+
+
+def asked_for(key: str) -> str:
+    return f"A colleague asked for it while working on {key}, so a person decides."
+
+
+def missed_reply_of(colleague: str) -> str:
+    return f"The turn on the reply of {colleague} gave no answer, so a person decides."
+
+
+def lacks_work_on(branch: str) -> str:
+    return f"It lacks the task's work on {branch}, so a person decides."
+
+
+def merged_elsewhere(row: Landing) -> str:
+    return f"Merged elsewhere: {row.base} has all changes of {row.head[:7]}."
+
+
+def came_late(commit: str, branch: str) -> str:
+    """`branch` is empty if it was deleted."""
+    if not branch:
+        return f"Not merged: {commit[:7]}. Its branch is deleted, and the node's clone keeps it."
+    return (
+        f"Not merged: {commit[:7]} came too late for this merge, and stays on {branch}. "
+        "To have it merged, reopen the item or its issue."
+    )
+
+
+def work_taken_out(row: Landing, files: str) -> str:
+    return (
+        f"{row.base} no longer has your work in {files}, or only a part: it was taken out after "
+        f"its merge. `git diff {row.work.start[:12]} {row.head[:12]}` shows that work. It comes "
+        "back only if a new commit makes those changes again."
+    )
+
+
+def claim_again(row: Landing) -> str:
+    if not row.claims:
+        return (
+            f"Your branch is not merged yet. If it is finished as it is now, call `{FINISH}` "
+            "again, which merges it. If it must not be merged, say so."
+        )
+    return (
+        f"Your work on {', '.join(row.claims)} is not merged yet. If it is finished as it is now, "
+        f"after all that you have read, set the state to {_claimed_state(row)} again. "
+        "If it is not, or must not be merged, set it to doing."
+    )
+
+
+def not_offered(key: str) -> str:
+    return (
+        f"Your work on {key} is not merged yet. The state done or review may merge it. "
+        "If it is finished and need not wait, set it to done. If it is not, or must not be merged "
+        "yet, leave it in doing and say what it waits for."
+    )
+
+
+def with_claim_rule(text: str, row: Landing, merge: str) -> str:
+    """End a message that sends work back."""
+    if row.claims or row.needs_claim:
+        how = f"set {', '.join(row.claims or row.keys)} to {_claimed_state(row)}"
+    elif merge == "auto":
+        how = f"call `{FINISH}`"
+    else:
+        return text
+    result = "; that may merge it" if merge == "auto" and not row.needs_person else ""
+    return (
+        f"{text}\nA new commit counts as finished only if you {how} before your next answer"
+        f"{result}. Do not do so for unfinished work."
+    )
+
+
+def _claimed_state(row: Landing) -> str:
+    return "review" if "review" in row.claims.values() else "done"
+
+
+def for_agent(found: Finding, base: str, *, in_turn: bool, is_rebased: bool = False) -> str:
+    """It ends with `advice_for`. The facts of a message that wakes an agent are fenced later."""
+    facts = f"{found.text}\n{found.output}".strip()
+    advice = advice_for(found, base, is_rebased=is_rebased)
+    if in_turn:
+        return f"{NOT_POSTED}\n{fenced(facts)}\n{advice}"
+    return f"Your work was not merged.\n{facts}\n{advice}"
+
+
+def advice_for(found: Finding, base: str, *, is_rebased: bool) -> str:
+    how = "Mend it"
+    if found.reason == "conflict" and is_rebased:
+        how = f"Your next push needs `force`. Run `git rebase origin/{base}`, resolve the conflict"
+    elif found.reason == "conflict":
+        how = f"Run `git merge origin/{base}`, resolve the conflict"
+    elif found.reason == "base":
+        how = f"Leave the failure of {base} alone unless it is your task. If it is, mend it"
+    return BACK.format(how=how)
+
+
+def for_person(found: Finding, seat: str) -> str:
+    output = found.output
+    if len(output) > QUESTION_CHARS:
+        output = f"[cut; `crewlet work show` has more]\n{output[-QUESTION_CHARS:]}"
+    facts = code_block(f"{found.text}\n\n{output}".strip())
+    if found.reason == "base" and not found.on_forge:
+        facts += (
+            "\nIf the base passes in your shell, run `crewlet doctor`. The cause may be the "
+            "sandbox, or the path of the node's data folder."
+        )
+    return f"The work did not pass its check. What should {seat} do?\n{facts}"
+
+
+def no_answer_needed(found: Finding) -> str:
+    return f"No answer is needed now.\n{code_block(found.text)}"
+
+
+def sent_back(verdict: Verdict) -> str:
+    """The tracker refuses a NUL."""
+    lines = cut(verdict.text, REASON_CHARS).replace("\x00", "").splitlines()
+    return "\n".join([f"{verdict.by} sent the work back:", "", *(f"> {line}" for line in lines)])
+
+
+def closed_unmerged(key: str, branches: list[str]) -> str:
+    return (
+        f"{key} is done, but its work is not merged and stays on {', '.join(branches)}. "
+        "To have it offered again, set the item to doing."
+    )
+
+
+def declined(row: Landing, verdict: Verdict) -> str:
+    why = f"{verdict.by} said no" if verdict.by else "no person answered in time"
+    return f"Not merged: {why}. The work stays on {row.branch}."
+
+
+def still_queued(row: Landing) -> str:
+    """Only the follower can take a pull request out of the forge's own queue."""
+    pull = row.pull
+    if pull is None or pull.head.commit != row.head or pull.head.queued_since is None:
+        return ""
+    return (
+        "It is still in the forge's merge queue. The node now takes it out, and says so on the "
+        f"item if it cannot: {pull.url}"
+    )
+
+
+def progress(row: Landing, doing: str) -> str:
+    name = ", ".join(row.keys) or row.branch
+    if doing:
+        return f"the merge of {name} {doing}" + (row.reason and f" ({row.reason})")
+    if row.state == "waiting" and row.check is not None:
+        why = (row.check.doubt, row.check.obstacle)
+        return " ".join([f"the work on {name} waits for a yes.", *filter(None, why)])
+    return f"the work on {name} waits for {row.waits_for}"
+
+
+# -- the reviewer ----------------------------------------------------------------------
+
+REVIEW_ENDED: Final = "The node no longer waits for this review."
+AFTER_REVIEW: Final = (
+    "Mend it, push, and answer again. If you disagree, say why without a new commit; a person "
+    "then decides."
+)
+
+
+def reviewed_first(reviewer: str) -> str:
+    return f"Before that, {reviewer} reviews it and may send it back."
+
+
+def please_review(row: Landing) -> str:
+    return f"Please review {row.head[:7]}, the work of {row.seat}, before it is merged."
+
+
+def for_reviewer(row: Landing, asked: Opinion, comment: int) -> str:
+    yes, no = options_for(asked.commit)
+    return (
+        f"Review the work of {row.seat} on {asked.key}. Your checkout has its commit "
+        f"{row.head[:7]}, and you cannot push. Look for what tests cannot see, such as a "
+        "hard-coded answer or work that misses the item's point. Then call `work_comment` with "
+        f'answers {comment} and choice "{yes}" or "{no}", and your reason as its text. '
+        f"If you approve, the node goes on to the merge. If not, {row.seat} gets your reason, so "
+        "say what to change. Do not change the item's state. If you have the tool `reply`, call "
+        "it in the same step as `work_comment`, with only your verdict."
+    )
+
+
+def rejected(opinion: Opinion) -> str:
+    return (
+        f"Your work was not merged. {opinion.by} reviewed {opinion.commit[:7]} and sent it back:\n"
+        f"{opinion.reason}\n\n{AFTER_REVIEW}"
+    )
+
+
+def opinion_of(opinion: Opinion) -> str:
+    """The item's thread has the whole reason."""
+    reason = one_line(opinion.reason, 300)
+    if opinion.verdict == "yes":
+        return f'{opinion.by} has approved it: "{reason}"'
+    if opinion.verdict == "no":
+        return f'{opinion.by} has not approved it, so a person decides: "{reason}"'
+    return f"{opinion.reviewer} has given no verdict, so it waits for a person's review."
+
+
+def reviews_only_items(reviewer: str) -> str:
+    return f"{reviewer} reviews only the work on items, so a person decides."

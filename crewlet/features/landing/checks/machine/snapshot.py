@@ -1,0 +1,382 @@
+"""What one read of an open pull request does to its landing. No I/O.
+
+The first of LINES that applies decides. If none does, the forge is ready, and reason.py decides.
+A merge then still waits for its turn and for a check on the current base: see queue.py.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import timedelta
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from crewlet.common.wording import with_work
+from crewlet.features.landing.checks.machine import bots
+from crewlet.features.landing.checks.machine.advice import Audience, who_objects
+from crewlet.features.landing.checks.machine.approvals import approvals_in, with_reviews
+from crewlet.features.landing.checks.machine.objections import objections, words_in
+from crewlet.features.landing.checks.machine.pull import Due, Head, Objections, Pull, Veto
+from crewlet.features.landing.checks.machine.pull_inputs import Seen
+from crewlet.features.landing.checks.machine.reason import (
+    Facts,
+    Keep,
+    Merge,
+    Offer,
+    outranks,
+    ruling,
+)
+from crewlet.features.landing.checks.machine.row import AskForHelp, Hold, Landing, SetState, Wake
+from crewlet.features.landing.checks.machine.transitions import (
+    entered,
+    held,
+    judged,
+    offered,
+    owing,
+    posted,
+    submitted,
+)
+from crewlet.features.landing.checks.machine.troubles import (
+    HIDDEN,
+    SILENT,
+    Trouble,
+    covers,
+    named,
+    troubles_of,
+    waiver_of,
+)
+from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.turns.contract.branch import listed
+
+GREEN_FOR: Final = timedelta(seconds=30)
+"""Between the two green reads, in which a job that starts late can appear."""
+
+SILENT_AFTER: Final = timedelta(minutes=15)
+SLOW_AFTER: Final = timedelta(hours=2)
+
+
+def after_reading(row: Landing, seen: Seen) -> Landing:
+    row = with_reviews(_noted(row, seen), seen, (row.head, *head_of(row).earlier))
+    # Or each move of the base would request the review anew.
+    has_base_moved = seen.found.head == row.head and seen.base != pull_of(row).compared.base
+    lacks_approval = pull_of(row).lacks_approval and has_base_moved and not seen.found.is_draft
+    row = with_pull(row, due="", lacks_approval=lacks_approval, is_rebased=seen.is_rebased)
+    if head_of(row).queued_since is None:
+        row = replace(row, reason="")
+    row = with_needs(row, seen)
+    for line in LINES:
+        if (decided := line(row, seen)) is not None:
+            return decided
+    return _as_ruled(row, seen)
+
+
+def _as_ruled(row: Landing, seen: Seen) -> Landing:
+    assert row.check is not None
+    match ruling(row, facts_of(row, seen)):
+        case Merge(reason=reason):
+            return replace(_doing(row, "merge", f"its merge ({reason})"), reason=reason)
+        case Offer(why=why):
+            new = offered(row, row.check.held_by(_offer(row, why)))
+            is_goals = why and why == seen.on_goal
+            return replace(new, needs_person=row.needs_person) if is_goals else new
+        case Hold() as hold:
+            return _waiting(row, hold)
+        case Keep():
+            return for_person(row, "a person to merge it")
+
+
+def _offer(row: Landing, why: str) -> str:
+    pull = pull_of(row)
+    objects = f"{who_objects(pull.objections, Audience(()))}." if pull.objections.by else ""
+    return " ".join(filter(None, (why, objects, f"{pull.url} is ready.".strip())))
+
+
+def with_needs(row: Landing, seen: Seen) -> Landing:
+    """Note what the advice needs to know of this read."""
+    against = [one for one in seen.reviews if not one.approves and not one.is_agents]
+    why = ""
+    if against and against[0].is_disabled:
+        why = "a person who has left has requested changes"
+    elif against:
+        why = f"`{against[0].by}` has requested changes, and must review it again"
+    elif seen.lacks_approval or (head_of(row).was_blocked and not (seen.approvals or seen.demands)):
+        why = "the branch's protection needs an approving review"
+    needs_yes = row.check is not None and isinstance(ruling(row, facts_of(row, seen)), Offer)
+    vetoes = tuple(Veto(one.person or one.by, one.may_say_yes, one.is_disabled) for one in against)
+    found = Objections()
+    if pull_of(row).merge != "off":
+        found = objections(row, seen.remarks, approvals_in(seen))
+    return with_pull(row, needs_review=why, needs_yes=needs_yes, vetoes=vetoes, objections=found)
+
+
+def _noted(row: Landing, seen: Seen) -> Landing:
+    pull = pull_of(row)
+    if seen.spoken > pull.spoken:
+        row = with_pull(row, spoken=seen.spoken, rounds=0, conflicts=0)
+        row = with_head(row, was_returned=False)
+    if seen.found.head != row.head:
+        return row
+    expects_ci = pull.has_ci or any(job.is_ci for job in (*seen.jobs, *seen.base_jobs))
+    is_green = all(job.state == "green" for job in seen.jobs)
+    is_silent = not seen.jobs and (expects_ci or pull.compared.has_ci_files)
+    head = head_of(row)
+    green_since = (head.green_since or seen.at) if is_green and not is_silent else None
+    row = with_head(row, since=head.since or seen.at, green_since=green_since)
+    if seen.found.mergeability != "unknown":
+        row = with_head(row, was_blocked=seen.found.mergeability == "blocked" and is_green)
+    return with_pull(row, has_ci=expects_ci)
+
+
+# -- the lines -------------------------------------------------------------------------
+
+
+def _set_aside(row: Landing, seen: Seen) -> Landing | None:
+    if seen.found.is_draft:
+        return for_person(row, "a person to mark the draft as ready")
+    if seen.found.base != row.base:
+        return for_person(row, f"a person to merge it, or to set its base back to {row.base}")
+    return None
+
+
+def _new_commits(row: Landing, seen: Seen) -> Landing | None:
+    compared = pull_of(row).compared
+    is_known = row.head == seen.found.head == compared.head and seen.base == compared.base
+    return None if is_known else with_pull(row, due="fetch")
+
+
+def _failed(row: Landing, seen: Seen) -> Landing | None:
+    """A person may run CI again in place of an answer."""
+    if row.state != "failed":
+        return None
+    has_failed_ci = row.check is not None and row.check.on_forge and row.check.reason == "check"
+    was_asked = row.mender == "person" and has_failed_ci
+    if was_asked and head_of(row).green_since and not _agents_objections(row, seen):
+        return _doing(with_head(row, was_returned=False), "check", "its check")
+    return row
+
+
+def _held(row: Landing, seen: Seen) -> Landing | None:
+    if seen.hold is None or outranks(row, seen.hold, on_forge=True):
+        return None
+    return row if row.state == "declined" else held(row, seen.hold)
+
+
+def _declined(row: Landing, seen: Seen) -> Landing | None:
+    """Work that a person has refused costs nothing more."""
+    return row if row.state == "declined" and row.refused_at and not row.approved_by else None
+
+
+def _unchecked(row: Landing, seen: Seen) -> Landing | None:
+    """The check finds the conflict too, and sends it back."""
+    has_conflict = pull_of(row).compared.conflicts and not seen.is_checked
+    if has_conflict or row.work.verdict != "passed":
+        return _doing(row, "check", "its check")
+    return None
+
+
+def _red_ci(row: Landing, seen: Seen) -> Landing | None:
+    red = named(seen.jobs, "red")
+    if not red or named(seen.jobs, "running"):
+        return None
+    if set(red) <= set(named(seen.base_jobs, "red")):
+        return _unless_waived(row, *troubles_of(seen.jobs, row.base))
+    return _returned(row, seen, f"CI failed on {_place(row)}: {listed(red)}.", seen.logs)
+
+
+def _agents_review(row: Landing, seen: Seen) -> Landing | None:
+    if not (said := _agents_objections(row, seen)):
+        return None
+    return _returned(row, seen, f"An agent requests changes to {_place(row)}.", said)
+
+
+def _unfinished_ci(row: Landing, seen: Seen) -> Landing | None:
+    head = head_of(row)
+    waited = seen.at - (head.since or seen.at)
+    if head.green_since is not None:
+        if seen.at - head.green_since >= GREEN_FOR:
+            return None
+        return for_forge(row, "a second look, in case a job of CI starts late")
+    if named(seen.jobs, "running") and waited < SLOW_AFTER:
+        return for_forge(row, "CI")
+    if troubles := list(troubles_of(seen.jobs, row.base)):
+        return _unless_waived(row, *troubles)
+    if waited < SILENT_AFTER:
+        return for_forge(row, "CI to start")
+    return _unless_waived(row, SILENT)
+
+
+def _hidden_check(row: Landing, seen: Seen) -> Landing | None:
+    """GitHub does not say whether such a check still runs or has failed."""
+    head = head_of(row)
+    if seen.found.mergeability != "unstable" or head.green_since is None:
+        return None
+    if seen.at - (head.since or seen.at) < SILENT_AFTER:
+        return for_forge(row, "a check that the token cannot read")
+    return _unless_waived(row, HIDDEN)
+
+
+def _needless_waiver(row: Landing, seen: Seen) -> Landing | None:
+    head = head_of(row)
+    if not head.waiver or head.green_since is None:
+        return None
+    if head.waiver == HIDDEN.kind and seen.found.mergeability not in ("clean", "has_hooks"):
+        return None
+    return _doing(with_head(row, waiver=""), "check", "its check")
+
+
+def _changes_requested(row: Landing, seen: Seen) -> Landing | None:
+    people = [one.by for one in seen.reviews if not one.approves and not one.is_agents]
+    return for_person(row, f"a new review by {listed(people)}") if people else None
+
+
+def _asked(row: Landing, seen: Seen) -> Landing | None:
+    return row if row.state != "submitted" and not row.approved_by else None
+
+
+def _queued(row: Landing, seen: Seen) -> Landing | None:
+    if (since := head_of(row).queued_since) is None:
+        return None
+    if seen.at - since < SLOW_AFTER:
+        return for_forge(row, "the merge queue")
+    return for_person(row, "a person: the merge queue has not merged it in two hours")
+
+
+def _new_settings(row: Landing, seen: Seen) -> Landing | None:
+    return _doing(row, "check", "its check") if seen.has_new_settings else None
+
+
+def _protected(row: Landing, seen: Seen) -> Landing | None:
+    """The node asks for no yes while the forge would refuse the merge."""
+    if seen.lacks_approval:
+        facts = facts_of(row, seen)
+        doubt = facts.doubt or facts.found.doubt  # that review is a yes, so no request will say it
+        what = f"an approving review. {doubt}" if doubt else "an approving review"
+        return with_pull(for_person(submitted(row), what), lacks_approval=True)
+    # After each move of the base, GitHub needs a moment to repeat its verdict.
+    verdict = seen.found.mergeability
+    if verdict != "blocked" and not (verdict == "unknown" and head_of(row).was_blocked):
+        return None
+    # Only admins can read a classic protection, which most often wants an approval.
+    may_lack_approval = not seen.approvals and not seen.demands
+    return with_pull(for_person(submitted(row), blocked_by(seen)), lacks_approval=may_lack_approval)
+
+
+LINES: Final[tuple[Callable[[Landing, Seen], Landing | None], ...]] = (
+    _set_aside,
+    _new_commits,
+    _failed,
+    _held,
+    _declined,
+    _unchecked,
+    _red_ci,
+    _agents_review,
+    bots.sent_back,
+    _unfinished_ci,
+    _hidden_check,
+    _needless_waiver,
+    _changes_requested,
+    _asked,
+    _queued,
+    _new_settings,
+    _protected,
+)
+
+
+# -- what they read --------------------------------------------------------------------
+
+
+def facts_of(row: Landing, seen: Seen) -> Facts:
+    assert row.check is not None
+    pull = pull_of(row)
+    return Facts(
+        merge=pull.merge,
+        found=row.check,
+        hold=seen.hold,
+        is_paused=seen.is_paused,
+        doubt=pull.compared.doubt or seen.doubt or bots.doubt(row, seen),
+        has_words=bool(words_in(seen.remarks)),
+        on_goal=seen.on_goal,
+        on_forge=True,
+    )
+
+
+def blocked_by(seen: Seen) -> str:
+    demands = " or ".join(seen.demands) or "an approval, a check or a resolved conversation"
+    return f"the forge to allow its merge: the branch's protection needs {demands}"
+
+
+def _place(row: Landing) -> str:
+    return f"{row.head[:7]} ({pull_of(row).url})"
+
+
+def _agents_objections(row: Landing, seen: Seen) -> str:
+    of_agents = (one for one in seen.reviews if one.is_agents and one.commit == row.head)
+    return "\n\n".join(f"{one.by}: {one.text}" for one in of_agents if not one.approves)
+
+
+def pull_of(row: Landing) -> Pull:
+    return row.pull or Pull()
+
+
+def head_of(row: Landing) -> Head:
+    head = pull_of(row).head
+    return head if head.commit == row.head else Head(commit=row.head)
+
+
+# -- what they decide ------------------------------------------------------------------
+
+
+def with_pull(row: Landing, **changes: Any) -> Landing:
+    return replace(row, pull=replace(pull_of(row), **changes))
+
+
+def with_head(row: Landing, **changes: Any) -> Landing:
+    return with_pull(row, head=replace(head_of(row), **changes))
+
+
+def for_forge(row: Landing, what: str) -> Landing:
+    return _waiting(row, Hold("forge", what))
+
+
+def for_person(row: Landing, what: str) -> Landing:
+    return _waiting(row, Hold("review", what))
+
+
+def _waiting(row: Landing, hold: Hold) -> Landing:
+    """An open request or question stays, so that a person is asked only once."""
+    return replace(row, hold=hold) if row.state == "submitted" else row
+
+
+def _doing(row: Landing, due: Due, what: str) -> Landing:
+    return with_pull(for_forge(submitted(row), what), due=due)
+
+
+def _unless_waived(row: Landing, *troubles: Trouble) -> Landing | None:
+    """Only a yes to this very question waives CI. If CI recovers, all is as it was."""
+    assert row.check is not None
+    why = "; ".join(one.text for one in troubles)
+    if pull_of(row).merge == "off":
+        return for_person(row, f"a person: {why}")
+    if row.state != "submitted":
+        return row
+    waiver = head_of(row).waiver
+    if row.yes is not None and row.yes.waives == waiver and covers(waiver, troubles):
+        return None
+    found = row.check.held_by(f"{why}. A yes merges {pull_of(row).url} without CI.")
+    asked = offered(with_head(row, waiver=waiver_of(troubles)), found)
+    return replace(asked, needs_person=row.needs_person, yes=row.yes)
+
+
+def _returned(row: Landing, seen: Seen, text: str, output: str) -> Landing:
+    rounds = pull_of(row).rounds
+    head = head_of(row)
+    found = Finding(
+        verdict="failed", head=row.head, text=text, output=output, reason="check", on_forge=True
+    )
+    row = owing(entered(row, "failed"), *(SetState(key, "doing") for key in row.claims))
+    row = with_head(judged(row, found), was_returned=True)
+    if head.was_returned or head.is_foreign or rounds >= seen.retries:
+        return owing(replace(row, mender="person"), AskForHelp())
+    row = posted(row, with_work(f"It goes back: round {rounds + 1} of {seen.retries}.", text))
+    return owing(with_pull(replace(row, mender="agent"), rounds=rounds + 1), Wake())

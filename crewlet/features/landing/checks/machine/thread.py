@@ -1,0 +1,208 @@
+"""Decides what each comment does while passed work waits. No I/O.
+
+An item, its issue and its pull request are one thread. No comment's meaning depends on another.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import Final, Literal, TypeAlias
+
+from msgspec import Struct
+
+from crewlet.features.approvals.grammar import Meaning
+from crewlet.features.landing.checks.machine.objections import objections
+from crewlet.features.landing.checks.machine.pull import Objections
+from crewlet.features.landing.checks.machine.row import MERGEABLE, Landing
+from crewlet.features.landing.checks.machine.yes import CommentEffect, Remark, Yes
+
+TAKEN_WITHIN: Final = timedelta(minutes=10)
+"""A go-ahead or an approval that is not the row's yes after this time will not become it."""
+
+
+class Post(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A comment or review of a person. It was written in the second `at`.
+
+    `position` is the tracker's, or 0 if the item has no copy. `place` is the number of the issue
+    or pull request, or 0 for the item. The node has learnt of a forge's post at `read_at`."""
+
+    by: str
+    at: datetime
+    position: int = 0
+    place: int = 0
+    read_at: datetime | None = None
+    meaning: Meaning | Literal["yes"] = "words"
+    """A stored post may have `yes`, which is words."""
+    run_id: str = ""
+    reason: str = ""
+    is_approver: bool = False
+    is_asked: bool = False
+    """It goes to a question that the item has recorded."""
+    is_approval: bool = False
+    """It is a yes that is no comment: a writer's approving `review`, a command or a button."""
+    review: int | None = None
+    commit: str = ""
+    """The commit that a review approves, also if that review is no yes."""
+
+    @property
+    def as_approval(self) -> Yes | None:
+        if self.review is None or not (self.is_approval or self.commit):
+            return None
+        return Yes(by=self.by, commit=self.commit, at=self.at, review=self.review)
+
+
+class Asked(Struct, frozen=True, kw_only=True):
+    """A request to the people `of`. Unless it `is_here`, it is posted in another conversation."""
+
+    run_id: str
+    of: tuple[str, ...]
+    since: datetime
+    until: datetime | None = None
+    is_here: bool = True
+
+    def is_open_for(self, post: Post) -> bool:
+        has_ended = self.until is not None and self.until < post.at
+        return post.by in self.of and second_of(self.since) <= post.at and not has_ended
+
+
+class Thread(Struct, frozen=True, kw_only=True):
+    """What people have written since an agent first had the item."""
+
+    posts: tuple[Post, ...]
+    now: datetime
+    requests: tuple[Asked, ...] = ()
+    merge: str = "ask"
+    edits: tuple[Remark, ...] = ()
+    """Their changes of the item's title or description."""
+
+
+Effects: TypeAlias = Sequence[tuple[Post, CommentEffect]]
+
+
+def effects(row: Landing, thread: Thread) -> Effects:
+    """Return each post with what it does, oldest first. What the row has `taken` stays so."""
+    taken = {one.position: one.effect for one in row.taken}
+    found: list[tuple[Post, CommentEffect]] = []
+    for post in sorted((*thread.posts, *_last_yes(row)), key=_order):
+        if post.is_approval:
+            found.append((post, "yes"))
+        else:
+            found.append((post, taken.get(post.position) or _effect(row, thread, post)))
+    return found
+
+
+def _effect(row: Landing, thread: Thread, post: Post) -> CommentEffect:
+    """The first situation that applies decides."""
+    if post.meaning == "courtesy":
+        return "words" if post.is_asked else "courtesy"
+    if post.meaning not in ("go-ahead", "no") or not post.is_approver:
+        return "words"
+    names_own_request = post.run_id and post.run_id == row.request
+    if not names_own_request and _has_other_request(row, thread, post):
+        return "answer"  # as for a tool call
+    if post.run_id not in ("", row.request) or thread.merge == "off" or not _was_waiting(row, post):
+        return "words"  # it names another request, or there was nothing to merge
+    if post.meaning == "no":
+        return "no"
+    is_outdated = row.refused_at is not None and post.at < second_of(row.refused_at)
+    return "yes" if was_shown(row, post.at) and not is_outdated else "words"
+
+
+def request_for(row: Landing, thread: Thread, post: Post) -> Asked | None:
+    """Return the row's open request, if it was open to this person when they wrote."""
+    if row.state != "waiting" or not post.is_approver:
+        return None
+    own = (one for one in thread.requests if one.run_id == row.request and not one.until)
+    return next((one for one in own if one.is_open_for(post)), None)
+
+
+def _has_other_request(row: Landing, thread: Thread, post: Post) -> bool:
+    others = (one for one in thread.requests if one.run_id != row.request or one.until)
+    return any(one.is_open_for(post) for one in others)
+
+
+def is_waiting(row: Landing) -> bool:
+    """Whether passed work waits for its merge. Work that was never called finished does not."""
+    if row.passed is None or row.state not in (*MERGEABLE, "approved"):
+        return False
+    return row.is_offered or row.passed.shown_at is not None
+
+
+def _was_waiting(row: Landing, post: Post) -> bool:
+    if row.passed is None or post.at < second_of(row.passed.at):
+        return False
+    return is_waiting(row) or (row.state == "merged" and post.at <= row.changed_at)
+
+
+def was_shown(row: Landing, at: datetime) -> bool:
+    """Whether the row's commit had been offered, or was on its pull request, in that second."""
+    shown_at = row.passed.shown_at if row.passed else None
+    return shown_at is not None and second_of(shown_at) <= at
+
+
+def objections_in(row: Landing, thread: Thread, found: Effects) -> Objections:
+    """The thread can be ahead of the row, which learns of words only at its next read."""
+    approvals = [*filter(None, (post.as_approval for post in thread.posts))]
+    return objections(row, (*remarks_in(thread, found), *row.said), approvals)
+
+
+def is_yes(post: Post, effect: CommentEffect) -> bool:
+    """A yes to a call is no words. But it is, if it takes the place of a question's answer."""
+    is_for_call = effect == "answer" and post.meaning == "go-ahead"
+    return effect == "yes" or (is_for_call and not post.is_asked)
+
+
+def remarks_in(thread: Thread, found: Effects) -> list[Remark]:
+    written = (
+        Remark(
+            by=post.by,
+            position=post.position,
+            at=post.at,
+            is_yes=is_yes(post, does),
+            is_copied=bool(post.place),
+            read_at=None if post.position else post.read_at,
+            review=post.review,
+        )
+        for post, does in found
+        if not (post.is_approval or does == "courtesy")
+    )
+    return [*written, *thread.edits]
+
+
+def is_pending(row: Landing, thread: Thread, yes: Post) -> bool:
+    """Whether the row is about to get this yes. Comments and reviews reach it by different ways."""
+    if thread.now - (yes.read_at or yes.at) > TAKEN_WITHIN or not was_shown(row, yes.at):
+        return False
+    if row.refused_at is not None and yes.at <= row.refused_at:
+        return False
+    if not yes.is_approval:
+        return all(one.position != yes.position for one in row.taken)
+    if row.pull is None or yes.review is None:
+        return False
+    # A later approval of the same person replaces it.
+    own = (one for one in thread.posts if one.is_approval and one.by == yes.by)
+    reviews = {yes.review, *(one.review for one in own if one.at > yes.at)}
+    return reviews.isdisjoint(row.pull.used_reviews)
+
+
+def _last_yes(row: Landing) -> list[Post]:
+    """A yes in a comment is in the thread already."""
+    yes = row.yes or row.last_yes
+    return [] if yes is None or yes.is_comment else [_post_of(yes)]
+
+
+def _post_of(yes: Yes) -> Post:
+    at = second_of(yes.at)
+    return Post(by=yes.by, at=at, position=yes.heard, is_approval=True, review=yes.review)
+
+
+def _order(post: Post) -> tuple[datetime, int, bool]:
+    """Within one second, an approving review is first, and a command follows what it has heard."""
+    is_review = post.is_approval and post.review is not None
+    return post.at, -1 if is_review else post.position, post.is_approval
+
+
+def second_of(moment: datetime) -> datetime:
+    """The tracker and the forges tell the time of a comment in whole seconds."""
+    return moment.replace(microsecond=0)

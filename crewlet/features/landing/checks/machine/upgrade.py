@@ -1,0 +1,49 @@
+"""Completes a landing that an earlier release has stored. No I/O."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine.row import ENDED, Landing
+from crewlet.features.landing.checks.machine.snapshot import head_of
+from crewlet.features.landing.checks.machine.yes import Pass, Yes
+
+
+def upgraded(row: Landing, fields: dict[str, Any]) -> Landing:
+    """`fields` are the stored ones. 0.4.0 had no `claim`, and kept it and the yes in flags."""
+    if fields.get("yes", {}).get("has_words"):  # up to 0.9.1, the agent judged such a review
+        row = replace(row, yes=None)
+    return _with_pass(row if "claim" in fields else _from_flags(row, fields))
+
+
+def _with_pass(row: Landing) -> Landing:
+    """Nodes up to 0.5.0 drop `passed`. The row's last change is no earlier than its offer."""
+    found = row.check
+    if row.passed is not None or found is None or found.verdict != "passed":
+        return row
+    at = found.at or row.changed_at
+    shown_at = row.changed_at if row.is_shown else None
+    return replace(row, passed=Pass(at=at, shown_at=shown_at))
+
+
+def _from_flags(row: Landing, fields: dict[str, Any]) -> Landing:
+    pull = fields.get("pull", {})
+    if pull.get("head", {}).get("is_declined") or row.send_backs:
+        row = replace(row, refused_at=row.changed_at)
+    if fields.get("must_claim"):
+        return row
+    if row.is_offered and row.state not in ENDED:
+        row = replace(row, claim=row.head)
+    if not (by := fields.get("approved_by")):
+        return row
+    yes = Yes(
+        by=by,
+        commit=row.head,
+        at=row.changed_at,
+        heard=max((item.read for item in row.items), default=0),
+        despite=pull.get("outranked", ""),
+        waives=head_of(row).waiver,
+    )
+    return replace(row, yes=yes)

@@ -1,0 +1,315 @@
+"""Checks the head of a landing, and pushes its merge once the row is approved."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from msgspec.structs import replace
+
+from actors.failpoints import reached
+from crewlet.agents.job import Job
+from crewlet.agents.workspaces.branch import changes_between
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed, git
+from crewlet.agents.workspaces.service import origin_of
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.landing.checks.git.landing import land
+from crewlet.features.landing.checks.git.own_work import own_work
+from crewlet.features.landing.checks.git.trial import Ran, Tips, Trials, named
+from crewlet.features.landing.checks.git.work import work_on
+from crewlet.features.landing.checks.judging.judge import Judge
+from crewlet.features.landing.checks.keeper import Apply, Keeper
+from crewlet.features.landing.checks.machine import inputs, retries, sentences
+from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.objections import words_in
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.verdict import Finding, one_line
+from crewlet.features.landing.checks.moves import moves_of
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.repositories import is_same_repo, place_of
+from crewlet.features.work.tracker.lookup import read_item
+from crewlet.turns.contract.branch import Branch
+
+LANDINGS: Final = 3
+"""The most checks of one head in the queue, if the base moves during each."""
+
+
+async def _ignore(*_: object) -> None:
+    pass
+
+
+class Merger:
+    """Works on one `row`, in a turn or for the lander.
+
+    `report` gets what it does now, and `on_ran` each run of the check. `confirm` raises if the job
+    was stopped. Methods raise as those of `Keeper` and `Trials`."""
+
+    def __init__(
+        self,
+        keeper: Keeper,
+        job: Job,
+        row: Landing,
+        *,
+        in_turn: bool,
+        report: Callable[[str], None],
+        on_ran: Callable[[Ran], Awaitable[None]] = _ignore,
+        confirm: Callable[[], Awaitable[None]] = _ignore,
+    ) -> None:
+        self.row = row
+        self._keeper = keeper
+        self._host = keeper.host
+        self._job = job
+        self._in_turn = in_turn
+        self._report = report
+        self._on_ran = on_ran
+        self._confirm = confirm
+        self._trials = Trials(job, job.spec)
+        self._tested = ""
+        self._is_deleted = False
+
+    @property
+    def trials(self) -> Trials:
+        """A revision of the company may change the `workspace` between two checks."""
+        spec = self._job.spec
+        if not is_same_repo(self._host, spec.repo, self.row.repo) or not spec.check:
+            raise inputs.Stale("the seat's `workspace` was changed")
+        if spec != self._trials.spec:
+            self._trials = Trials(self._job, spec)
+        return self._trials
+
+    @property
+    def _is_decided(self) -> bool:
+        """Whether `auto` needs no findings any more. It does once a review is dismissed."""
+        return self.row.yes is not None and self.row.yes.review is None
+
+    async def apply(self, given: inputs.Input) -> None:
+        self.row = await self._keeper.apply(self.row, given)
+
+    async def fetch(self, base: str) -> Tips:
+        """Without a `base`, that of the `workspace` counts."""
+        tips = await self.trials.fetch(self.row.branch, base)
+        # A forge may delete a branch once it is merged, by the node or by a person.
+        self._is_deleted = bool(self.row.head) and not tips.head
+        if self._is_deleted and await (await self.trials.repository()).has(self.row.head):
+            return self._at_head(tips)
+        return tips
+
+    async def work_at(self, tips: Tips, unpushed: str = "") -> Work:
+        repository = await self.trials.repository()
+        files = await changes_between(repository.clone.path, tips.base, tips.head)
+        branch = Branch(
+            name=tips.branch, head=tips.head, base=tips.base, files=files, unpushed=unpushed
+        )
+        return await work_on(branch, self.row.seat, repository)
+
+    async def attempt(self, tips: Tips, earlier: Finding | None) -> Finding:
+        """Take the head as far as the rules let it go. The row lacks only a failure."""
+        is_queued = self.row.state == "approved" and not self._in_turn
+        if not is_queued:  # outside the queue, so that a check that hangs holds up no other
+            found = await self.check(tips, earlier)
+            async with self._keeper.alone(self.row) as apply:
+                found = await self._conclude(found, apply)
+            if not self._may_land(found):
+                return found
+        base = self._keeper.bases[place_of(self._host, self.row.repo), tips.base_name]
+        if base.lands:
+            self._report(f"waits for the merge of {base.lands} into {tips.base_name}")
+        async with base.turn(self.row.branch, self.row.check.seconds if self.row.check else 0.0):
+            return await self._land()
+
+    async def check(self, tips: Tips, earlier: Finding | None) -> Finding:
+        """Return the verdict on the tips. An `earlier` pass is reused while it holds."""
+        tips = self._at_head(tips)  # a replay may have replaced it
+        settings = settings_of(self.trials.spec)
+        now = self._host.clock.now()
+        holds = earlier and retries.still_holds(earlier, tips.head, tips.base, settings, now)
+        if earlier and holds and await self._has(earlier):
+            return earlier.held_by("")
+        if merged := await self._if_merged(tips):
+            return merged
+        own = await own_work(self.trials, tips, self.row, self._keeper.check_fence)
+        if own.tips.head != tips.head:
+            work = await self.work_at(own.tips, self.row.work.unpushed)
+            starts = (*self.row.starts, tips.base)
+            await self.apply(inputs.Replayed(tips.head, work, starts, own.needs_person))
+        if own.verdict is not None:
+            return replace(own.verdict.adding(own.note), base=tips.base, at=now)
+        found = (await self._run_check(own.tips, earlier)).adding(own.note)
+        if found.verdict != "passed" or self._is_decided:
+            return found
+        return replace(found.adding(own.doubt), doubt=found.doubt or own.doubt)
+
+    async def _run_check(self, tips: Tips, earlier: Finding | None) -> Finding:
+        trials = self.trials
+        settings = settings_of(trials.spec)
+        now = self._host.clock.now()
+        self._report(f"runs the check {named(trials.spec.check)}")
+        start = next(filter(None, self.row.starts), "")
+        is_approved = self._is_decided
+        judge = Judge(trials, trials.spec, self._on_ran, is_approved=is_approved, start=start)
+        found = await judge.check(tips, await self._message())
+        self._tested = found.tested
+        end = self._host.clock.now()
+        seconds = (end - now).total_seconds()
+        found = replace(found, base=tips.base, settings=settings, at=end, seconds=seconds)
+        if found.verdict == "unchanged" and is_approved:  # as after a squash by hand
+            return replace(found, verdict="merged", text=sentences.merged_elsewhere(self.row))
+        return found.adding("It needed two tries.") if _is_flaky(found, earlier) else found
+
+    async def _has(self, passed: Finding) -> bool:
+        """Another node may have made the commit that passed."""
+        if passed.tested == self._tested:
+            return True
+        return await (await self.trials.repository()).has(passed.tested)
+
+    async def _conclude(self, found: Finding, apply: Apply) -> Finding:
+        """Give the row a verdict, together with what people have decided until now."""
+        if found.verdict == "failed":
+            return found
+        if found.verdict == "merged":
+            self.row = await apply(inputs.Merged(found, self._in_turn))
+            return found
+        await self._confirm()
+        spec = self.trials.spec
+        holds = Holds(self._host, self.row.seat, exact=True)
+        if found.verdict == "unchanged":
+            goals = await holds.finished_goals(self.row)
+            self.row = await apply(inputs.Unchanged(found, spec.merge, goals))
+            return found
+        if lost := await holds.lost(self.row):
+            self.row = await apply(inputs.Withdrawn(lost))
+        is_paused = spec.merge == "auto" and await self._host.is_paused(self.row.seat)
+        doubt = await self._doubt(holds) if spec.merges else ""
+        has_words = spec.merge == "auto" and bool(words_in(await holds.remarks(self.row)))
+        on_goal = await holds.on_goal(self.row) if spec.merge == "auto" else ""
+        hold = await holds.first(self.row) if spec.merges else None
+        if remarks := await holds.since_yes(self._keeper.rows.get(self.row.id, self.row)):
+            self.row = await apply(inputs.Remarked(remarks))
+        for move in await moves_of(self._host, self.row, exact=True):
+            self.row = await apply(inputs.MovedBack(move))
+        passed = inputs.Passed(
+            found,
+            spec.merge,
+            self._in_turn,
+            hold,
+            submits=bool(spec.forge),
+            reviewer=spec.reviewer,
+            is_paused=is_paused,
+            doubt=doubt,
+            has_words=has_words,
+            on_goal=on_goal,
+            is_deleted=self._is_deleted and spec.merges,
+        )
+        self.row = await apply(passed)
+        return self.row.check or found
+
+    async def _doubt(self, holds: Holds) -> str:
+        return sentences.BRANCH_DELETED if self._is_deleted else await holds.doubt(self.row)
+
+    def _may_land(self, found: Finding) -> bool:
+        is_mine = self.row.in_turn == self._in_turn
+        return found.verdict == "passed" and self.row.state == "approved" and is_mine
+
+    async def _land(self) -> Finding:
+        refusal = f"Not merged: {self.row.base} moved during each of {LANDINGS} checks."
+        tips = await self.on_current_base()
+        for _ in range(LANDINGS):
+            earlier = self.row.check
+            found = await self.check(tips, earlier)
+            if earlier is None or found.at != earlier.at:
+                await self.fetch(self.row.base)  # a person may have deleted the branch meanwhile
+            try:
+                async with self._keeper.alone(self.row) as apply:
+                    found = await self._conclude(found, apply)
+                    if not self._may_land(found):
+                        return found
+                    if found.settings == settings_of(self.trials.spec):
+                        return await self._conclude(await self._push(found, tips), apply)
+            except GitFailed as error:
+                tips = await self.on_current_base()
+                if merged := await self._if_merged(tips):  # only the answer was lost
+                    await self.apply(inputs.Merged(merged, self._in_turn))
+                    return merged
+                if tips.base == found.base:
+                    refusal = _refused(tips, error)
+                    break
+        await self.apply(inputs.Refused(self.row.head, refusal))
+        return self.row.check or found
+
+    async def _push(self, passed: Finding, tips: Tips) -> Finding:
+        commit = await self._with_approval(passed) if self.row.approved_by else passed.tested
+        base = self._keeper.bases[place_of(self._host, self.row.repo), tips.base_name]
+        async with base.pushing:
+            await self._keeper.check_fence()
+            reached("before_merge_pushed")
+            notice = await land(await self.trials.repository(), tips, commit)
+            reached("after_merge_pushed")
+        said = notice and f"The repository said: {one_line(notice, SAID_CHARS)}"
+        return passed.merged(tips.base_name, commit).adding(said)
+
+    async def _with_approval(self, passed: Finding) -> str:
+        """Return a commit with the tree and the parents that passed, which names the person."""
+        repository = await self.trials.repository()
+        author = origin_of(self._job.seat, repository.url, self.row.branch)
+        facts = {"NAME": author.name, "EMAIL": author.email}
+        env = {f"GIT_{who}_{key}": facts[key] for who in ("AUTHOR", "COMMITTER") for key in facts}
+        parents = [word for one in (passed.base, passed.head) if one for word in ("-p", one)]
+        content = ("-m", await self._message(), f"{passed.tested}^{{tree}}")
+        return await git(repository.clone.path, "commit-tree", *parents, *content, env=env)
+
+    async def _if_merged(self, tips: Tips) -> Finding | None:
+        """Return the verdict on offered work that the base has by now, as after a crash."""
+        row = self.row
+        if (
+            row.state not in ("held", "reviewing", "waiting", "declined", "approved")
+            or row.check is None
+        ):
+            return None
+        repository = await self.trials.repository()
+        if not await repository.contains(tips.base, row.head):
+            return None
+        return row.check.merged(tips.base_name, await repository.merge_of(tips.base, row.head))
+
+    async def on_current_base(self) -> Tips:
+        return self._at_head(await self.fetch(self.row.base))
+
+    def _at_head(self, tips: Tips) -> Tips:
+        """A commit that another has pushed since was neither claimed nor shown."""
+        return replace(tips, refs={**tips.refs, HEADS + tips.branch: self.row.head})
+
+    async def _message(self) -> str:
+        row = self.row
+        if self.trials.spec.forge:  # it only updates the branch, and linters skip this subject
+            return f"Merge {row.base} into {row.branch}"
+        keys = row.claims or row.keys
+        items = [await read_item(self._host.state_logs, key, stale=True) for key in keys]
+        subject = "; ".join(f"{one.key}: {one.title}" for one in items if one) or row.branch
+        lines = [f"Branch: {row.branch}", f"Check: {named(self.trials.spec.check).strip('`')}"]
+        if row.approved_by:
+            lines.append(f"Approved-by: {row.approved_by}")
+        return "\n".join([f"Merge {subject}", "", *lines])
+
+
+def settings_of(spec: WorkspaceSpec) -> str:
+    return hashlib.sha256(repr(spec).encode(errors="replace")).hexdigest()[:16]
+
+
+def _is_flaky(found: Finding, earlier: Finding | None) -> bool:
+    if earlier is None or found.verdict != "passed" or earlier.reason not in ("check", "base"):
+        return False
+    is_mended = earlier.reason == "base" and earlier.base != found.base
+    return (earlier.head, earlier.settings) == (found.head, found.settings) and not is_mended
+
+
+def _refused(tips: Tips, error: GitFailed) -> str:
+    """The server's own words come first. If there are none, git's are kept."""
+    said = re.split(r"\nTo .+\n! |\nAborting", error.said)[0]
+    reason = one_line(said, SAID_CHARS)
+    return (
+        f"Not merged: the repository refused ({reason}). Remove the cause, or "
+        f"merge {tips.branch} yourself, and then say yes. A protected branch needs pull "
+        "requests: set `workspace.forge`."
+    )

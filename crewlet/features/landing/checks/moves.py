@@ -1,0 +1,65 @@
+"""Finds in the history of a landing's items who has moved one back to `todo` or `doing`.
+
+The seat's own turns report their moves themselves (turn/claims.py), because the history does not
+show that an agent has set an item to the state that it had.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.machine.inputs import MovedBack
+from crewlet.features.landing.checks.machine.row import Item, Landing, Move
+from crewlet.features.work.tracker.gate import UNFINISHED
+from crewlet.features.work.tracker.schema import STREAM
+from crewlet.features.work.tracker.standing import STANDING, Act, OfSeat
+from crewlet.framework.feature import Host
+from crewlet.sources.native import NODE
+from crewlet.storage.statelog.answers import Freshness
+from crewlet.storage.statelog.domain import Rejected
+
+
+async def take_moves(keeper: Keeper, row: Landing, *, exact: bool = False) -> Landing:
+    """Return the row after the moves. Raises as `Keeper` and `moves_of`."""
+    if not await moves_of(keeper.host, row, exact=exact):
+        return row
+    async with keeper.alone(row) as apply:
+        row = await apply(None)  # a turn may have read the move since, and claimed again
+        for move in await moves_of(keeper.host, row, exact=exact):
+            row = await apply(MovedBack(move))
+    return row
+
+
+async def moves_of(host: Host, row: Landing, *, exact: bool) -> list[Move]:
+    """Return each item's latest move that the agent did not know of at its last answer.
+
+    With `exact`, it sees every confirmed write. Raises LogRefusal and StoreUnavailable."""
+    moves = []
+    for item in (one for one in row.items if row.is_stopped_by(one.key)):
+        with suppress(Rejected):  # the item was purged, which withdraws the row
+            acts = await _acts(host, OfSeat(key=item.key, seat=row.seat), exact=exact)
+            found = [act for act in acts if _is_news(act, item, row) and _is_back(act, row)]
+            moves += [Move(item.key, act.by, act.at) for act in found[-1:]]
+    return moves
+
+
+def _is_news(act: Act, item: Item, row: Landing) -> bool:
+    is_own = bool(act.turn) and act.by in (row.seat, NODE)
+    return not is_own and act.position > item.read and act.at > row.source.began
+
+
+def _is_back(act: Act, row: Landing) -> bool:
+    if act.field != "state" or act.new not in UNFINISHED:
+        return False
+    if act.old == "todo":  # until the work has a verdict, this only says that it has begun
+        return row.check is not None and row.check.at is not None and act.at > row.check.at
+    return act.old in ("doing", "review")
+
+
+async def _acts(host: Host, item: OfSeat, *, exact: bool) -> tuple[Act, ...]:
+    logs = host.state_logs
+    if exact:
+        return (await logs.read(STANDING, item, surface="seat")).value.acts
+    known = Freshness(level="stale", min_position=logs.floors.of(STREAM))
+    return (await logs.read(STANDING, item, surface="rest", freshness=known)).value.acts

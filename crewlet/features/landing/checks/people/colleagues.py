@@ -1,0 +1,158 @@
+"""Finds the questions that a seat has put to colleagues about a branch, and which are unsettled.
+
+Dev pushes its work, asks QA "Is this right?", and its turn ends. QA's reply starts a further turn
+of Dev, and may change the work. So nothing is merged until that turn has answered.
+
+The functions raise StoreUnavailable.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+from crewlet.agents.memory.log_state import LogState
+from crewlet.agents.origins import saved_origin
+from crewlet.events.ids import is_derived, is_named, work_key
+from crewlet.features.delegation.a2a.channel import Channel
+from crewlet.features.delegation.a2a.events import request_id
+from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.features.landing.checks.machine.row import Landing, Source
+from crewlet.framework.feature import Host
+from crewlet.sources.native import TRACKER
+from crewlet.turns.cancelled import has_cancelled, is_cancelled_work
+from crewlet.turns.context import event_of_log, log_of_event
+from crewlet.turns.inquiry import reply_id
+
+
+async def unsettled(host: Host, row: Landing) -> list[Channel]:
+    """Return the questions that are open, or else those whose reply the agent has not had.
+
+    QA has not replied yet, or its reply waits in Dev's mailbox: both hold the merge.
+    The closed channels of a week may be many, and each can cost a read."""
+    channels = await _channels_of(host, row.seat)
+    for states in (("open", "answered"), ("closed",)):
+        group = (one for one in channels if one.state in states)
+        asked = [one for one in group if await _is_about(host, one, row.source)]
+        if found := [one for one in asked if await _is_unsettled(host, row, one)]:
+            return found
+    return []
+
+
+async def missed(host: Host, row: Landing, log: LogState) -> Channel | None:
+    """Return a question whose reply got a turn since the row's last, which was then given up.
+
+    QA replies "Do not merge", the provider refuses that text, and the turn is abandoned. Dev
+    claims the work in a later turn, from which the text is withheld. So a person must decide."""
+    later = (turn for turn in log.earlier if turn.at > row.source.began)
+    ids = {id for turn in later for id in turn.event_ids if not log.was_answered(id)}
+    ids.difference_update(log.event_ids)
+    for channel in await _channels_of(host, row.seat) if ids else ():
+        reply = reply_id(channel.id)
+        if reply in ids and await host.ledger.has(row.seat, reply):  # else it is tried again
+            return channel
+    return None
+
+
+async def checkouts_of_task(host: Host, seat: str, task: str) -> set[str]:
+    """Return the conversations that name the task's checkouts.
+
+    A Python handler pushes half of a task and asks QA. The turn on QA's reply gets a new
+    checkout, which is named after that reply. The task then has both."""
+    source = Source(conversation=task)
+    asked = [one for one in await _channels_of(host, seat) if await _is_about(host, one, source)]
+    return {task, *(log_of_event(reply_id(one.id)) for one in asked)}
+
+
+async def is_for_item(host: Host, task: str) -> bool:
+    """Whether the task is a question that goes back to an item, also through other seats.
+
+    Lead works on ENG-1 and asks Dev, which asks Ops. The tasks of Dev and Ops are for ENG-1."""
+    async for question in _questions_behind(host, task):
+        if question.work_item is not None:
+            return question.work_item.backend == TRACKER
+    return False
+
+
+async def cancelled_asker(host: Host, task: str) -> str:
+    """Return the seat whose cancelled task has led to this one, also through other seats, or ''.
+
+    A cancel notes the replies that a model waits for. Of other handlers it notes only the task."""
+    async for question in _questions_behind(host, task):
+        asker, asked_at = question.asker, question.opened_at
+        if await has_cancelled(host.store, asker, [reply_id(question.id)], asked_at):
+            return asker
+        if await is_cancelled_work(host.store, asker, question.work_key, asked_at):
+            return asker
+    return ""
+
+
+async def _questions_behind(host: Host, log: str) -> AsyncIterator[Channel]:
+    """Yield the question that a log's task answers or continues, then the one behind that.
+
+    Lead asks Dev, and Dev asks Ops. For the log of Ops this yields Dev's question, then Lead's.
+    Each step finds the message that began the asker's task, and then that message's question."""
+    first_message = event_of_log(log)
+    if first_message is None or not is_derived(first_message) or is_named(first_message):
+        return  # an item, a chat or a sender's task, which spares a read of the week's channels
+    by_work_key = {
+        work_key([message]): stored.channel
+        for stored in await ChannelStore(host.store).all()
+        for message in (request_id(stored.channel.id), reply_id(stored.channel.id))
+    }
+    question = by_work_key.pop(work_key([first_message]), None)
+    while question is not None:
+        yield question
+        question = by_work_key.pop(await _work_key_of_asker(host, question), None)
+
+
+async def _work_key_of_asker(host: Host, question: Channel) -> str:
+    """The `work_key` of the message that began the asker's task; '' in a conversation."""
+    origin = await saved_origin(host.store, question.asker, question.id)
+    if origin is None:  # a handler without a log saves no origin
+        return question.work_key
+    first_message = event_of_log(origin.conversation)
+    return "" if first_message is None else work_key([first_message])
+
+
+async def continues(host: Host, seat: str, cause: str, source: Source) -> bool:
+    """Whether a channel or a suspended turn, which has no conversation, is of the source's task.
+
+    Dev gets a task by `crewlet send` and asks QA. That channel names no conversation, so only the
+    origin that Dev's turn has saved ties it to the task."""
+    if event_of_log(source.conversation) is None:
+        return False
+    origin = await saved_origin(host.store, seat, cause)
+    return origin is not None and origin.conversation == source.conversation
+
+
+def came_during(channel: Channel, source: Source) -> bool:
+    """Whether the reply is later than the start of the turn that has answered for the branch.
+
+    QA replies while Dev's asking turn still runs its check. That turn has not read the reply."""
+    return (channel.reply.at if channel.reply else channel.opened_at) > source.began
+
+
+async def _channels_of(host: Host, seat: str) -> list[Channel]:
+    channels = (stored.channel for stored in await ChannelStore(host.store).all())
+    return [one for one in channels if one.asker == seat]
+
+
+async def _is_about(host: Host, channel: Channel, source: Source) -> bool:
+    """Dev's question on ENG-1 is about the branch of ENG-1, and holds no other."""
+    if channel.asked_in == source.conversation or channel.turn_id == source.origin.turn_id:
+        return True
+    return not channel.asked_in and await continues(host, channel.asker, channel.id, source)
+
+
+async def _is_unsettled(host: Host, row: Landing, channel: Channel) -> bool:
+    """Dev has asked QA and Ops, and has answered after Ops's reply. QA's may still be unread."""
+    source = row.source
+    if channel.id in source.given_up:
+        return False
+    if channel.state == "open" or came_during(channel, source):
+        return True
+    if channel.reply is None or not host.is_agent_or_program(row.seat):
+        return False
+    # Each reply gets a turn of its own, so an earlier one may wait behind the turn that answered.
+    reply = reply_id(channel.id)
+    return reply not in source.origin.triggers and not await host.ledger.has(row.seat, reply)

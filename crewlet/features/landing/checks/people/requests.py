@@ -1,0 +1,127 @@
+"""The request that asks a person to merge, and the message that sends work back to its agent."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import timedelta
+
+import msgspec
+from msgspec.structs import replace
+
+from actors.fleet.lease import Fence
+from crewlet import topics
+from crewlet.agents.origins import Origin, save_origin
+from crewlet.events.ids import derived_id, new_id
+from crewlet.features.approvals.wording import canonical, outcome
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.work.tracker.lookup import read_item
+from crewlet.framework.domains.seats import is_agent_or_program
+from crewlet.framework.feature import Host
+from crewlet.turns.runs.active import NoRun
+from crewlet.turns.runs.events import ended
+from crewlet.turns.runs.finish import PUBLISH_S
+from crewlet.turns.runs.publication import MERGE, Publication, publication_of
+from crewlet.turns.runs.request import Request, Verdict
+from crewlet.turns.runs.state_machine import (
+    IllegalInput,
+    Run,
+    RunNotice,
+    RunState,
+    Used,
+    Withdrawn,
+)
+
+
+def merge_of(run: Run | None) -> Publication | None:
+    if run is None or run.request is None or run.request.tool != MERGE:
+        return None
+    return publication_of(MERGE, run.request.arguments)
+
+
+async def ask(host: Host, row: Landing, fence: Fence | None) -> None:
+    if await host.runs.find(row.seat, row.request) is not None:
+        return
+    company = host.company()
+    request = replace(_request(row), title=await _title(host, row), agent_said=row.account)
+    await _save_origin(host, row)
+    await host.runs.ask_person(
+        row.seat,
+        row.request,
+        replace(row.source.origin, node=host.node_id, epoch=fence.epoch if fence else 0),
+        f"{MERGE} {request.arguments}",
+        request,
+        of=company.approvers_of(row.seat),
+        within=timedelta(seconds=company.approvals.expire_s),
+    )
+
+
+async def _title(host: Host, row: Landing) -> str:
+    keys = filter(None, row.keys or [row.helps])
+    items = [await read_item(host.state_logs, key, stale=True) for key in keys]
+    return "; ".join(f"{item.key}: {item.title}" for item in items if item is not None)
+
+
+def _request(row: Landing) -> Request:
+    asked = Publication(
+        branch=row.branch,
+        start=row.work.start,
+        commit=row.head,
+        files=(),
+        base=row.base,
+        check=row.check.text if row.check else "",
+        items=tuple(sorted(row.claims)),
+        earlier=max(row.requests - 1, 0),
+        landing=row.id,
+    ).with_files(row.work.files)
+    asked = replace(asked, more_files=row.work.file_count - len(asked.files))
+    arguments = canonical(msgspec.json.encode(asked).decode())
+    return Request(kind="approval", tool=MERGE, arguments=arguments)
+
+
+async def end(host: Host, seat: str, run_id: str, *, is_taken: bool) -> None:
+    """A request that a person has just answered stays until its verdict `is_taken`."""
+    if (run := await host.runs.find(seat, run_id)) is None:
+        return
+    if not run.over:
+        notice = RunNotice(new_id(), host.clock.now(), "its branch or its item has changed")
+        with suppress(NoRun, IllegalInput):
+            await host.runs.apply(run, Withdrawn(notice))
+    elif is_taken:
+        with suppress(NoRun, IllegalInput):
+            run = await host.runs.apply(run, Used(MERGE, "lander"))
+        await host.runs.finish(run)
+
+
+async def wake(
+    host: Host, row: Landing, verdict: Verdict | None, text: str = "", advice: str = ""
+) -> None:
+    """The message has the form of a run's end, so it resumes the turn that did the work."""
+    request = replace(_request(row), verdict=verdict)
+    if verdict is not None:
+        text = outcome(request, verdict)
+    elif not text:
+        assert row.check is not None
+        text = sentences.for_agent(row.check, row.base, in_turn=False, is_rebased=row.is_rebased)
+        advice = sentences.advice_for(row.check, row.base, is_rebased=row.is_rebased)
+    company = host.company()
+    if is_agent_or_program(company, row.seat) and (spec := company.workspaces.get(row.seat)):
+        text = sentences.with_claim_rule(text, row, spec.merge)
+        advice = sentences.with_claim_rule(advice, row, spec.merge).strip()
+    run = Run(
+        handle=row.seat,
+        run_id=f"landing-{row.id[:10]}",
+        origin=row.source.origin,
+        opened_at=row.changed_at,
+        state=RunState.COMPLETED,
+        request=request,
+    )
+    notice = RunNotice(derived_id(row.id, row.changed_at.isoformat()), row.changed_at, text)
+    await _save_origin(host, row)
+    event = ended(run, notice, advice)
+    await host.queue.publish(topics.inbox(row.seat), event, within_s=PUBLISH_S)
+
+
+async def _save_origin(host: Host, row: Landing) -> None:
+    origin = Origin(row.source.conversation, row.source.is_trusted)
+    await save_origin(host.store, row.seat, row.source.origin.turn_id, origin, host.clock.now())

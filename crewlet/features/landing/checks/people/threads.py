@@ -1,0 +1,137 @@
+"""Reads the thread of an item, as machine/thread.py needs it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from crewlet.company import Company
+from crewlet.features.approvals.grammar import read_comment
+from crewlet.features.approvals.names import own_names
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.thread import Asked, Post, Thread
+from crewlet.features.landing.checks.machine.yes import Remark
+from crewlet.features.landing.checks.people.elsewhere import ForgeThreads, OnForge
+from crewlet.features.work.tracker.queries import start_of
+from crewlet.features.work.tracker.results import CommentView, Detail, Entry
+from crewlet.framework.domains.seats import is_agent
+from crewlet.framework.feature import Host
+from crewlet.sources.native import NODE, TRACKER
+
+TASK_FIELDS: Final = ("title", "body")
+
+
+class Record(Struct, frozen=True):
+    """What the tracker has of an item. Its `changes` were read first, so no comment is missing."""
+
+    changes: Sequence[Entry]
+    item: Detail
+
+
+async def thread_of(host: Host, row: Landing, record: Record) -> Thread:
+    """Raises StoreUnavailable."""
+    company = host.company()
+    item = record.item
+    comments = _by_position(company, record)
+    approvers = company.approvers_of(row.seat)
+    asked = _to_questions(item.comments)
+    posts = [
+        Post(
+            by=one.by,
+            at=datetime.fromisoformat(one.at),
+            position=position,
+            is_approver=one.by in approvers,
+            is_asked=one.number in asked,
+        )
+        for position, one in comments.items()
+    ]
+    spec = company.workspaces.get(row.seat)
+    forge = next((one for one in host.provided() if isinstance(one, ForgeThreads)), None)
+    whole = (
+        await forge.complete(item.id, posts) if forge and row.is_for_forge(spec) else OnForge(posts)
+    )
+    names = own_names(company, row.seat, whole.login)
+
+    def with_meaning(post: Post) -> Post:
+        if not post.position:
+            return post
+        read = read_comment(comments[post.position].text, names, item.key)
+        return replace(post, meaning=read.meaning, run_id=read.run_id, reason=read.reason)
+
+    start = handed_over_at(company, record.changes)
+    posts = [with_meaning(one) for one in whole.posts if not 0 < one.position <= start]
+    taken = {one.position for one in row.taken}
+    commands = {one.position for one in posts if one.meaning in ("go-ahead", "no")}
+    edits = (one for one in record.changes if one.field in TASK_FIELDS and is_persons(company, one))
+    merge = spec.merge if spec else "off"
+    return Thread(
+        posts=tuple(posts),
+        now=host.clock.now(),
+        requests=await _requests(host, row, item.key) if commands - taken - {0} else (),
+        merge=row.pull.merge if row.pull and row.has_pull else merge,
+        edits=tuple(one for one in map(remark_of, edits) if one.position > start),
+    )
+
+
+def handed_over_at(company: Company, changes: Sequence[Entry]) -> int:
+    """Return the position at which an agent first got the item. Up to it, all is the task."""
+    given = (one for one in changes if one.field == "assignee" and is_agent(company, one.new or ""))
+    return next((start_of(one.position) for one in given), 0)
+
+
+def remark_of(change: Entry) -> Remark:
+    at = datetime.fromisoformat(change.at)
+    return Remark(by=change.by, position=start_of(change.position), at=at)
+
+
+def is_persons(company: Company, written: CommentView | Entry) -> bool:
+    return not (written.turn or is_nodes(company, written))
+
+
+def is_nodes(company: Company, written: CommentView | Entry) -> bool:
+    """The node posts a request and its reminders in the seat's name, outside any turn."""
+    return written.by == NODE or (not written.turn and is_agent(company, written.by))
+
+
+def _by_position(company: Company, record: Record) -> dict[int, CommentView]:
+    comments = record.item.comments
+    positions = {one.new: one.position for one in record.changes if one.field == "comment"}
+    return {
+        start_of(positions[str(one.number)]): one
+        for one in comments
+        if str(one.number) in positions
+        if is_persons(company, one)
+    }
+
+
+def _to_questions(comments: Sequence[CommentView]) -> set[int]:
+    """Return the answers, and the next comment of each person to whom a question is open."""
+    numbers = {one.number for one in comments if one.answers}
+    questions = (one for one in comments if one.ask)
+    for question in (one for one in questions if not one.answered_in):
+        later = [one.number for one in comments if one.by == question.ask]
+        numbers.update([number for number in later if number > question.number][:1])
+    return numbers
+
+
+async def _requests(host: Host, row: Landing, key: str) -> tuple[Asked, ...]:
+    """A request that has ended matters if the row does not know the comment that answered it."""
+    taken = {one.event_id for one in row.taken}
+    found = []
+    for run in await host.runs.all():
+        is_here = run.origin.conversation_identity == f"{TRACKER}:{key}"
+        if run.request is None or not (is_here or run.run_id == row.request):
+            continue
+        verdict = run.request.verdict
+        if not run.over or (verdict and verdict.event_id and verdict.event_id not in taken):
+            until = verdict.at if verdict else None
+            found.append(
+                Asked(
+                    run_id=run.run_id, of=run.of, since=run.opened_at, until=until, is_here=is_here
+                )
+            )
+    return tuple(found)

@@ -1,0 +1,58 @@
+"""An item's work as readers get it, from its rows or from records that no row has adopted."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.upgrade_work import is_newer, read_work
+from crewlet.framework.feature import Host
+
+if TYPE_CHECKING:
+    from crewlet.features.work.tracker.results import Detail
+
+
+async def work_of(host: Host, item: Detail) -> list[Work]:
+    """Return the item's branches, the latest change first. Raises StoreUnavailable."""
+    rows = await LandingStore(host.store).of_item(item.id)
+    found = {row.branch: view_of(host, row) for row in rows}
+    earlier = (one.old for one in reversed(item.history) if one.field == "key" and one.old)
+    for key in (item.key, *earlier):
+        for work in await read_work(host.store, key):
+            if is_newer(work, found.get(work.branch)):
+                is_mergeable = work.verdict == "passed" and item.state == "review"
+                found[work.branch] = _with_choices(host, work, is_mergeable=is_mergeable)
+    return [work for work in found.values() if work.files or work.unpushed or work.check]
+
+
+def view_of(host: Host, row: Landing) -> Work:
+    work = replace(
+        row.work,
+        state=row.state,
+        base=row.base,
+        answer=row.account,
+        reason=row.reason,
+        waits_for=row.waits_for,
+        pull_request=row.pull.url if row.pull else "",
+        approved=row.state in ("approved", "submitted") and bool(row.approved_by),
+    )
+    needs_forge = row.hold is not None and row.hold.code == "review"  # a yes here would not help
+    return _with_choices(host, work, is_mergeable=row.is_mergeable and not needs_forge)
+
+
+def as_reported(work: Work) -> Work:
+    """No field says that a skipped check has passed."""
+    if work.check is None or not work.check.skipped:
+        return work
+    state = "pushed" if work.state == "passed" else work.state
+    return replace(work, state=state, check=replace(work.check, verdict=work.check.reported))
+
+
+def _with_choices(host: Host, work: Work, *, is_mergeable: bool) -> Work:
+    spec = host.company().workspaces.get(work.seat)
+    merges = spec is not None and spec.merges
+    return replace(work, merges=merges, mergeable=merges and is_mergeable)

@@ -1,0 +1,19 @@
+"""Recognises a repository in any spelling. A row keeps the one that it was made with, in its id."""
+
+from __future__ import annotations
+
+from crewlet.features.landing.checks.machine.row import plain_url
+from crewlet.framework.feature import Host
+
+
+def place_of(host: Host, repo: str) -> str:
+    """Return a text that is equal for all spellings of the repository."""
+    if not repo or (workspaces := host.workspaces()) is None:
+        return repo
+    url = workspaces.url_of(repo.removeprefix("file://"))
+    # On a disk, `app` and `app.git` are two repositories.
+    return url.removesuffix("/.git") if url.startswith("/") else plain_url(url)
+
+
+def is_same_repo(host: Host, one: str, other: str) -> bool:
+    return one == other or place_of(host, one) == place_of(host, other)

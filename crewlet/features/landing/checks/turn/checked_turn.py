@@ -1,0 +1,121 @@
+"""Runs a turn that has a checkout: records its branch, and with a check reviews each answer.
+
+The answer is a draft in the log until its verdict, so a turn that is run again pays for no model.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import timedelta
+
+import structlog
+from msgspec import structs
+
+from crewlet.agents.insiders import from_insiders
+from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.review import reviewed
+from crewlet.agents.session import agent_session
+from crewlet.agents.turn_steps import CHECK
+from crewlet.agents.turn_workspace import has_sandbox
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.tree import Damaged
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.errors import CrewletError, SeatBlocked
+from crewlet.features.landing.checks import upgrade
+from crewlet.features.landing.checks.git.trial import Trials, workspaces_of
+from crewlet.features.landing.checks.git.work import work_on
+from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.machine import inputs
+from crewlet.features.landing.checks.machine.row import Item, Landing
+from crewlet.features.landing.checks.turn.reading import note_reading
+from crewlet.features.landing.checks.turn.review import AnswerReview
+from crewlet.features.landing.checks.turn.start import lets_outsider_write
+from crewlet.features.work.tracker.lookup import item_of, read_item
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.context import node_context
+from crewlet.turns.contract.branch import Branch
+from crewlet.turns.contract.turn import Outcome, Suspend, Turn, state_of
+from crewlet.turns.hooks import Call
+
+log = structlog.get_logger(__name__)
+
+
+class CheckedTurn:
+    """One attempt. `call` runs the handler."""
+
+    def __init__(self, keeper: Keeper, call: Call, spec: WorkspaceSpec) -> None:
+        self._keeper = keeper
+        self._host = keeper.host
+        self._call = call
+        self._spec = spec
+
+    async def run(self, turn: Turn) -> Outcome | Stopped:
+        if not self._spec.check:
+            return await self._recorded(turn)
+        has_sandbox(self._spec)  # before a model is paid
+        if self._spec.setup and from_insiders(turn.events, self._host.company()):
+            with suppress(SeatBlocked, GitFailed, OSError):  # the turn's own `setup` reports it
+                await Trials(turn, self._spec).start_seat_cache()
+        return await reviewed(self._with_new_deadline, turn, self._review, self._host.runs.programs)
+
+    async def _with_new_deadline(self, turn: Turn) -> Outcome | Stopped:
+        """The check does not count towards `timeout_s`."""
+        context = node_context(turn)
+        assert context is not None
+        deadline = self._host.clock.now() + timedelta(seconds=turn.timeout_s)
+        return await self._recorded(structs.replace(turn, deadline=deadline).at(context))
+
+    async def _recorded(self, turn: Turn) -> Outcome | Stopped:
+        """A failure to record must not run a finished handler again."""
+        state = state_of(turn)
+        state.branch = None
+        outcome = await self._call(turn)
+        try:
+            if (branch := state_of(turn).branch) is not None:
+                await self._record(turn, branch)
+            if isinstance(outcome, Suspend) and self._spec.check:
+                await note_reading(self._keeper, turn, (await agent_session(turn)).log)
+        except (CrewletError, GitFailed, OSError) as error:
+            log.warning("work_not_recorded", seat=turn.seat.handle, error=str(error))
+        return outcome
+
+    async def _record(self, turn: Turn, branch: Branch) -> None:
+        row = await self._row(turn, branch)
+        if self._spec.merges and not set(branch.starts) <= set(row.starts):  # the turn has fetched
+            row = await self._keeper.apply(row, inputs.Started(row.base, branch.starts))
+        if not (branch.head or branch.unpushed or row.work.unpushed):
+            return
+        work = structs.replace(row.work, unpushed=branch.unpushed_and_why)
+        if branch.head != row.head:
+            repository = await workspaces_of(turn).repository(self._spec)
+            work = await work_on(branch, turn.seat.handle, repository)
+        key = item_of(turn)
+        item = await read_item(self._host.state_logs, key, stale=True) if key else None
+        items = (Item(key, item.id),) if item else ()
+        # A merge during the turn has ended the mark from its start.
+        has_edited = bool(branch.unpushed) or branch.head not in ("", row.head)
+        has_outsider = has_edited and lets_outsider_write(self._host.company(), turn, self._spec)
+        await self._keeper.apply(row, inputs.Pushed(work, items, has_outsider=has_outsider))
+
+    async def _row(self, turn: Turn, branch: Branch) -> Landing:
+        return await upgrade.row_of_branch(
+            self._keeper, branch.name, item_of(turn), self._spec.repo
+        )
+
+    async def _review(self, turn: Turn, log: ConversationLog) -> str:
+        context = node_context(turn)
+        assert context is not None
+        state = context.state
+        if (branch := state.branch) is None:
+            # The retry prepares the checkout anew, and holds the seat if that is the cause.
+            raise Damaged(f"the work cannot be checked: {state.work}")
+        try:
+            await note_reading(self._keeper, turn, log)
+            review = AnswerReview(self._keeper, turn, log, await self._row(turn, branch))
+            return await review.run(branch)
+        except inputs.Stale as error:
+            state.work = f"No verdict: {error}.\n{state.work}"
+            state.lacks_verdict = True
+            return ""
+        finally:
+            context.report(CHECK, "")

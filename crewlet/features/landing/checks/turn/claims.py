@@ -1,0 +1,201 @@
+"""A seat with a check does not set `review` or `done`. It claims them, and the node sets them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.session import agent_session
+from crewlet.agents.turn_workspace import open_workspace
+from crewlet.company import Company
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.landing.checks.by_hand import is_merged_or_deleted
+from crewlet.features.landing.checks.git.trial import named
+from crewlet.features.landing.checks.keeper import Keepers
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.inputs import Stale, TakingBack
+from crewlet.features.landing.checks.machine.row import Move
+from crewlet.features.landing.checks.machine.verdict import NO_ITEM, CheckNote
+from crewlet.features.landing.checks.people.items import CLOSED, assigner_of, is_work_of, may_reopen
+from crewlet.features.landing.checks.people.views import work_of
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.work.tracker.gate import StateGate
+from crewlet.features.work.tracker.lookup import item_of, read_item
+from crewlet.framework.feature import Host
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.turns.context import fence_of
+from crewlet.turns.contract.turn import Turn
+
+if TYPE_CHECKING:
+    from crewlet.features.work.tracker.results import Detail
+
+FINISHED: Final = ("review", "done")
+
+WITHOUT_CHANGE: Final = " If no file has changed and no part is done, a person must accept it."
+
+
+class Claims(StateGate):
+    def __init__(self, host: Host) -> None:
+        self._host = host
+
+    def check_new(self, assignee: str, state: str) -> None:
+        if state in FINISHED and assignee in _checked(self._host.company()):
+            raise _unchecked("an item", state, assignee, "file it as todo or doing")
+
+    async def is_claim(self, turn: Turn, key: str, state: str) -> bool:
+        company = self._host.company()
+        if state not in FINISHED or not (checked := _checked(company)):
+            return False
+        item = await read_item(self._host.state_logs, key)
+        if item is None:
+            return False
+        handle = turn.seat.handle
+        merges = handle in checked and checked[handle].merges
+        if merges and item_of(turn) == item.key and may_reopen(item, handle):
+            return True
+        if item.state == state == "done":
+            return False
+        work = [one for one in await work_of(self._host, item) if one.is_unmerged]
+        if state == "done" and item.assignee == handle and self._host.is_agent_or_program(handle):
+            work = await self._without_settled(item, handle, work)
+            _refuse_over_colleagues(item.key, handle, work)
+        is_own = handle in checked and is_work_of(item, handle)
+        if is_own and not self._is_elsewhere(turn, item, work):
+            return True
+        for author in _authors(item, work, company):
+            if author in checked and (item.state != "review" or checked[author].merges):
+                way = "reopen it first" if item.state in CLOSED else "comment on it instead"
+                raise _unchecked(item.key, state, author, way)
+        return False
+
+    async def _without_settled(self, item: Detail, handle: str, work: list[Work]) -> list[Work]:
+        """Leave out the colleagues' branches that a person has merged or deleted with git."""
+        theirs = [one.branch for one in work if _is_colleagues(one, handle)]
+        for row in await LandingStore(self._host.store).of_item(item.id) if theirs else ():
+            if row.branch in theirs and await is_merged_or_deleted(self._host, row):
+                work = [one for one in work if one.branch != row.branch]
+        return work
+
+    async def moved_back(self, turn: Turn, key: str) -> None:
+        """Tell each row of the item, because the turn may be about another branch."""
+        handle = turn.seat.handle
+        keepers = self._host.find(Keepers)
+        if keepers is None or handle not in _checked(self._host.company()):
+            return
+        keeper = keepers.of(handle, fence_of(turn))
+        item = await read_item(self._host.state_logs, key, stale=True)
+        move = Move(key, handle, self._host.clock.now(), step_of((await agent_session(turn)).log))
+        for row in await keeper.store.of_item(item.id) if item else []:
+            may_go_on = row.is_open or row.pull is not None  # a closed one can be reopened
+            if row.seat == handle and may_go_on and row.is_stopped_by(key):
+                with suppress(Stale):  # a new assignee has taken the row
+                    await keeper.apply(row, TakingBack(move))
+
+    async def closed(self, key: str) -> str:
+        item = await read_item(self._host.state_logs, key, stale=True)
+        work = await work_of(self._host, item) if item else []
+        left = [one.branch for one in work if one.merges and one.is_unmerged]
+        return sentences.closed_unmerged(key, left) if left else ""
+
+    async def purged(self, item_id: str) -> None:
+        await LandingStore(self._host.store).purge(item_id)
+
+    def _is_elsewhere(self, turn: Turn, item: Detail, work: Sequence[Work]) -> bool:
+        """Whether the seat's work on the item is on another branch than this turn's."""
+        if item_of(turn) == item.key:
+            return False
+        if any(
+            one.conversation == f"{TRACKER}:{item.key}" for one in self._host.turns.all_running()
+        ):
+            return True
+        workspace = open_workspace(turn)
+        return any(workspace is None or one.branch != workspace.branch for one in work)
+
+    async def claim(self, turn: Turn, key: str, state: str | None) -> str:
+        if (spec := _checked(self._host.company()).get(turn.seat.handle)) is None:
+            return ""
+        await note_claim(self._host, turn, key, state)
+        if state is None:
+            return ""
+        may_wait = spec.merge != "off" and state == "done"
+        return (
+            f"Noted: {key} moves on once you have answered and your work has passed "
+            f"{named(spec.check)}. Push what is not pushed yet before you answer, or this call "
+            "lapses. Give the result as your answer, because this call posts no comment."
+        ) + (WITHOUT_CHANGE if may_wait else "")
+
+
+def step_of(log: ConversationLog) -> str:
+    """Return a name of the running turn that is equal in all its attempts."""
+    return f"{log.id}:{log.start}"
+
+
+async def note_claim(host: Host, turn: Turn, key: str, state: str | None) -> None:
+    """Keep a claim for the turn's next answer, or with None take it back."""
+    from crewlet.features.landing.checks.turn.reading import heard_by  # it imports the tracker
+
+    log = (await agent_session(turn)).log
+    note = CheckNote.of(log)
+    if state is None:
+        if note.claims.pop(key, None):
+            note.set_back.add(key)
+        note.heard.pop(key, None)
+        note.taken_back.add(key)
+    else:
+        note.claims[key] = state
+        note.heard[key] = await heard_by(host, turn, log, key)
+        note.taken_back.discard(NO_ITEM)
+        note.is_answered = False
+    await log.write(note.row())
+
+
+def _checked(company: Company) -> Mapping[str, WorkspaceSpec]:
+    specs = company.workspaces.items()
+    return {handle: one for handle, one in specs if one.check and has_checkout(company, handle)}
+
+
+def has_checkout(company: Company, handle: str) -> bool:
+    """A model without the tools of its workspace gets none, and has nothing to be checked."""
+    spec = company.workspaces.get(handle)
+    seat = company.seat(handle)
+    if spec is None or seat is None or not spec.repo:
+        return False
+    handler = company.handler_of(seat)
+    return handler is None or not (handler.openai or (handler.agent and spec.tools == "none"))
+
+
+def can_mend(company: Company, handle: str) -> bool:
+    """Whether the seat's handler can read a failure, as a model or a program does."""
+    seat = company.seat(handle)
+    handler = None if seat is None else company.handler_of(seat)
+    return handler is not None and bool(handler.agent or handler.program)
+
+
+def _authors(item: Detail, work: Sequence[Work], company: Company) -> list[str]:
+    """The seats whose work the item waits for. An agent cannot shed one by reassigning the item."""
+    assigner = company.seat(assigner_of(item))
+    is_by_agent = not item.assignee or (assigner is not None and assigner.is_agent)
+    return [item.assignee or "", *(one.seat for one in work if is_by_agent)]
+
+
+def _is_colleagues(work: Work, handle: str) -> bool:
+    return work.seat != handle and work.merges and work.verdict == "passed"
+
+
+def _refuse_over_colleagues(key: str, handle: str, work: Sequence[Work]) -> None:
+    """Only the assignee's branch is merged, so `done` would leave another seat's behind."""
+    for one in work:
+        if _is_colleagues(one, handle):
+            why = f"{key} has passed work of {one.seat} on {one.branch}, which is not merged"
+            # A new assignee would go on with this seat's branch, if there is one.
+            way = f"if you have pushed nothing, assign it to {one.seat}; else set it to review"
+            raise Rejected("unchecked", f"{why}; {way}")
+
+
+def _unchecked(name: str, state: str, author: str, way: str) -> Rejected:
+    rule = f"{name} becomes {state} only through the check of {author}'s work on it"
+    return Rejected("unchecked", f"{rule}; {way}")

@@ -1,0 +1,77 @@
+"""The tool with which an agent or a program claims work that has no item."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from crewlet.agents.origins import origin_of
+from crewlet.agents.turn_workspace import spec_of
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.verdict import NO_ITEM
+from crewlet.features.landing.checks.people.colleagues import is_for_item
+from crewlet.features.landing.checks.turn.claims import can_mend, has_checkout, note_claim
+from crewlet.features.work.tracker.lookup import item_of
+from crewlet.framework.feature import Host
+from crewlet.sources.native import TRACKER
+from crewlet.turns.context import conversation_in
+from crewlet.turns.contract.tool import Tool, ToolResult
+from crewlet.turns.contract.turn import Turn, state_of
+
+FINISH: Final = Tool(
+    name=sentences.FINISH,
+    description="Call your branch finished. After your answer it is checked and merged.",
+    parameters={
+        "type": "object",
+        "properties": {"undo": {"type": "boolean", "description": "Take that back"}},
+    },
+    writes=True,
+    private=True,
+    idempotent=True,
+    finishes=True,
+)
+
+
+def is_asked_on_item(turn: Turn) -> bool:
+    """Whether the turn works on a colleague's question about an item. Only a yes merges that."""
+    is_on_item = turn.work_item is not None and turn.work_item.backend == TRACKER
+    return _was_asked(turn) and (is_on_item or state_of(turn).helps_on_item)
+
+
+async def note_help(host: Host, turn: Turn) -> None:
+    """Help that is sent back has lost its item, as have its questions. Raises StoreUnavailable."""
+    if turn.work_item is None and _was_asked(turn) and can_mend(host.company(), turn.seat.handle):
+        task = (await origin_of(host.store, turn)).conversation
+        state_of(turn).helps_on_item = await is_for_item(host, task)
+
+
+def _was_asked(turn: Turn) -> bool:
+    return bool(turn.delegation_chain) and not conversation_in(turn)
+
+
+class Finishing:
+    """A tool source for the seats with `merge: auto`."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+
+    async def tools(self, turn: Turn) -> Sequence[Tool]:
+        spec = spec_of(turn)
+        if spec is None or spec.merge != "auto":
+            return ()
+        # `tools ls` asks with a turn that has no events.
+        if turn.events and (item_of(turn) or is_asked_on_item(turn)):
+            return ()
+        company = self._host.company()
+        handle = turn.seat.handle
+        return (FINISH,) if has_checkout(company, handle) and can_mend(company, handle) else ()
+
+    async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        if arguments.get("undo") not in (None, "", False, "false"):
+            await note_claim(self._host, turn, NO_ITEM, None)
+            return ToolResult("Noted: your branch is merged only if a person says yes.")
+        await note_claim(self._host, turn, NO_ITEM, "done")
+        return ToolResult(
+            "Noted: all that your branch has at your answer is merged if it passes the check. "
+            "Push what is not pushed yet, and then answer."
+        )

@@ -1,0 +1,25 @@
+"""Gives a seat one branch and one checkout for all that colleagues ask of it on an item."""
+
+from __future__ import annotations
+
+from crewlet.agents.workspaces.service import Workspaces, branch_of, conversation_of
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.turns.context import conversation_in
+from crewlet.turns.contract.turn import Turn, state_of
+
+
+async def find_help_branch(
+    keeper: Keeper, workspaces: Workspaces, turn: Turn, spec: WorkspaceSpec
+) -> None:
+    """Lead asks Dev for a draft on ENG-1, and then for a correction. Raises SeatBlocked."""
+    if spec.per == "seat" or conversation_in(turn):
+        return
+    handle = turn.seat.handle
+    task = conversation_of(turn)
+    if (item := turn.work_item) is None:  # help that is sent back has lost its item
+        rows = await keeper.store.help_for(task)
+        sent_back = (row.branch for row in rows if row.seat == handle)
+        state_of(turn).item_branch = next(sent_back, "")
+    elif turn.delegation_chain and not await workspaces.has_begun(turn, spec, task):
+        state_of(turn).item_branch = branch_of(handle, f"help:{item.id}")

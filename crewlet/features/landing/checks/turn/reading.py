@@ -1,0 +1,57 @@
+"""Keeps track of how far an agent has read the items of its work."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import datetime
+
+from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.workspaces.service import conversation_of
+from crewlet.features.coding.tools.report import was_sent_back
+from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.machine.inputs import Read, Stale
+from crewlet.features.landing.checks.machine.row import Item
+from crewlet.features.landing.checks.moves import take_moves
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.work.tracker.lookup import item_of, read_item
+from crewlet.framework.feature import Host
+from crewlet.turns.context import confirm
+from crewlet.turns.contract.turn import Turn
+
+
+def began(log: ConversationLog) -> datetime:
+    assert log.state.start is not None
+    return log.state.start.at
+
+
+async def item_for(host: Host, turn: Turn, log: ConversationLog, key: str) -> tuple[Item, ...]:
+    """Return the item as the turn knows it, or nothing if there is none."""
+    if not key or (item := await read_item(host.state_logs, key, stale=True)) is None:
+        return ()
+    holds = Holds(host, turn.seat.handle, exact=False)
+    return (Item(key, item.id, read=await holds.read_by(turn, Item(key, item.id), began(log))),)
+
+
+async def heard_by(host: Host, turn: Turn, log: ConversationLog, key: str) -> tuple[int, ...]:
+    """It changes when the turn gets a further message, or reads further words on the item.
+
+    The reminder to push is such a message, because it leads to a commit that was not claimed."""
+    items = await item_for(host, turn, log, key)
+    return (len(log.state.event_ids) + was_sent_back(log), *(item.read for item in items))
+
+
+async def note_reading(keeper: Keeper, turn: Turn, log: ConversationLog) -> None:
+    """Tell each row of the turn's item, also one whose branch belongs to a chat."""
+    await confirm(turn)  # this records the notes that it has read
+    holds = Holds(keeper.host, keeper.seat, exact=False)
+    for row in list(keeper.rows.values()):
+        if conversation_of(turn) in row.conversations:
+            with suppress(Stale):
+                await take_moves(keeper, row)  # once it is read or answered, a move is no news
+        for item in (one for one in row.items if one.key == item_of(turn)):
+            read = await holds.read_by(turn, item, began(log))
+            if read > item.read:
+                words = await holds.words(item.key, item.read)
+                had_words = any(one <= read for one in words)
+                with suppress(Stale):  # a new assignee has taken the row
+                    await keeper.apply(row, Read(item.key, read, had_words))

@@ -1,0 +1,319 @@
+"""The node's look at one answer: it gives the row the turn's claims, and checks the work."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.agents.job import job_of
+from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.posting import posts_answer
+from crewlet.agents.programs.output import call_rows, stored
+from crewlet.agents.tasks import earlier_task
+from crewlet.agents.tools.limits import cut
+from crewlet.agents.turn_steps import CHECK
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.service import conversation_of
+from crewlet.common.redaction import redacted_for_storage
+from crewlet.common.wording import CHECK_FAILED, argument
+from crewlet.features.approvals.approvals import origin_of_request
+from crewlet.features.coding.tools.loss import loss_in
+from crewlet.features.landing.checks.git.trial import Ran, Tips
+from crewlet.features.landing.checks.judging.judge import unchanged
+from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.machine import inputs, retries, sentences
+from crewlet.features.landing.checks.machine.row import Landing, Source
+from crewlet.features.landing.checks.machine.verdict import NO_ITEM, CheckNote, Finding
+from crewlet.features.landing.checks.merge import Merger
+from crewlet.features.landing.checks.people.colleagues import checkouts_of_task, missed
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.repositories import is_same_repo
+from crewlet.features.landing.checks.turn.claims import can_mend, step_of
+from crewlet.features.landing.checks.turn.reading import began, heard_by, item_for
+from crewlet.features.work.tracker.lookup import item_of
+from crewlet.turns.context import confirm, node_context
+from crewlet.turns.contract.branch import Branch
+from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.turns.notes import is_told
+
+ANSWER_CHARS: Final = 4000
+CLAIM_AFTER_LOSS: Final = (
+    "If the pushed branch has all of the work by now, repeat the call with which you called it "
+    "finished; the earlier one no longer counts. Then answer again."
+)
+
+
+class AnswerReview:
+    """A crash may repeat each step. Methods raise as those of `Merger`."""
+
+    def __init__(self, keeper: Keeper, turn: Turn, log: ConversationLog, row: Landing) -> None:
+        context = node_context(turn)
+        assert context is not None
+        self._host = keeper.host
+        self._keeper = keeper
+        self._turn = turn
+        self._log = log
+        self._note = CheckNote.of(log)
+        self._step = step_of(log)
+        self._is_rerun = row.source.step == self._step
+        self._can_mend = can_mend(self._host.company(), turn.seat.handle)
+        self._merger = Merger(
+            keeper,
+            job_of(turn, is_trusted=log.state.insiders),
+            row,
+            in_turn=True,
+            report=partial(context.report, CHECK),
+            on_ran=self._record_run,
+            confirm=partial(confirm, turn),
+        )
+
+    @property
+    def _row(self) -> Landing:
+        return self._merger.row
+
+    async def run(self, branch: Branch) -> str:
+        """Return what goes back to the agent, or ''."""
+        tips = await self._merger.fetch("")
+        if tips.head != self._row.head:
+            work = await self._merger.work_at(tips, branch.unpushed)
+            own = await item_for(self._host, self._turn, self._log, item_of(self._turn))
+            await self._merger.apply(inputs.Pushed(work, own))
+        row = self._row
+        is_rerun = self._is_rerun
+        if is_rerun and row.state == "merged" and row.check is not None:
+            return await self._accept(row.check)
+        if not is_rerun and not self._is_due():
+            return ""
+        has_passed = is_rerun and row.state not in ("pushed", "failed")
+        if not has_passed and (objection := await self._end_claims_after_loss()):
+            return objection
+        told = self._note.found or (None if is_rerun else row.check)
+        await self._merger.apply(await self._answered(tips))
+        self._note.is_answered = True
+        found = await self._without_check(tips, branch.unpushed and branch.unpushed_and_why)
+        earlier = self._earlier_verdict()
+        if found is None and await self._must_remind():
+            earlier = await self._merger.check(tips, earlier)
+            if earlier.verdict == "passed":
+                return await self._remind(earlier)
+            found = earlier if earlier.verdict == "failed" else None
+        found = found or await self._merger.attempt(tips, earlier)
+        if found.verdict == "failed":
+            return await self._after_failure(found, told)
+        return await self._accept(found)
+
+    def _is_due(self) -> bool:
+        """A turn that only talks about judged work needs no verdict."""
+        row = self._row
+        if self._note.claims or ({NO_ITEM, *row.claims} & self._note.taken_back):
+            return True
+        is_unjudged = row.check is None or row.state in ("pushed", "failed", "held") or row.in_turn
+        return bool(row.head) and is_unjudged
+
+    # -- the claims ---------------------------------------------------------------------
+
+    async def _end_claims_after_loss(self) -> str:
+        """A claim may be for edits that a power cut has taken. So may one that was made after the
+        boot, from a logged answer. Return the request for a new claim, once for each loss."""
+        note = self._note
+        loss = loss_in(self._turn, self._log)
+        if loss in ("", note.loss) or not note.claims or not self._can_mend:
+            return ""
+        note.loss = loss
+        note.heard = dict.fromkeys(note.claims, ())
+        await self._log.stage(note.row())
+        return f"{sentences.NOT_POSTED} {loss} {CLAIM_AFTER_LOSS}"
+
+    async def _answered(self, tips: Tips) -> inputs.Answered:
+        turn = self._turn
+        log = self._log
+        company = self._host.company()
+        claims = dict.fromkeys(self._note.taken_back & self._row.claims.keys(), "")
+        items = [
+            replace(item, claim=claim)
+            for key, claim in (claims | self._note.claims).items()
+            for item in await item_for(self._host, turn, log, key)
+        ]
+        source = Source(
+            origin=origin_of_request(turn, company, self._host.node_id, self._keeper.fence),
+            conversation=conversation_of(turn),
+            step=self._step,
+            began=began(log),
+            is_trusted=log.state.insiders,
+            posts=posts_answer(company, turn),
+            sent_back=self._note.sent_back,
+        )
+        has_model = self._host.is_agent_or_program(turn.seat.handle)
+        return inputs.Answered(
+            source=source,
+            base=tips.base_name,
+            answer=cut(redacted_for_storage(log.answer or ""), ANSWER_CHARS),
+            items=tuple(items),
+            claim=await self._claim(),
+            needs_person=await self._needs_person(tips),
+            offers_help=has_model and self._merger.trials.spec.merges,
+            has_guest=bool(await state_of(turn).insiders_limit()),
+        )
+
+    async def _claim(self) -> inputs.Claiming:
+        row = self._row
+        note = self._note
+        if not self._can_mend and not self._merger.trials.spec.merges:
+            return "new"
+        if ({NO_ITEM, *row.claims} & note.taken_back) - note.claims.keys():
+            return "lapsed"
+        for key, heard in note.heard.items():
+            if heard != await heard_by(self._host, self._turn, self._log, key):
+                return "lapsed"
+        if note.claims:
+            return "kept" if note.is_answered else "new"
+        if not self._can_mend:  # code claims an item once, and other work by a new commit
+            is_new_task = not row.claims and row.check is None
+            return "new" if row.claim or is_new_task else "kept"
+        # Outside an item, each further message is news.
+        return "lapsed" if row.is_claimed and not item_of(self._turn) else "kept"
+
+    async def _needs_person(self, tips: Tips) -> str:
+        if not self._row.work.files or self._row.state == "merged":
+            return ""
+        if self._note.needs_person and not self._note.has_row:
+            return self._note.needs_person
+        if not self._log.state.insiders:
+            return sentences.OUTSIDER
+        if self._can_mend and _has_unread_note(self._turn):
+            return sentences.UNREAD_NOTE
+        if self._can_mend and self._note.set_back - self._note.claims.keys():
+            return sentences.STOPPED  # the row has never had that claim
+        if self._can_mend and (channel := await missed(self._host, self._row, self._log.state)):
+            return sentences.missed_reply_of(channel.target)
+        repository = await self._merger.trials.repository()
+        for blocker in state_of(self._turn).blockers:
+            head = blocker.tip_in(tips.refs)[1]
+            is_included = head and await repository.contains(tips.head, head)
+            if is_included and not await repository.contains(tips.base, head):
+                return f"It contains the unmerged work of {blocker.key}, so a person decides."
+        return await self._left_behind(tips) if self._row.made_for else await self._split_off()
+
+    async def _split_off(self) -> str:
+        """A handler without a model gets a new branch for each reply of a colleague."""
+        row = self._row
+        others = [one for one in self._keeper.rows.values() if one.id != row.id and one.has_work]
+        if not others or not (task := await earlier_task(self._host.store, self._turn)):
+            return ""
+        names = await checkouts_of_task(self._host, row.seat, task)
+        parts = [one.branch for one in others if one.source.conversation in names]
+        return sentences.lacks_work_on(parts[0]) if parts else ""
+
+    async def _left_behind(self, tips: Tips) -> str:
+        """On another node, a former assignee may have pushed only after the hand-over."""
+        row = self._row
+        repository = await self._merger.trials.repository()
+        for other in await self._keeper.store.of_item(row.made_for):
+            is_former = other.made_for == row.made_for and other.id != row.id and not other.is_aside
+            is_here = is_same_repo(self._host, other.repo, row.repo)
+            if not (is_former and other.has_work and is_here):
+                continue
+            head = (await repository.fetch(other.branch)).get(HEADS + other.branch)
+            if head and not await repository.contains(tips.head, head):
+                return f"It lacks the item's work on {other.branch}, so a person decides."
+        return ""
+
+    async def _must_remind(self) -> bool:
+        """Whether this turn has outdated a claim. After earlier news, its briefing reminds it."""
+        row = self._row
+        if row.is_claimed or row.approved_by or self._note.reminded or not self._can_mend:
+            return False
+        if row.is_stopped:  # no further claim would count
+            return False
+        was_claimed = row.claims or (row.claim and not row.needs_claim)
+        if not (self._note.claims or (was_claimed and row.check is None)):
+            return False
+        return await Holds(self._host, row.seat, exact=False).first(row) is None
+
+    async def _remind(self, passed: Finding) -> str:
+        self._note.reminded = True
+        self._note.found = passed
+        await self._stage_note()
+        return f"{sentences.NOT_POSTED} {sentences.claim_again(self._row)} Then answer again."
+
+    # -- the verdict --------------------------------------------------------------------
+
+    def _earlier_verdict(self) -> Finding | None:
+        """Only the note has the pass that came before a reminder."""
+        noted = self._note.found
+        return noted if noted is not None and noted.verdict == "passed" else self._row.check
+
+    async def _without_check(self, tips: Tips, unpushed: str) -> Finding | None:
+        """Return the verdict if it needs no run of the check."""
+        row = self._row
+        spec = self._merger.trials.spec
+        is_meant = bool(row.claims) or (spec.merges and row.is_offered)
+        if unpushed and is_meant and not (row.state == "approved" and row.approved_by):
+            text = f"{CHECK_FAILED}: the checkout has work that is not pushed ({unpushed})."
+            return Finding(verdict="failed", head=row.head, text=text, reason="unpushed")
+        if row.state == "merged" or not row.work.files or tips.head != row.head:
+            found = replace(unchanged(tips), head=row.head)
+            goals = await Holds(self._host, row.seat, exact=True).finished_goals(row)
+            await self._merger.apply(inputs.Unchanged(found, spec.merge, goals))
+            return found
+        earlier = self._note.found
+        if earlier is not None and earlier.timed_out and earlier.head == tips.head:
+            return earlier
+        return None
+
+    async def _after_failure(self, found: Finding, told: Finding | None) -> str:
+        """`told` is the verdict that the agent has had last."""
+        note = self._note
+        limit = self._merger.trials.spec.check_retries
+        if self._can_mend and retries.goes_back(found, told, note, limit):
+            await self._merger.apply(inputs.Failed(found, "agent", in_turn=True))
+            if retries.is_new_conflict(found, note):
+                note.conflicts.append(found.base)
+            note.sent_back += 1
+            note.found = found
+            await self._stage_note()
+            text = sentences.for_agent(
+                found, self._row.base, in_turn=True, is_rebased=self._row.is_rebased
+            )
+            return sentences.with_claim_rule(text, self._row, self._merger.trials.spec.merge)
+        if retries.needs_second_try(found, told):
+            found = await self._merger.attempt(await self._merger.on_current_base(), found)
+        if found.verdict == "failed":
+            mender = retries.mender_of(found, rechecks=0)
+            failed = inputs.Failed(found, mender, in_turn=True, is_rerun=self._is_rerun)
+            await self._merger.apply(failed)
+        return await self._accept(found)
+
+    async def _accept(self, found: Finding) -> str:
+        """Put the verdict beside the answer."""
+        row = self._row
+        self._note.found = found
+        await self._stage_note()
+        state = state_of(self._turn)
+        state.verdict = found.reported
+        lines = [found.text, state.work]
+        if row.state == "waiting":
+            lines.append(f"To merge it: crewlet approve {argument(row.request)}")
+        if row.state == "failed" and row.waits_for:
+            lines.append(f"The node checks it again. It waits for {row.waits_for}.")
+        state.work = "\n".join(filter(None, lines))
+        return ""
+
+    async def _stage_note(self) -> None:
+        self._note.needs_person = self._row.needs_person
+        self._note.has_row = True
+        await self._log.stage(self._note.row())
+
+    async def _record_run(self, ran: Ran) -> None:
+        check = self._merger.trials.spec.check
+        for row in call_rows(CHECK, check, ran.output, failed=bool(ran.failure)):
+            await self._log.stage(stored(row))
+
+
+def _has_unread_note(turn: Turn) -> bool:
+    """A note about a change of the item is left out, because that change gets a turn of its own."""
+    context = node_context(turn)
+    unread = context.told.unread if context and context.told else ()
+    return any(is_told(note) for note in unread)

@@ -1,0 +1,155 @@
+"""The reviewer's side of a landing: what its turn is given, and how its verdict is read."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet import topics
+from crewlet.agents.job import job_of
+from crewlet.agents.prompt import Told
+from crewlet.agents.tools.limits import cut
+from crewlet.broker.queue.decode import event_of
+from crewlet.features.approvals.grammar import read_answer
+from crewlet.features.landing.checks.git.diff import diff_of
+from crewlet.features.landing.checks.git.trial import workspaces_of
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.row import Landing, Opinion
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.work.tracker import reviews
+from crewlet.features.work.tracker.lookup import item_of, read_item
+from crewlet.features.work.tracker.queries import start_of
+from crewlet.features.work.tracker.replaced import replaced_texts
+from crewlet.features.work.tracker.results import CommentView, Detail
+from crewlet.framework.feature import Host
+from crewlet.framework.skipping import skip_message
+from crewlet.sources.native import FOLLOWED, NODE, POSITION, TRACKER
+from crewlet.storage.statelog.position import Position
+from crewlet.turns.constituent import whatever_of
+from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.turns.pending import PendingTurn
+
+DIFF_CHARS: Final = 24_000
+
+# -- its turn --------------------------------------------------------------------------
+
+
+async def prepare(host: Host, turn: Turn) -> bool:
+    """If the turn is a reviewer's, give it a checkout of the commit, and return True."""
+    if (row := await _row_before(host, turn.seat.handle, item_of(turn))) is None:
+        return False
+    state = state_of(turn)
+    state.reviews = row.head
+    state.item_branch = f"crewlet/{turn.seat.handle}/review-{row.head[:12]}"
+    return True
+
+
+async def _row_before(host: Host, handle: str, key: str) -> Landing | None:
+    """Return the item's work that this seat reviews or has reviewed, unless it now has the item."""
+    if not key or (item := await read_item(host.state_logs, key, stale=True)) is None:
+        return None
+    for row in await LandingStore(host.store).of_item(item.id):
+        is_its = row.opinion is not None and row.opinion.reviewer == handle != row.seat
+        if is_its and (row.open_review or item.assignee != handle):
+            return row
+    return None
+
+
+async def told(host: Host, turn: Turn) -> Told:
+    row = await _row_before(host, turn.seat.handle, item_of(turn))
+    if row is None or row.head != state_of(turn).reviews or (opinion := row.open_review) is None:
+        return Told()
+    item = await Holds(host, row.seat, exact=False).thread(opinion.key)
+    if (question := _question(opinion, item.comments)) is None or question.answered_in:
+        return Told()
+    repository = await workspaces_of(turn).repository(job_of(turn).spec)
+    diff = await diff_of(repository, row.work.start, row.head, binary=False)
+    room = DIFF_CHARS
+    patches: dict[str, str] = {}
+    for file in sorted(diff.files, key=lambda one: len(one.patch)):  # no lock file hides the rest
+        share = room // (len(diff.files) - len(patches))
+        patches[file.path] = cut(file.patch.decode(errors="replace"), share)
+        room -= min(share, len(patches[file.path]))
+    facts = await replaced_texts(host.state_logs, opinion.key)
+    facts += [f"The answer of {row.seat}:\n{row.answer}\n", f"The diff from {diff.start[:7]}:"]
+    facts += [patches[file.path] for file in diff.files]
+    if diff.more_files:
+        facts.append(f"[{diff.more_files} more files are not shown]")
+    return Told(sentences.for_reviewer(row, opinion, question.number), "\n".join(facts))
+
+
+# -- its verdict -----------------------------------------------------------------------
+
+
+async def verdict_on(host: Host, row: Landing, asked: Opinion) -> Opinion | None:
+    """None while the reviewer may still give one. An exact read only confirms."""
+    known = await Holds(host, row.seat, exact=False).thread(asked.key)
+    is_overdue = await _is_overdue(host, row, asked.reviewer)
+    if verdict_in(known.comments, asked) is None and not is_overdue:
+        return None
+    item = await Holds(host, row.seat, exact=True).thread(asked.key)
+    given = verdict_in(item.comments, asked)
+    return replace(asked, verdict="none") if given is None and is_overdue else given
+
+
+def verdict_in(comments: Sequence[CommentView], asked: Opinion) -> Opinion | None:
+    """A person's own words send the work back, unless they are a plain yes."""
+    if (question := _question(asked, comments)) is None or not question.answered_in:
+        return None
+    replies = reviews.replies_to(question, comments)
+    (answer,) = [one for one in replies if one.number == question.answered_in]
+    if answer.by == NODE or (answer.turn and answer.by != asked.reviewer):
+        return replace(asked, verdict="none")
+    is_yes = answer.choice == question.options[0]
+    if not answer.choice and not answer.turn:
+        is_yes = read_answer(answer.text).answer == "yes"
+    own = (one for one in replies if one.by == answer.by and one.number <= answer.number)
+    reason = cut("\n\n".join(one.text for one in own), sentences.REASON_CHARS)
+    return replace(asked, verdict="yes" if is_yes else "no", by=answer.by, reason=reason)
+
+
+def _question(opinion: Opinion, comments: Sequence[CommentView]) -> CommentView | None:
+    asked = (one for one in reversed(comments) if reviews.is_review(one))
+    return next((one for one in asked if one.options == reviews.options_for(opinion.commit)), None)
+
+
+async def _is_overdue(host: Host, row: Landing, reviewer: str) -> bool:
+    """A reviewer that is busy, paused or held still has the question in its mailbox."""
+    waited_s = (host.clock.now() - row.changed_at).total_seconds()
+    if not 0 < host.company().approvals.stalled_after_s <= waited_s:
+        return False
+    boxes = await host.broker.list(topics.inbox(reviewer))
+    return not any(box.waiting + box.in_flight for box in boxes)
+
+
+# -- who is woken ----------------------------------------------------------------------
+
+
+async def skip_needless(host: Host, work: PendingTurn) -> None:
+    seat = work.seat.handle
+    for message in work.messages:
+        event = event_of(message)
+        facts = whatever_of(event).metadata
+        source, _, key = message.conversation.partition(":")
+        if source != TRACKER or POSITION not in facts:
+            continue
+        host.state_logs.raise_floor(Position.parse(facts[POSITION]))
+        items = Holds(host, seat, exact=False)
+        item = await items.thread(key)
+        number = await items.comment_at(key, start_of(facts[POSITION]))
+        if why := _why_needless(item, seat, number, facts.get("reason") == FOLLOWED):
+            await skip_message(host, work, message, why)
+
+
+def _why_needless(item: Detail, seat: str, number: str, only_follows: bool) -> str:
+    if number in reviews.for_the_node(item.comments):
+        return "the node acts on a review, and wakes the author after a no"
+    asked = [one for one in item.comments if reviews.is_review(one) and one.ask == seat]
+    if any(str(one.number) == number and one.answered_in for one in asked):
+        return "the review is over"
+    if asked and only_follows and item.assignee != seat:
+        return "a reviewer is woken only when it is addressed"
+    return ""

@@ -1,0 +1,159 @@
+"""Before a handler runs: finds the branches for its checkout, and records where that starts."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+
+from msgspec.structs import replace
+
+from crewlet.agents.insiders import FOLLOW_UPS, from_insiders
+from crewlet.agents.turn_workspace import workspace_for
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.service import branches_of
+from crewlet.company import Company
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.landing.checks import upgrade
+from crewlet.features.landing.checks.by_hand import squashed
+from crewlet.features.landing.checks.git.trial import workspaces_of
+from crewlet.features.landing.checks.judging.undoing import undone_by
+from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.machine import inputs, sentences
+from crewlet.features.landing.checks.machine.row import Item, Landing
+from crewlet.features.landing.checks.people import chats
+from crewlet.features.landing.checks.people.views import work_of
+from crewlet.features.landing.checks.turn.ownership import Ownership
+from crewlet.features.work.tracker.lookup import item_of, read_item
+from crewlet.features.work.tracker.results import Detail
+from crewlet.sources.native import TRACKER
+from crewlet.turns.context import conversation_in, runs_model
+from crewlet.turns.contract.branch import MergeRecord, listed, shown
+from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.turns.contract.workspace import Blocker, Workspace
+
+
+async def find_branches(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> None:
+    """Give the turn the branch of its item, and those of that item's blockers."""
+    state = state_of(turn)
+    state.merge_of = partial(_merge_of, keeper, turn, spec)
+    if (item := await _item(keeper, turn, spec)) is None:
+        return
+    state.item_branch = await Ownership(keeper, turn, spec, item).branch()
+    for other in item.blocked_by:
+        if blocker := await read_item(keeper.host.state_logs, other.key, stale=True):
+            state.blockers.append(await _blocker(keeper, blocker))
+            state.blockers += await _help_on(keeper, blocker)
+
+
+async def _merge_of(
+    keeper: Keeper, turn: Turn, spec: WorkspaceSpec, branch: str, base: str
+) -> MergeRecord | None:
+    """A person may squash the work and comment on it before the lander has looked."""
+    with suppress(inputs.Stale):  # another seat has the branch
+        row = await upgrade.row_of_branch(keeper, branch, item_of(turn), spec.repo)
+        if spec.merges and row.work.verdict == "passed" and not row.has_pull:
+            repository = await workspaces_of(turn).repository(spec)
+            if found := await squashed(repository, row, base):
+                row = await keeper.apply(row, inputs.Merged(found, in_turn=False, has_news=True))
+        return row.merge
+    return None
+
+
+async def _blocker(keeper: Keeper, item: Detail) -> Blocker:
+    """Merged work comes with the base, unless a person has taken it off again.
+
+    That of a pull request comes only so, because a squashed branch is no ancestor of the base."""
+    rows = await keeper.store.of_item(item.id)
+    work = await work_of(keeper.host, item)
+    unmerged = (one for one in work if one.files and one.verdict != "merged")
+    names = [one.branch for one in unmerged if not one.pull_request]
+    names += (row.branch for row in rows if not row.head)  # its turn may not have ended yet
+    if item.assignee and item.turns and not rows and not work:  # stored without a row
+        names += branches_of(item.assignee, f"{TRACKER}:{item.key}")
+    starts = (start for row in rows if row.branch in names for start in row.starts)
+    return Blocker(item.key, item.state, tuple(names), tuple(starts))
+
+
+async def _help_on(keeper: Keeper, item: Detail) -> list[Blocker]:
+    """Refused help counts as dropped: no checkout starts with it, and one that has it is held."""
+    rows = await keeper.store.help_for(item.key)
+    return [
+        Blocker(item.key, item.state if row.is_open else "dropped", (row.branch,), row.starts)
+        for row in rows
+        if row.work.is_unmerged
+    ]
+
+
+@asynccontextmanager
+async def starting(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[None]:
+    """The row is written before the turn can push, so that a crash cannot lose these facts."""
+    item = await _item(keeper, turn, spec)
+    async with workspace_for(turn) as workspace:
+        assert workspace is not None
+        if item is not None or spec.merges:
+            with suppress(inputs.Stale):  # another seat has the branch, so this one cannot push it
+                key = item_of(turn)
+                row = await upgrade.row_of_branch(keeper, workspace.branch, key, spec.repo)
+                started = _started(turn, workspace, item)
+                if item is None:
+                    started = await _with_chat(keeper, turn, row, started)
+                has_outsider = lets_outsider_write(keeper.host.company(), turn, spec)
+                await keeper.apply(row, replace(started, has_outsider=has_outsider))
+                if row.state == "merged" and started.tip:
+                    await _tell_if_taken_out(turn, spec, row, started.tip)
+        yield
+        if state_of(turn).safety_stop and spec.merges:
+            with suppress(inputs.Stale):
+                branch = workspace.branch
+                row = await upgrade.row_of_branch(keeper, branch, item_of(turn), spec.repo)
+                await keeper.apply(row, inputs.Flagged())
+
+
+async def _with_chat(
+    keeper: Keeper, turn: Turn, row: Landing, started: inputs.Started
+) -> inputs.Started:
+    """The turn's messages leave the mailbox when it ends, so the row must keep their words."""
+    if not (chat := conversation_in(turn)):
+        return started
+    messages = [one.timestamp for one in turn.events if one.type not in FOLLOW_UPS]
+    started = replace(started, chat=chat, asked_at=min(messages, default=None))
+    if messages and len(turn.events) == 1 and not row.has_edits:  # it has only its task
+        return started
+    said = await chats.in_mailbox(keeper.host, replace(row, chat=chat))
+    return replace(started, said=tuple(said))
+
+
+def lets_outsider_write(company: Company, turn: Turn, spec: WorkspaceSpec) -> bool:
+    """Only the model loop withholds tools. A follow-up continues a turn that was judged so."""
+    has_tools = spec.tools == "all" or not runs_model(turn)
+    return has_tools and not from_insiders(turn.events, company, origin_was=True)
+
+
+async def _tell_if_taken_out(turn: Turn, spec: WorkspaceSpec, row: Landing, base: str) -> None:
+    """Here the base is what may undo the branch, as after `git revert`."""
+    repository = await workspaces_of(turn).repository(spec)
+    with suppress(GitFailed):  # a new clone lacks a branch that was squashed and deleted
+        undone = await undone_by(repository, row.work.start, row.head, base)
+        if paths := sorted(shown(path) for one in undone for path in one.paths):
+            state_of(turn).taken_out = sentences.work_taken_out(row, listed(paths))
+
+
+def _started(turn: Turn, workspace: Workspace, item: Detail | None) -> inputs.Started:
+    inherited = (start for one in state_of(turn).blockers for start in one.starts)
+    checkout = workspaces_of(turn).checkout_of(workspace)
+    own = checkout.starts
+    starts = (*inherited, *own)
+    tip = own[-1] if own else ""
+    started = inputs.Started(
+        workspace.base, starts, tip=tip, has_tip=checkout.has_base, tasks=turn.task_ids
+    )
+    if item is None:
+        return started
+    is_aside = item.assignee not in (turn.seat.handle, None)
+    return replace(started, items=(Item(item_of(turn), item.id),), is_aside=is_aside)
+
+
+async def _item(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> Detail | None:
+    key = "" if spec.per == "seat" else item_of(turn)
+    return await read_item(keeper.host.state_logs, key, stale=True) if key else None

@@ -1,0 +1,123 @@
+"""What a node does for its repositories apart from any item.
+
+It keeps the base of a person's checkout, ends a merge there that a crash has cut short, and deletes
+the branches that it has merged.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from datetime import datetime, timedelta
+from typing import Final
+
+import structlog
+
+from actors.tasks import cancel_and_wait
+from crewlet.agents.workspaces.bases import keep_base
+from crewlet.agents.workspaces.clone import HEADS
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.merged import MergedWork
+from crewlet.agents.workspaces.repository import Repository, is_checkout
+from crewlet.agents.workspaces.service import Workspaces
+from crewlet.broker.coordination.store import LANDINGS
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.errors import CrewletError
+from crewlet.features.landing.checks.git.own_checkout import checkouts_of
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.repositories import is_same_repo
+from crewlet.features.landing.checks.store import KEPT, LandingStore
+from crewlet.framework.feature import Host
+
+MERGED_STAYS: Final = timedelta(days=7)
+FIRST_S: Final = 120.0
+AGAIN_S: Final = 6 * 3600.0
+
+log = structlog.get_logger(__name__)
+
+
+@asynccontextmanager
+async def upkeep(host: Host) -> AsyncIterator[None]:
+    if (workspaces := host.workspaces()) is None:
+        yield
+        return
+    await _keep_bases(host, workspaces)  # before the person can switch to another branch
+    task = asyncio.create_task(_run(host, workspaces), name="upkeep of repositories")
+    try:
+        yield
+    finally:
+        await cancel_and_wait(task)
+
+
+async def _run(host: Host, workspaces: Workspaces) -> None:
+    for repo in {spec.repo for spec in _in_checkouts(host, workspaces) if spec.merges}:
+        with _logging(repo):
+            for checkout in await checkouts_of(workspaces.url_of(repo)):
+                await checkout.recover()
+    await asyncio.sleep(FIRST_S)
+    while True:
+        await _keep_bases(host, workspaces)
+        with _logging(""):
+            await delete_merged_branches(host, workspaces, host.clock.now())
+        await asyncio.sleep(AGAIN_S)
+
+
+def _in_checkouts(host: Host, workspaces: Workspaces) -> list[WorkspaceSpec]:
+    specs = host.company().workspaces.values()
+    return [spec for spec in specs if spec.repo and is_checkout(workspaces.url_of(spec.repo))]
+
+
+async def _keep_bases(host: Host, workspaces: Workspaces) -> None:
+    """The store has a copy, for a restored backup and for other nodes."""
+    specs = {spec.repo: spec for spec in _in_checkouts(host, workspaces) if not spec.base}
+    for spec in specs.values():
+        with _logging(spec.repo):
+            repository = await workspaces.repository(spec)
+            key = f"base.{repository.clone.path.stem}"
+            stored = await host.store.get(LANDINGS, key)
+            known = "" if stored is None else os.fsdecode(stored.value)
+            if (base := await keep_base(repository.url, repository.clone, known)) and not known:
+                await host.store.put(LANDINGS, key, os.fsencode(base))
+
+
+async def delete_merged_branches(host: Host, workspaces: Workspaces, now: datetime) -> None:
+    """Delete those of this node's seats, if they were merged a week ago and not used since."""
+    specs = {seat: spec for seat, spec in host.company().workspaces.items() if spec.merges}
+    store = LandingStore(host.store)
+    until = now - MERGED_STAYS
+    merges = await store.merged_since(until - KEPT, until) if specs else []
+    for seat, spec in specs.items():
+        own = (one for one in merges if one.seat == seat)
+        ids = {one.branch: one.id for one in own if is_same_repo(host, one.repo, spec.repo)}
+        if not ids or host.fleet.owner_of(seat) != host.node_id:
+            continue
+        with _logging(spec.repo):
+            repository = await workspaces.repository(spec)
+            for branch in await repository.existing(list(ids)):
+                row = await store.get(ids[branch])
+                if row is not None and row.state == "merged" and row.changed_at <= until:
+                    await _delete(repository, row)
+
+
+async def _delete(repository: Repository, row: Landing) -> None:
+    """The repository refuses if a person has the branch checked out, or has just pushed to it."""
+    refs = await repository.fetch(row.base, row.branch)
+    head = refs.get(HEADS + row.branch)
+    base = refs.get(HEADS + row.base)
+    if head is None or base is None or row.merge is None:
+        return
+    work = MergedWork(repository.clone.path, row.merge, base)
+    if not await work.later_commits(head) and await work.is_on_base():
+        with _logging(row.repo):
+            await repository.push(row.branch, head, "")
+            log.info("merged_branch_deleted", seat=row.seat, branch=row.branch, head=head)
+
+
+@contextmanager
+def _logging(repo: str) -> Iterator[None]:
+    try:
+        yield
+    except (CrewletError, GitFailed, OSError) as error:
+        log.warning("repository_upkeep_failed", repo=repo, error=str(error))

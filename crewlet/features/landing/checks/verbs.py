@@ -1,0 +1,158 @@
+"""For a person: an item's branches, the diff of one, and a decision that no request waits for."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct
+
+from actors.admin import Caller, Refused
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.errors import SeatBlocked
+from crewlet.features.approvals.feature import verdict_of_approver
+from crewlet.features.approvals.wording import effect
+from crewlet.features.landing.checks.git.diff import Diff, diff_of
+from crewlet.features.landing.checks.keeper import Keepers
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.inputs import Decided, Stale
+from crewlet.features.landing.checks.people.views import as_reported, view_of, work_of
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.work.tracker.lookup import read_item
+from crewlet.framework.domains.verbs import refused
+from crewlet.framework.feature import Host
+from crewlet.framework.operation import ACT, SEAT_ACT, SHOWN, Done, Rows, Verbs, agent_of
+from crewlet.storage.statelog.refusals import LogRefusal
+from crewlet.turns.runs.publication import MERGE, publication_of
+from crewlet.turns.runs.request import Request
+
+VERBS: Final = Verbs[Host]()
+
+
+class OfItem(Struct, frozen=True, forbid_unknown_fields=True):
+    key: str
+
+
+class DiffOf(Struct, frozen=True, forbid_unknown_fields=True):
+    """`of` is the key of an item, or the id of a request to push or merge."""
+
+    handle: str
+    of: str
+    binary: bool = False
+
+
+class Decision(Struct, frozen=True, forbid_unknown_fields=True):
+    """`of` is the key of an item, or the id of an earlier request to merge `commit`.
+
+    `text` is `yes`, `no`, or what must change."""
+
+    handle: str
+    of: str
+    commit: str
+    text: str
+
+
+@VERBS.add(
+    "workspace.branches",
+    OfItem,
+    people_only=True,
+    route="GET /work/{key}/branches",
+    about="An item's branches, with their commits, files and checks",
+    row=Work,
+)
+async def branches(host: Host, args: OfItem, caller: Caller) -> Rows:
+    for work in await _work_on(host, args.key):
+        yield as_reported(work)
+
+
+@VERBS.add(
+    "workspace.decide",
+    Decision,
+    people_only=True,
+    route=ACT,
+    about="Merge passed work for which no request waits, or send it back",
+    **SEAT_ACT,
+)
+async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
+    from crewlet.features.landing.checks import upgrade  # these import the tracker
+    from crewlet.features.landing.checks.people.holds import Holds
+
+    agent_of(host.company(), args.handle)
+    verdict = verdict_of_approver(host, args.handle, args.text, caller)
+    found = await _work_on(host, args.of)
+    work = next((one for one in found if (one.seat, one.head) == (args.handle, args.commit)), None)
+    is_stop = verdict.answer != "yes" and work is not None and work.merges and work.is_unmerged
+    is_on_forge = work is not None and work.merges and work.state == "submitted"
+    if work is None or not (work.mergeable or work.approved or is_stop or is_on_forge):
+        what = f"{args.commit[:7]!r} of {args.of[:SHOWN]!r}"
+        raise Refused("not_so", f"{what} is not ready to be merged; see `crewlet work show`")
+    keepers = host.find(Keepers)
+    if keepers is None or (keeper := keepers.latest(args.handle)) is None:
+        raise Refused("not_so", f"{args.handle} is just starting; try again")
+    repo = host.company().workspaces[args.handle].repo
+    try:
+        row = await upgrade.row_of_branch(keeper, work.branch, args.of.upper(), repo)
+        heard = await Holds(host, args.handle, exact=True).heard_before(row, verdict)
+        decided = Decided(args.commit, row.base, verdict, heard=heard)
+        await keeper.apply(row, decided)
+    except LogRefusal as error:
+        raise refused(error) from None
+    except Stale as error:
+        raise Refused("not_so", str(error)) from None
+    note = effect(Request(kind="approval", tool=MERGE), verdict)
+    if verdict.answer != "yes" and (warning := sentences.still_queued(row)):
+        note = f"refused. {warning}"
+    yield Done(target=args.handle, node=host.node_id, changed=True, note=note)
+
+
+@VERBS.add(
+    "workspace.diff",
+    DiffOf,
+    people_only=True,
+    where="owner",
+    or_here=True,
+    route="GET /seats/{handle}/diffs/{of}",
+    about="The diff of a seat's work on an item, or of its request to push or merge",
+    row=Diff,
+)
+async def diff(host: Host, args: DiffOf, caller: Caller) -> Rows:
+    agent_of(host.company(), args.handle)
+    start, end, unpushed_on = await _span(host, args)
+    spec = host.company().workspaces.get(args.handle)
+    if spec is None or not spec.repo or (workspaces := host.workspaces()) is None:
+        raise Refused("not_so", f"{args.handle} has no workspace now; run `git diff {start} {end}`")
+    try:
+        repository = await workspaces.repository(spec)
+        if unpushed_on:
+            checkout = workspaces.path_of(args.handle, unpushed_on, repository.url)
+            repository = repository.with_objects_of(checkout)
+        elif not await repository.has(end):  # another node did the work, or the clone has expired
+            await repository.fetch()
+        yield await diff_of(repository, start, end, binary=args.binary)
+    except (GitFailed, SeatBlocked, OSError) as error:
+        raise Refused("not_so", f"the diff of {end[:7]} cannot be read ({error})") from None
+
+
+async def _span(host: Host, args: DiffOf) -> tuple[str, str, str]:
+    """Both ends of the diff, and the branch if only its checkout has the end."""
+    run = await host.runs.find(args.handle, args.of)
+    if run and run.request and (asked := publication_of(run.request.tool, run.request.arguments)):
+        return asked.start, asked.tree or asked.commit, asked.branch if asked.tree else ""
+    for work in await _work_on(host, args.of):
+        if work.seat == args.handle and work.files:
+            return work.start, work.head, ""
+    raise Refused("not_found", f"{args.handle} has pushed no change for {args.of[:SHOWN]!r}")
+
+
+async def _work_on(host: Host, key: str) -> list[Work]:
+    """`key` may also be the id of a request to merge. A purged item shows nothing."""
+    if key.startswith("approval-"):
+        rows = await LandingStore(host.store).open()
+        return [view_of(host, row) for row in rows if row.request == key]
+    try:
+        item = await read_item(host.state_logs, key, stale=True)
+    except LogRefusal as error:
+        raise refused(error) from None
+    if item is None:
+        raise Refused("not_found", f"there is no item {key[:SHOWN]!r}")
+    return await work_of(host, item)

@@ -1,0 +1,100 @@
+"""Reads the reviews of bots. An app can review only where the repository has installed it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.common.redaction import redacted
+from crewlet.features.landing.checks.machine.pull import BotReview
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.snapshot import pull_of
+from crewlet.features.landing.forge.client import Forge
+from crewlet.features.landing.forge.description import Subject
+from crewlet.features.landing.forge.issues import line_of
+from crewlet.features.landing.forge.links import Links
+from crewlet.features.landing.forge.markup import within
+from crewlet.features.landing.forge.people import People
+from crewlet.features.landing.forge.shown import as_shown
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+MAX_REVIEWS: Final = 10
+"""Of those that request no change, the latest that are searched for comments on lines."""
+
+PART_BYTES: Final = 2000
+
+
+def is_bot(login: str) -> bool:
+    """No person can register such a name."""
+    return login.endswith("[bot]") or login in ("gitea-actions", "forgejo-actions")
+
+
+async def read(
+    forge: Forge, people: People, row: Landing, listed: Sequence[Payload]
+) -> tuple[BotReview, ...]:
+    """Return the standing requests for changes, and the reviews whose lines are still unheard."""
+    pull = pull_of(row)
+    of_bots = [one for one in listed if _is_bots(one) and not people.seat(_author(one))]
+    objections = {one.id for one in forge.verdicts_in(of_bots) if not one.approves}
+    heard = {_author(one) for one in of_bots if one.get("id") in pull.heard.reviews}
+    wanted = (one for one in of_bots if not (pull.heard.lines and _author(one) in heard))
+    recent = list(filter(_stands, wanted))[-MAX_REVIEWS:]
+    found = []
+    for one in of_bots:
+        id = fields.number(one, "id") or 0
+        objects = id in objections
+        is_news = id not in pull.heard.reviews and (objects or one in recent)
+        lines = await _own_lines(forge, pull.number, one) if is_news else ()
+        if objects or lines:
+            parts = (_text(post, forge.address.vendor) for post in (one, *lines))
+            text = "\n\n".join(filter(None, parts))
+            found.append(
+                BotReview(
+                    id=id,
+                    by=_author(one),
+                    text=text,
+                    objects=objects,
+                    has_lines=bool(lines),
+                    is_first=_author(one) not in heard,
+                )
+            )
+    return tuple(found)
+
+
+async def limit_tools(links: Links, subjects: Sequence[Subject]) -> None:
+    """A bot's words stay in the conversation, so they count like a guest's."""
+    for one in subjects:
+        if not one.link.has_guest:
+            await links.change(one.item.id, lambda link: replace(link, has_guest=True))
+
+
+async def _own_lines(forge: Forge, number: int, review: Payload) -> Sequence[Payload]:
+    """Gitea adds each person's replies. On GitHub, Copilot's lines have another login."""
+    lines = await forge.lines_of(number, fields.number(review, "id") or 0)
+    if forge.address.vendor == "gitea":
+        return [line for line in lines if _author(line) == _author(review)]
+    return lines
+
+
+def _is_bots(review: Payload) -> bool:
+    """The login `Copilot` does not show that it is a bot's."""
+    return is_bot(_author(review)) or fields.text(review, "user", "type") == "Bot"
+
+
+def _author(review: Payload) -> str:
+    return fields.name(review, "user", "login")
+
+
+def _stands(review: Payload) -> bool:
+    return review.get("state") not in ("DISMISSED", "PENDING") and not review.get("dismissed")
+
+
+def _text(post: Payload, vendor: str) -> str:
+    text = as_shown(fields.text(post, "body"), vendor)
+    if path := fields.text(post, "path"):
+        line = line_of(post)
+        text = f"{path}:{line}: {text}" if line else f"{path}: {text}"
+    return within(redacted(text), PART_BYTES)

@@ -1,0 +1,65 @@
+"""Compares a pull request with its base in git. A forge's `mergeable` has other causes too."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.lost import NODE_EMAIL
+from crewlet.agents.workspaces.repository import Repository
+from crewlet.company import Company
+from crewlet.company.sections.forge import CI_FILES
+from crewlet.features.landing.checks.git.trial import Tips
+from crewlet.features.landing.checks.machine.pull import Comparison
+from crewlet.features.landing.checks.machine.pull_rules import FOREIGN
+from crewlet.features.landing.forge.markup import closed_by
+from crewlet.turns.contract.branch import listed
+
+
+async def compare(
+    repository: Repository, tips: Tips, company: Company, issues: Collection[int]
+) -> Comparison:
+    """`issues` are those that the work may close. Raises GitFailed."""
+    return Comparison(
+        head=tips.head,
+        base=tips.base,
+        conflicts=await _conflicts(repository, tips),
+        has_ci_files=bool(await repository.git("ls-tree", tips.base, "--", *CI_FILES)),
+        doubt=await _doubt(repository, tips, company, issues),
+    )
+
+
+async def _conflicts(repository: Repository, tips: Tips) -> bool:
+    """A git before 2.38 cannot tell, and the check before the merge then finds out."""
+    try:
+        await repository.git("merge-tree", "--write-tree", tips.base, tips.head)
+    except GitFailed as error:
+        return error.code == 1
+    return False
+
+
+def is_agents(author: str, company: Company) -> bool:
+    """`author` is `NAME <ADDRESS>`. An agent may have the address of a person's account."""
+    name, _, email = author.removesuffix(">").rpartition("<")
+    known = {("crewlet", NODE_EMAIL)}
+    for seat in company.agents():
+        addresses = filter(None, (seat.email, f"{seat.handle}@crewlet.invalid"))
+        known |= {(_as_in_git(seat.name), address) for address in addresses}
+    return (_as_in_git(name), email) in known
+
+
+def _as_in_git(name: str) -> str:
+    return name.replace("<", "").replace(">", "").strip(" .,:;\"'\\")
+
+
+async def _doubt(
+    repository: Repository, tips: Tips, company: Company, issues: Collection[int]
+) -> str:
+    span = f"{tips.base}..{tips.head}"
+    authors = await repository.git("log", "--format=%an <%ae>", span, "--")
+    if not all(is_agents(author, company) for author in set(authors.splitlines())):
+        return FOREIGN
+    messages = await repository.git("log", "--format=%B", span, "--")
+    if others := sorted(set(closed_by(messages)) - {f"#{number}" for number in issues}):
+        return f"The message of a commit may end the issue {listed(others)}, so a person decides."
+    return ""

@@ -1,0 +1,190 @@
+"""Takes one comment or review from a forge to its item. checks/machine/thread.py judges it."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.agents.log_store import digest_of
+from crewlet.features.approvals.grammar import APPROVE, has_words, read_comment
+from crewlet.features.approvals.names import own_names
+from crewlet.features.landing.checks.machine.thread import Post, second_of, was_shown
+from crewlet.features.landing.checks.people.requests import merge_of
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.forge import issues
+from crewlet.features.landing.forge.ages import Timing
+from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.client import Forge, unless_refused
+from crewlet.features.landing.forge.forges import Forges
+from crewlet.features.landing.forge.links import Copy, Link
+from crewlet.features.landing.forge.ordering import most_ahead
+from crewlet.features.landing.forge.people import People
+from crewlet.features.landing.forge.posts import post_of
+from crewlet.features.landing.polling.deliveries import Delivery
+from crewlet.features.work.tracker.queries import start_of
+from crewlet.features.work.tracker.results import Detail
+from crewlet.sources import fields
+from crewlet.sources.mentions import mentions
+from crewlet.sources.native import TRACKER
+from crewlet.turns.runs.state_machine import Run
+
+MAX_COUNTED: Final = 100
+TOO_EARLY: Final = (
+    "The yes of `{login}` came before the request that is open now, so it does not answer it. "
+    f"If it still holds, comment `{APPROVE}`."
+)
+
+
+class Copying:
+    """`login` is the node's account. Methods raise PostFailed and CrewletError."""
+
+    def __init__(
+        self, forges: Forges, forge: Forge, people: People, one: Delivery, item: Detail, login: str
+    ) -> None:
+        self._host = forges.host
+        self._links = forges.links
+        self._forge = forge
+        self._people = people
+        self._one = one
+        self._item = item
+        self._login = login
+        self._names = own_names(self._host.company(), item.assignee or "", login)
+        self._approvers = self._host.company().approvers_of(item.assignee or "")
+        self._by = people.author(sender_of(one))
+        self._is_edit = one.payload["action"] == "edited"
+        self._approves = post_of(one).get("state") == "approved"
+        self._ahead = most_ahead(forge.api.skew)
+        self._copy = Copy(0, datetime.fromtimestamp(one.at, UTC), _review(one), number_of(one))
+        self._written_at = second_of(self._copy.at - self._ahead)
+
+    async def of_unknown(self) -> None:
+        """A person who may be a writer can stop a merge, but cannot direct the agent."""
+        text = await self._text()
+        if text or self._approves:
+            await self._note(text)
+
+    async def of_writer(self, op_id: str, timing: Timing) -> None:
+        text = await self._text()
+        if self._approves and not (self._is_edit or timing == "before_reopening"):
+            is_no_yes = text or await self._people.has_only_a_role(sender_of(self._one))
+            await self._note("", is_approval=not is_no_yes)
+        if not text:
+            return
+        meaning = read_comment(text, self._names, self._item.key).meaning
+        is_yes = meaning == "go-ahead" and self._by.name in self._approvers
+        later = await self._later_requests() if is_yes else []
+        if not all(map(merge_of, later)):
+            await self._say_too_early()
+            return
+        # A guest's comment answers no request.
+        is_stale = timing != "timely"
+        is_void = self._is_edit or is_stale or (bool(later) and not await self._was_shown())
+        await self._announce()
+        by = replace(self._by, guest=self._by.guest or is_void)
+        people = await self._answers_for(text)
+        position = await Board(self._host).comment(self._item, text, by, op_id, people)
+        copy = replace(self._copy, position=position)
+        await self._links.change(self._item.id, lambda link: _with_copy(link, copy))
+
+    async def _text(self) -> str:
+        post = post_of(self._one)
+        if self._approves and not has_words(fields.text(post, "body"), self._names):
+            post = {**post, "body": ""}
+        return issues.words_of(post, *await self._forge.comments_in(self._copy.number, post))
+
+    async def _note(self, text: str, *, is_approval: bool = False) -> None:
+        """Keep what the thread needs to know of a post that the item does not get."""
+        post = Post(
+            by=self._by.name,
+            at=self._written_at,
+            place=self._copy.number,
+            read_at=self._host.clock.now(),
+            meaning=read_comment(text, self._names).meaning if text else "courtesy",
+            is_approver=self._by.name in self._approvers,
+            is_approval=is_approval,
+            review=self._copy.review,
+            commit=fields.text(post_of(self._one), "commit_id") if self._approves else "",
+        )
+        await self._links.change(self._item.id, lambda link: _with_uncopied(link, post))
+
+    async def _announce(self) -> None:
+        """The seat may get the copy before its position is stored. Any writer can make an edit."""
+        number = self._copy.number
+        last = max((start_of(one.position) for one in self._item.history), default=0)
+
+        def announced(link: Link) -> Link:
+            return replace(
+                link,
+                replies_to=number,
+                has_guest=link.has_guest or self._by.guest or self._is_edit,
+                login=self._login,
+                ahead_s=self._ahead.total_seconds(),
+                copying=(self._by.name, replace(self._copy, position=last)),
+            )
+
+        await self._links.change(self._item.id, announced)
+
+    async def _answers_for(self, text: str) -> set[str]:
+        """Return those whose questions from the agent this comment answers."""
+        if self._is_edit or self._people.is_disabled(sender_of(self._one)):
+            return set()
+        handed_by = (await self._links.of_item(self._item.id)).handed_by
+        is_for_another = {name.casefold() for name in mentions(text)} - self._names
+        if sender_of(self._one) == handed_by:
+            return set() if is_for_another else {one.ask for one in self._item.questions}
+        if self._by.name in self._approvers and not is_for_another:
+            return {self._by.name, self._people.author(handed_by).name, *self._host.disabled.known}
+        return {self._by.name}
+
+    async def _later_requests(self) -> list[Run]:
+        """Return the open requests on the item that the writer cannot have seen."""
+        return [
+            run
+            for run in await self._host.runs.all()
+            if run.request and not run.over and self._written_at < second_of(run.opened_at)
+            if run.origin.conversation_identity == f"{TRACKER}:{self._item.key}"
+        ]
+
+    async def _was_shown(self) -> bool:
+        rows = await LandingStore(self._host.store).of_item(self._item.id)
+        return any(was_shown(row, self._written_at) for row in rows if row.state == "waiting")
+
+    async def _say_too_early(self) -> None:
+        text = TOO_EARLY.format(login=sender_of(self._one))
+        marker = f"early-{digest_of(self._one.id.encode())}"
+        await unless_refused(self._forge.comment_once(self._copy.number, text, marker))
+
+
+def _with_copy(link: Link, copy: Copy) -> Link:
+    link = replace(link, copying=None)
+    if not copy.position or any(one.position == copy.position for one in link.copies):
+        return link
+    return replace(link, copies=(*link.copies, copy)[-MAX_COUNTED:])
+
+
+def _with_uncopied(link: Link, post: Post) -> Link:
+    """No amount of courtesy pushes an objection out."""
+    if any(replace(one, read_at=post.read_at) == post for one in link.uncopied):
+        return link
+    posts = (*link.uncopied, post)
+    objections = [one for one in posts if one.meaning != "courtesy"]
+    others = [one for one in posts if one not in objections]
+    most = MAX_COUNTED // 2
+    return replace(link, uncopied=(*objections[-most:], *others[-most:]))
+
+
+def _review(one: Delivery) -> int | None:
+    """Return the id of the review to which a post belongs. Gitea's timeline has its own ids."""
+    if review := fields.obj(one.payload, "review"):
+        return fields.number(review, "review_id") or fields.number(review, "id")
+    return fields.number(one.payload, "comment", "pull_request_review_id")
+
+
+def number_of(one: Delivery) -> int:
+    return fields.number(one.payload.get("issue") or one.payload["pull_request"], "number") or 0
+
+
+def sender_of(one: Delivery) -> str:
+    return fields.name(one.payload, "sender", "login")

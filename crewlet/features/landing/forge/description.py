@@ -1,0 +1,82 @@
+"""The title and the body of a pull request, and the message of its merge. No I/O."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.snapshot import pull_of
+from crewlet.features.landing.forge.inert import as_markdown
+from crewlet.features.landing.forge.links import Link
+from crewlet.features.landing.forge.markup import as_title, closing_nothing, printable, within
+from crewlet.features.work.tracker.fields import MAX_TITLE
+from crewlet.features.work.tracker.results import Detail
+
+START: Final = "<!-- crewlet:"
+END: Final = f"{START}end -->"
+
+MESSAGE_BYTES: Final = 30_000
+
+_TRAILERS: Final = re.compile(r"(?:(?:[\w-]+|BREAKING CHANGE): .+(?:\n|\Z))+")
+_NODES_TRAILERS: Final = re.compile(r"(?im)(?<=\n)[ \t]*(?:Branch|Approved-by)[ \t]*:.*\n?")
+
+
+class Subject(Struct, frozen=True):
+    """An item of the pull request."""
+
+    item: Detail
+    link: Link
+
+
+def marker_of(row: Landing) -> str:
+    """It differs from that of the branch's earlier pull requests."""
+    first = pull_of(row).first_try
+    return f"{START}{row.id}-{int(first.timestamp()) if first else 0} -->"
+
+
+def title_of(subjects: Sequence[Subject]) -> str:
+    """Return the first item's title, for a pull request whose commit gives none."""
+    titles = (as_title(one.item.title) for one in subjects)
+    return next(filter(None, titles), "")[:MAX_TITLE]
+
+
+def commit_title(row: Landing) -> str:
+    """Return '' if the row does not have the first commit."""
+    commits = row.work.commits
+    if not commits or row.work.commit_count > len(commits):
+        return ""
+    return as_title(commits[0].subject)[:MAX_TITLE].strip()
+
+
+def body_of(row: Landing, subjects: Sequence[Subject], body: str = "") -> str:
+    """A person's `body` stays on top. The node's lines come last, where the agent cannot write."""
+    closes = [f"Closes #{one.link.issue}" for one in subjects if one.link.issue]
+    source = f"The agent `{row.seat}` wrote this for {', '.join(row.keys)}."
+    verdict = verdict_of(row.check.text) if row.check else ""
+    words = as_markdown(row.description or row.answer)
+    parts = [body, marker_of(row), words, "---", marker_of(row), *closes, source, verdict, END]
+    return "\n\n".join(filter(None, parts))
+
+
+def verdict_of(text: str) -> str:
+    return as_markdown(f"> **crewlet:** {' '.join(text.split())}")
+
+
+def message_of(row: Landing, title: str, messages: Sequence[str], issues: Collection[int]) -> str:
+    """Return what follows the title. Git reads trailers only in the last paragraph."""
+    paragraphs = []
+    trailers: list[str] = []
+    for message in messages:
+        subject, *rest = re.split(r"\n{2,}", _NODES_TRAILERS.sub("", printable(message)).strip())
+        if rest and _TRAILERS.fullmatch(rest[-1]):
+            trailers += rest.pop().splitlines()
+        paragraphs += rest if as_title(subject) == title else [f"* {subject}", *rest]
+    text = within("\n\n".join(paragraphs), MESSAGE_BYTES)
+    theirs = within("\n".join(dict.fromkeys(trailers)), MESSAGE_BYTES)
+    approval = row.approved_by and f"Approved-by: {row.approved_by}"
+    last = "\n".join(filter(None, [theirs, f"Branch: {row.branch}", approval]))
+    return closing_nothing(f"{text}\n\n{last}", but=issues).strip()

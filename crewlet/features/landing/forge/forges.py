@@ -1,0 +1,81 @@
+"""The repositories of the seats with `workspace.forge`, and a node's connections to them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING
+
+from crewlet.company import Company
+from crewlet.company.sections.forge import Address, address_of
+from crewlet.features.landing.forge import times
+from crewlet.features.landing.forge.links import Links, place_of
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.outbound.poster import Poster
+from crewlet.framework.feature import Host
+
+if TYPE_CHECKING:
+    from crewlet.features.landing.forge.api import Memory
+    from crewlet.features.landing.forge.client import Forge
+
+
+def address_for(company: Company, handle: str) -> Address | None:
+    spec = company.workspaces.get(handle)
+    if spec is None or not spec.forge:
+        return None
+    return address_of(spec.forge, spec.repo, company.posting.urls.get(spec.forge, ""))
+
+
+def seats_by_place(company: Company) -> dict[str, list[str]]:
+    found = defaultdict(list)
+    for handle in company.workspaces:
+        if address := address_for(company, handle):
+            found[place_of(address)].append(handle)
+    return found
+
+
+def reason_of(error: Exception) -> str:
+    fix = getattr(error, "fix", "")
+    return f"{error}; {fix}" if fix else str(error)
+
+
+class Forges:
+    """`news` counts the webhooks and revisions, each of which hastens the next reads."""
+
+    def __init__(self, host: Host) -> None:
+        self.host = host
+        self.links = Links(host.store)
+        self.news = 0
+        self.is_used = False
+        self._memories: dict[tuple[str, str], Memory] = {}
+
+    async def follow(self, company: Company) -> None:
+        self.is_used = bool(seats_by_place(company))
+        self._memories.clear()
+        self.news += 1
+
+    @asynccontextmanager
+    async def of(self, handle: str) -> AsyncIterator[Forge]:
+        """Connect with the seat's token. Raises PostFailed and SeatBlocked."""
+        from crewlet.features.landing.forge.api import Memory
+        from crewlet.features.landing.forge.connection import connect
+
+        company = self.host.company()
+        address = address_for(company, handle)
+        if address is None or (secret := company.workspaces[handle].token) is None:
+            raise PostFailed("setup", f"{handle} has no `workspace.forge` with a `token`")
+        poster = self.host.use(Poster)
+        token = await poster.reveal(secret)
+        memory = self._memories.setdefault((place_of(address), secret.reveal()), Memory())
+        async with connect(address, token, self.host.clock, memory, poster.transport) as forge:
+            yield forge
+
+    async def pause(self, news: int) -> None:
+        """Wait for the next read. `news` is the count at the start of the last."""
+        end = self.host.clock.monotonic() + times.READ_S
+        while self.host.clock.monotonic() < end:
+            await asyncio.sleep(times.HASTENED_S)
+            if self.news != news:
+                return

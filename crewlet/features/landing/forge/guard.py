@@ -1,0 +1,66 @@
+"""Takes from a seat with `workspace.forge` the events that must start no turn."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from crewlet.broker.queue.decode import event_of
+from crewlet.company import Seat
+from crewlet.company.sections.forge import Address
+from crewlet.events import types
+from crewlet.features.landing.forge.blockers import ask_if_dropped
+from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.forges import Forges
+from crewlet.features.landing.forge.resuming import resume
+from crewlet.framework.skipping import skip_message
+from crewlet.sources import Notification
+from crewlet.sources.native import TRACKER
+from crewlet.turns.pending import PendingTurn
+
+_TAKEN: Final = ("issues.labeled", "issues.assigned", "issues.unlabeled", "issues.unassigned")
+
+
+async def skip_events(forges: Forges, work: PendingTurn, address: Address) -> None:
+    """Raises CrewletError."""
+    seat = work.seat
+    for message in work.messages:
+        event = event_of(message)
+        if event.type != types.EXTERNAL_NOTIFICATION:
+            continue
+        found = event.value("notification", Notification, None)
+        why = ""
+        if found is not None and found.source == address.vendor:
+            why = await _why_skipped(forges, found, seat, address)
+        elif found is not None and (found.source, found.event_type) == (TRACKER, "item.unblocked"):
+            why = await ask_if_dropped(forges.host, seat.handle, found.metadata["key"], event)
+        elif found is not None and found.source == TRACKER:
+            why = await resume(forges, work, found)
+        if why:
+            await skip_message(forges.host, work, message, why)
+
+
+async def _why_skipped(forges: Forges, found: Notification, seat: Seat, address: Address) -> str:
+    facts = found.metadata
+    repo = str(facts.get("repo", ""))
+    if not isinstance(number := facts.get("number"), int):
+        return ""
+    if repo.casefold() != address.name.casefold():
+        title = f"{seat.handle} cannot work on {repo}"
+        remedy = f"Add a role whose `workspace.repo` is {repo}, and send its events there."
+        why = f"{repo}#{number} started no turn, because {seat.handle} works on {address.name}."
+        await Board(forges.host).tell_person(
+            seat.handle, f"{found.source}:{repo}", title, why, remedy
+        )
+        return why
+    assignees = [str(one).casefold() for one in facts.get("assignees", ())]
+    is_assigned = seat.account(f"{found.source}_login").casefold() in assignees
+    is_handed_over = found.event_type in _TAKEN or (
+        is_assigned and found.event_type in ("issues.opened", "issues.edited")
+    )
+    is_own_branch = str(facts.get("head", "")).startswith(f"crewlet/{seat.handle}/")
+    item = await Board(forges.host).item(await forges.links.key_of(address, number), stale=True)
+    if is_handed_over or is_own_branch or (item is not None and item.assignee == seat.handle):
+        return "the node takes this event to its item"
+    if item is None and await forges.links.was_withheld(address, number):
+        return "the issue may have been edited, and must be handed over again"
+    return ""

@@ -1,0 +1,84 @@
+"""Tells a person on an issue or a pull request what merges its work."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.agents.log_store import digest_of
+from crewlet.features.landing.checks.hints import awaits_reply, hints_on
+from crewlet.features.landing.checks.machine.hint import Hint
+from crewlet.features.landing.checks.machine.row import Item, Landing
+from crewlet.features.landing.checks.machine.snapshot import pull_of
+from crewlet.features.landing.checks.machine.thread import is_waiting
+from crewlet.features.landing.checks.people.threads import Record
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.forge.client import Forge, unless_refused
+from crewlet.features.landing.forge.forges import Forges
+from crewlet.features.landing.forge.links import place_of
+from crewlet.features.landing.forge.people import logins_of
+from crewlet.features.landing.polling.failures import NO_POSTS, ThreadFailures
+from crewlet.features.work.tracker.queries import start_of
+from crewlet.storage.statelog.domain import Rejected
+
+MAX_TOLD: Final = 10
+
+
+class Hints:
+    """For one read of one repository. Methods raise PostFailed and CrewletError."""
+
+    def __init__(self, forges: Forges, forge: Forge) -> None:
+        self._host = forges.host
+        self._links = forges.links
+        self._forge = forge
+
+    async def post(self, failures: ThreadFailures) -> None:
+        """Post those that no reply of the agent has carried."""
+        for row in await LandingStore(self._host.store).open():
+            for item in row.items if is_waiting(row) else ():
+                with suppress(Rejected):  # the item was purged
+                    await self._post_for(row, item, failures)
+
+    async def _post_for(self, row: Landing, item: Item, failures: ThreadFailures) -> None:
+        link = await self._links.of_item(item.id)
+        has_readers = link.copies or link.uncopied or pull_of(row).objections.by
+        if link.place != place_of(self._forge.address) or not has_readers:
+            return
+        found, record = await self._hints_on(row, item.key)
+        for hint in found:
+            number = hint.post.place
+            if not number or (marker := _marker(hint, number)) in link.told:
+                continue
+            posted = start_of(await self._links.posted(self._forge.address))
+            if await awaits_reply(self._host, row, hint, record, posted):
+                continue
+            async with failures.apart(number, NO_POSTS):
+                await unless_refused(self._forge.comment_once(number, hint.text, marker))
+                await self.note(item.id, hint, number)
+
+    async def for_reply(self, key: str, rows: Sequence[Landing]) -> Hint | None:
+        row = next((row for row in rows if is_waiting(row) and not row.is_aside), None)
+        if row is None:
+            return None
+        found, _ = await self._hints_on(row, key)
+        return found[-1] if found else None
+
+    async def note(self, item_id: str, hint: Hint, number: int) -> None:
+        """Note that the issue or pull request with this number has the hint."""
+        marker = _marker(hint, number)
+        await self._links.change(
+            item_id, lambda link: replace(link, told=(*link.told, marker)[-MAX_TOLD:])
+        )
+
+    async def _hints_on(self, row: Landing, key: str) -> tuple[list[Hint], Record]:
+        company = self._host.company()
+        approvers = self._host.disabled.without(company.approvers_of(row.seat))
+        logins = logins_of(company, self._forge.address.vendor)
+        return await hints_on(self._host, row, key, approvers, logins)
+
+
+def _marker(hint: Hint, number: int) -> str:
+    return "hint-" + digest_of(f"{number} {hint.since.timestamp()} {hint.step}".encode())[:16]

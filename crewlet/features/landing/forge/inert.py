@@ -1,0 +1,103 @@
+"""Keeps an agent's Markdown readable, and takes from it all effects on a forge. No I/O.
+
+A zero-width space breaks each mention, tag and image. Code stays exact, so that it can be copied,
+unless a forge might disagree with our parser about where the code is.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from markdown_it.token import Token
+
+from crewlet.features.landing.forge.markup import closed_by, closing_nothing
+from crewlet.features.outbound.markdown import MAX_DEPTH, fenced_if_costly, parser, structure
+from crewlet.features.outbound.markdown import ZERO_WIDTH_SPACE as BREAK
+
+_ACTIVE: Final = re.compile(
+    r"@(?!\s)(?!(?<=[a-z]@)[a-z0-9-]+\.[a-z])"  # a mention, but no e-mail address
+    r"|<(?=[a-z/!?])(?!https?://[^\s<>`]{1,999}>)"
+    r"|[!\[](?=\\?\[)"  # an image, which Gitea also makes of [[a.png]]
+    r"|&(?=#?\w+;)(?!(?:lt|gt|amp|quot);)"  # an entity can spell a mention
+    r"|\$(?=\$)"  # a block of mathematics may take in the node's lines
+    r"|\[(?=\^)"  # a footnote would stand below them
+    r"|^/(?=[a-z-]+(?:\s|$))",  # a command for a bot
+    re.IGNORECASE | re.MULTILINE,
+)
+_IN_ADDRESS: Final = re.compile(r"https?://[\w./%-]+\Z")
+_DRAWING: Final = re.compile(r"(?i)(?<=```|~~~)[^\S\n]*(?=mermaid|geojson|topojson|stl|math)")
+_NUMBER: Final = re.compile(r"(?i)[#!](?=\S)|GH(?=\\?-)|/(?=issues|pull)")
+_FOREIGN_BLOCK: Final = re.compile(r"^\s*(?:\\\[|:\s)", re.MULTILINE)
+"""Mathematics or a definition, in which a forge may read a fence differently."""
+
+_DISPUTED: Final = re.compile(
+    r"[`$]|\\[(\[]"  # a stray backtick, mathematics
+    r"|(?://|www\.|@|\]\()\S{0,999}\x00|\S{999}",  # an address may swallow the start of code
+    re.IGNORECASE | re.MULTILINE,
+)
+
+
+def as_markdown(text: str) -> str:
+    """Return Markdown that mentions no person, closes no issue and loads nothing.
+
+    It must not start a post, where a forge may read front matter."""
+    text = closing_nothing(text.replace(BREAK, "")).replace("<!-- crewlet:", "<!-- crewlet ")
+    text = fenced_if_costly(_DRAWING.sub("text ", text.strip()))
+    numbered = _ACTIVE.sub(lambda found: f"{found[0]}{BREAK}{found.start()}{BREAK}", text)
+    tokens = parser(html=False).parse(numbered)
+    is_too_deep = any(token.level >= MAX_DEPTH - 1 for token in tokens)
+    code = "" if is_too_deep or any(map(_is_foreign, tokens)) else "\n".join(_code(tokens))
+    exact = set(map(int, re.findall(rf"{BREAK}(\d+){BREAK}", code)))
+    text = _ACTIVE.sub(lambda found: found[0] if found.start() in exact else _broken(found), text)
+    if is_too_deep or _closes(parser(html=False).parse(text)):
+        text = _NUMBER.sub(rf"\g<0>{BREAK}", text)
+    return _with_closed_fence(text)
+
+
+def _broken(found: re.Match[str]) -> str:
+    start = found.start()
+    if found[0] == "@" and _IN_ADDRESS.search(found.string, max(0, start - 300), start):
+        return "%40"
+    return found[0] + BREAK
+
+
+def _spans(tokens: Sequence[Token]) -> list[Token]:
+    return [span for token in tokens for span in token.children or ()]
+
+
+def _code(tokens: Sequence[Token]) -> Iterator[str]:
+    yield from (token.content for token in tokens if token.type == "fence")
+    if not any(_is_disputed(token) for token in tokens if token.type == "inline"):
+        yield from (span.content for span in _spans(tokens) if span.type == "code_inline")
+
+
+def _is_foreign(token: Token) -> bool:
+    if token.type == "inline":
+        return bool(_FOREIGN_BLOCK.search(token.content))
+    return token.type == "definition"
+
+
+def _is_disputed(token: Token) -> bool:
+    """Code that spans lines, or cells of a possible table, keeps its backticks in `prose`."""
+    prose = token.content
+    for span in _spans([token]):
+        if span.type == "code_inline" and not ("|" in span.content and "\n" in prose):
+            prose = prose.replace(f"{span.markup}{span.content}{span.markup}", "\x00", 1)
+    return bool(_DISPUTED.search(prose))
+
+
+def _closes(tokens: Sequence[Token]) -> bool:
+    """Whether a closing word reaches an issue through markup, as in `**Fixes** #2`."""
+    spans = _spans(tokens)
+    words = [" " if span.type.endswith("break") else span.content for span in spans]
+    targets = [str(span.attrs.get("href", span.content)) for span in spans]
+    readings = ("".join(words), " ".join(words), " ".join(targets))
+    return any(closed_by(" ".join(one.split())) for one in readings)
+
+
+def _with_closed_fence(text: str) -> str:
+    """An open fence would take in what the node writes below it."""
+    last = structure(f"{text}\n\nend", html=False)[-1]
+    return f"{text}\n{last.markup}" if last.type == "fence" else text

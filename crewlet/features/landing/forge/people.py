@@ -1,0 +1,75 @@
+"""Decides who may direct an agent from a forge: a person who has a role or may push."""
+
+from __future__ import annotations
+
+from typing import Literal, TypeAlias
+
+from crewlet.company import Company, Seat
+from crewlet.features.landing.forge.client import Forge
+from crewlet.inbound.disabled import DisabledSeats
+from crewlet.storage.statelog.envelope import OPERATOR, Author
+
+Standing: TypeAlias = Literal["writer", "agent", "stranger", "unknown"]
+
+
+def logins_of(company: Company, vendor: str) -> dict[str, str]:
+    """Return the login of each role that has one, by its handle."""
+    logins = ((seat.handle, seat.account(f"{vendor}_login")) for seat in company.seats)
+    return {handle: login for handle, login in logins if login}
+
+
+class People:
+    """For one read of the forge, so that a right that was taken away counts at once."""
+
+    def __init__(
+        self, company: Company, forge: Forge, disabled: DisabledSeats | None = None
+    ) -> None:
+        self._disabled = disabled or DisabledSeats()
+        self._company = company
+        self._forge = forge
+        self._vendor = forge.address.vendor
+        self._known: dict[str, Standing] = {}
+
+    def seat(self, login: str) -> Seat | None:
+        """A disabled person's account has none."""
+        return None if self.is_disabled(login) else self._in_file(login)
+
+    def is_disabled(self, login: str) -> bool:
+        seat = self._in_file(login)
+        return seat is not None and seat.handle in self._disabled.known
+
+    def _in_file(self, login: str) -> Seat | None:
+        return self._company.by_contact(f"{self._vendor}_login", login)
+
+    async def standing(self, login: str) -> Standing:
+        """Raises PostFailed."""
+        if seat := self.seat(login):
+            return "agent" if seat.is_agent else "writer"
+        if login not in self._known:
+            self._known[login] = await self._without_role(login)
+        return self._known[login]
+
+    async def _without_role(self, login: str) -> Standing:
+        if not login or login.endswith("[bot]"):
+            return "stranger"
+        if (may_push := await self._forge.may_push(login)) is None:
+            return "unknown"
+        return "writer" if may_push else "stranger"
+
+    async def has_only_a_role(self, login: str) -> bool:
+        """Whether the forge says that a person with a role may not push. Raises PostFailed."""
+        seat = self.seat(login)
+        return bool(seat and not seat.is_agent) and await self._forge.may_push(login) is False
+
+    def login_of(self, name: str) -> str:
+        """Return the login for which `author` gives this name, or ''."""
+        if name.startswith(prefix := f"{self._vendor}:"):
+            return name.removeprefix(prefix)
+        return logins_of(self._company, self._vendor).get(name, "")
+
+    def author(self, login: str) -> Author:
+        """A person without a role is a guest, whose words answer no request for an approval."""
+        seat = self.seat(login)
+        if seat is None or seat.is_agent:
+            return Author(name=f"{self._vendor}:{login}", role=OPERATOR, guest=True)
+        return Author(name=seat.handle, role=OPERATOR, seat=seat.handle)

@@ -1,0 +1,116 @@
+"""Finds the posts of an issue or a pull request that its item lacks. No I/O.
+
+The link of a thread has the wording of each post that the item has got, as a copy or in a quote.
+Times alone show neither a missed post nor an edit: a poll can pass over a thread, Gitea does not
+list one as changed after an edit, and a push gives a comment on a line a new time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+
+from crewlet.agents.log_store import digest_of
+from crewlet.features.landing.polling.deliveries import AT_ONCE_S, EDITED_AT, Delivery, seconds
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+MAX_POSTS: Final = 3000
+"""Of one thread, with the comments on lines. Their wordings are one row of the store."""
+
+
+class Wording(Struct, frozen=True, array_like=True):
+    digest: str
+    changed_at: float
+
+
+Wordings: TypeAlias = dict[str, Wording]
+"""By the id of a post."""
+
+_UNREAD_EDIT: Final = Wording("", 0.0)
+
+
+class Unread(Struct, frozen=True):
+    """A post or an edit, and the `wordings` that the item has once it has got that."""
+
+    post: Delivery
+    wordings: Wordings
+
+
+class _Text(Struct, frozen=True):
+    """What a person can edit: a comment, a review's text, or one of its lines."""
+
+    id: str
+    post: Payload
+    delivery: Delivery
+
+    @property
+    def wording(self) -> Wording:
+        text = fields.text(self.post, "body").encode(errors="replace")
+        return Wording(digest_of(text)[:16], seconds(self.post, "updated_at"))
+
+    @property
+    def looks_edited(self) -> bool:
+        """Whether it was changed after the time of its delivery."""
+        if self.post.get("is_outdated") or self.post.get("state") == "dismissed":
+            return False
+        return self.wording.changed_at > self.delivery.at + AT_ONCE_S
+
+    def as_edit(self, at: float) -> Delivery:
+        """An edit is a new comment. It gives no verdict, and is no part of its review."""
+        of_review = dict.fromkeys(("state", "review_id", "pull_request_review_id"))
+        edit = {"action": "edited", "comment": {**self.post, **of_review}, "review": None}
+        id = f"{self.id}{EDITED_AT}{at:.0f}"
+        return Delivery(id, at, self.delivery.event, self.delivery.payload | edit)
+
+
+def unread(posts: Iterable[Delivery], known: Wordings, now: float) -> list[Unread]:
+    """Oldest first. `now` is the forge's time."""
+    found = []
+    for post in posts:
+        texts = list(_texts(post))
+        # A yes may have come between a post and its edit, so the edit arrives with its own time.
+        first = {one.id: _UNREAD_EDIT if one.looks_edited else one.wording for one in texts}
+        if texts[0].id not in known:
+            found.append(Unread(post, first))
+        for text in texts:
+            last = known.get(text.id, first[text.id])
+            if (at := _edited_at(text.wording, last, now)) is not None:
+                found.append(Unread(text.as_edit(at), {text.id: text.wording}))
+    return sorted(found, key=lambda one: one.post.at)
+
+
+def wordings_of(posts: Iterable[Delivery]) -> Wordings:
+    return {text.id: text.wording for post in posts for text in _texts(post)}
+
+
+def merged(known: Wordings, added: Wordings) -> Wordings:
+    """Of two readers, the slower may bring an earlier wording. Deleted posts stay in `known`."""
+    later = {
+        id: one
+        for id, one in added.items()
+        if id not in known or one.changed_at >= known[id].changed_at
+    }
+    return dict([*(known | later).items()][-2 * MAX_POSTS :])
+
+
+def post_of(one: Delivery) -> Payload:
+    """It is empty for another event."""
+    return fields.obj(one.payload, "comment") or fields.obj(one.payload, "review")
+
+
+def _texts(post: Delivery) -> Iterator[_Text]:
+    id = post.id.partition(EDITED_AT)[0]
+    yield _Text(id, post_of(post), post)
+    for line in post_of(post).get("lines", ()):
+        yield _Text(f"{id}-{line.get('id')}", line, post)
+
+
+def _edited_at(wording: Wording, last: Wording, now: float) -> float | None:
+    is_older_read = wording.changed_at < last.changed_at
+    if wording.digest == last.digest or is_older_read:
+        return None
+    # GitHub need not tell when a review was edited. In doubt, the edit is the latest word.
+    return wording.changed_at if wording.changed_at > last.changed_at else now

@@ -1,0 +1,144 @@
+"""Posts what an item's agent says on its issue or its pull request."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine.hint import without_hint
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.forge.client import Forge
+from crewlet.features.landing.forge.description import verdict_of
+from crewlet.features.landing.forge.forges import Forges
+from crewlet.features.landing.forge.hints import Hints
+from crewlet.features.landing.forge.inert import as_markdown
+from crewlet.features.landing.forge.links import Link, place_of
+from crewlet.features.landing.forge.markup import within
+from crewlet.features.landing.polling.failures import NO_POSTS, ThreadFailures
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.work.tracker.items import OPEN_STATES
+from crewlet.features.work.tracker.queries import Changes, Show
+from crewlet.features.work.tracker.questions import CHANGES, SHOW
+from crewlet.features.work.tracker.results import CommentView, Detail, Entry
+from crewlet.sources.native import NODE
+from crewlet.storage.statelog.answers import Freshness
+from crewlet.storage.statelog.domain import Rejected
+
+POST_BYTES: Final = 30_000
+_ANSWERS_START: Final = 100
+_LOOK_BACK: Final = 10
+
+MAX_UNPOSTED: Final = 1000
+"""Comments that wait for threads that fail. With more, the later ones of all items wait."""
+
+log = structlog.get_logger(__name__)
+
+
+async def post_replies(forges: Forges, forge: Forge, failures: ThreadFailures) -> None:
+    """The node's own comments are not posted, because they may quote a log."""
+    logs = forges.host.state_logs
+    links = forges.links
+    since = await links.posted(forge.address)
+    stored = waiting = await links.unposted(forge.address)
+    failed: list[Entry] = []
+    while True:
+        known = Freshness(level="stale")
+        page = await logs.read(CHANGES, Changes(since=since), surface="rest", freshness=known)
+        known = Freshness(level="stale", min_position=page.position)
+        seats = forges.host.company().workspaces
+        new = (one for one in page.value.changes if one.field == "comment" and one.turn)
+        for one in dict.fromkeys([*waiting, *(one for one in new if one.by in seats)]):
+            is_next = all(other.key != one.key for other in failed)  # an item's stay in order
+            if not (is_next and await _post(forges, forge, one, known, failures)):
+                failed.append(one)
+        waiting = []
+        if len(failed) > MAX_UNPOSTED:
+            raise PostFailed("refused", failures.summary())
+        if failed != stored:
+            await links.set_unposted(forge.address, stored := list(failed))
+        if not page.value.changes:
+            return
+        since = page.value.changes[-1].position
+        await links.set_posted(forge.address, since)
+
+
+async def _post(
+    forges: Forges, forge: Forge, change: Entry, known: Freshness, failures: ThreadFailures
+) -> bool:
+    """Return False if its thread has failed, so that it must be tried again."""
+    wanted = Show(key=change.key, comments=_LOOK_BACK, comments_before=int(change.new or 0) + 1)
+    try:
+        shown = await forges.host.state_logs.read(SHOW, wanted, surface="rest", freshness=known)
+    except Rejected:  # purged
+        return True
+    item = shown.value
+    link = await forges.links.of_item(item.id)
+    if link.place != place_of(forge.address) or change.by != item.assignee:
+        return True
+    comment = replace(item.comments[-1], text=without_hint(item.comments[-1].text))
+    rows = await LandingStore(forges.host.store).of_item(item.id)
+    verdict, words = _verdict_and_words(comment, rows)
+    is_private = not (link.replies_to or verdict)  # the item's talk has been only in the tracker
+    if is_private or any(_is_description(comment, row) for row in rows):
+        return True
+    is_reached = comment.ask and comment.ask not in forges.host.disabled.known
+    asked = forges.host.company().seat(comment.ask) if is_reached else None
+    login = asked.account(f"{forge.address.vendor}_login") if asked and not asked.is_agent else ""
+    text = _text_of(comment, words, verdict, login)
+    hints = Hints(forges, forge)
+    hint = None if comment.ask else await hints.for_reply(item.key, rows)
+    if hint is not None:
+        text += f"\n\n---\n\n{hint.text}"
+    number = _thread_for(change, item, link, rows)
+    is_done = False
+    async with failures.apart(number, NO_POSTS):
+        try:
+            await forge.comment_once(number, text, f"{item.id}-{comment.number}")
+            if hint is not None:
+                await hints.note(item.id, hint, number)
+        except PostFailed as failure:
+            if failure.kind != "permanent" and failure.status != 422:
+                raise
+            log.warning("reply_not_posted", item=item.key, reason=str(failure))
+        is_done = True
+    return is_done  # noqa: RET504 - `apart` can end the block early
+
+
+def _thread_for(change: Entry, item: Detail, link: Link, rows: Sequence[Landing]) -> int:
+    """A writer is answered where they spoke. All else goes to the pull request, if there is one."""
+    earlier = [one for one in item.comments if one.turn != change.turn and one.by != NODE]
+    if link.replies_to and earlier and not earlier[-1].turn:
+        return link.replies_to
+    is_open = any(row.pull is not None and row.pull.state == "open" for row in rows)
+    if is_open or item.state not in OPEN_STATES:
+        return link.pull or link.issue
+    return link.issue or link.pull
+
+
+def _text_of(comment: CommentView, words: str, verdict: str, asked: str) -> str:
+    """`asked` is the login of the person to whom a question goes."""
+    verb = f"asks {asked and '@'}{asked}".strip() if comment.ask else "says"
+    options = "\n".join(f"- {one}" for one in comment.options)
+    said = as_markdown(f"{within(words, POST_BYTES)}\n\n{options}")
+    parts = [verdict and verdict_of(verdict), f"The agent `{comment.by}` {verb}:", said]
+    return "\n\n".join(filter(None, parts))
+
+
+def _is_description(comment: CommentView, row: Landing) -> bool:
+    """An answer that was cut for the description is posted whole."""
+    is_of_turn = row.described_in == comment.turn and not comment.ask
+    return is_of_turn and comment.text.strip().endswith(row.description.strip())
+
+
+def _verdict_and_words(comment: CommentView, rows: Sequence[Landing]) -> tuple[str, str]:
+    """A turn's answer stands below the node's lines, which are not the agent's words."""
+    for row in rows:
+        if row.check is not None and row.answer and row.source.origin.turn_id == comment.turn:
+            _, start, rest = comment.text.partition(f"`\n\n{row.answer[:_ANSWERS_START]}")
+            if start:
+                return row.source.verdict or row.check.text, (start + rest).removeprefix("`\n\n")
+    return "", comment.text

@@ -1,0 +1,151 @@
+"""Turns what a forge lists of CI into the results that count. No I/O.
+
+A run that tested nothing replaces no other, and only what a commit can mend is red.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine.pull import Job, JobState
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+_STATUSES: Final[Mapping[str, JobState]] = {
+    "success": "green",
+    "skipped": "green",
+    "failure": "red",
+    "error": "red",
+    "warning": "red",
+}
+_CONCLUSIONS: Final[Mapping[str, JobState]] = {
+    "success": "green",
+    "neutral": "green",
+    "skipped": "green",
+    "failure": "red",
+    "timed_out": "red",
+    "startup_failure": "red",
+}
+
+_NOT_RUN: Final = re.compile(
+    r"(?i)(?!.*\b(fail|error))([\w#]+ ){0,6}cancell?ed\b"
+    r"|(build|deployment) (was |has been )?(blocked|cancell?ed|rate limited)"
+    r"|authorization required to|git author .* must have access|no github account was found"
+)
+"""A status has no state for this, so the description of a failure says it. Its wording changes
+with the CI and its version, so each short sentence that says "cancelled" and no failure counts."""
+
+_SERVICES: Final = ("dynamic/pages/", "dynamic/dependabot/", "dynamic/copilot", "dynamic/agents/")
+"""Paths of runs. Code scanning is `dynamic` too, but it tests the commit."""
+
+_REVIEW_EVENTS: Final = ("pull_request_review", "pull_request_review_comment")
+_BASE_EVENTS: Final = ("push", "merge_group", "pull_request", "schedule", "workflow_dispatch")
+
+
+def of_status(status: Payload) -> Job:
+    """An unknown state counts as running."""
+    state = _STATUSES.get(str(status.get("state") or status.get("status")), "running")
+    description = fields.short(status, "description")
+    return Job(
+        name=fields.short(status, "context"),
+        state="cancelled" if state == "red" and _NOT_RUN.match(description) else state,
+        description=description,
+        url=fields.short(status, "target_url"),
+    )
+
+
+def is_skipped(result: Payload) -> bool:
+    """An older Gitea reports a skipped job as a success."""
+    states = (result.get("conclusion"), result.get("status"))
+    return "skipped" in states or result.get("description") in ("Has been skipped", "Skipped")
+
+
+def newest_first(results: Iterable[Payload]) -> list[Payload]:
+    """Skipped ones count only if there is no other."""
+    ordered = sorted(results, key=lambda one: fields.number(one, "id") or 0, reverse=True)
+    return [one for one in ordered if not is_skipped(one)] or ordered[:1]
+
+
+def before_skip(skipped: Payload, statuses: Sequence[Payload]) -> Payload:
+    """Return the newest status of that job from a run that has not skipped it, if there is one."""
+    of_job = [one for one in statuses if one.get("context") == skipped.get("context")]
+    idle_runs = [one.get("target_url") for one in of_job if is_skipped(one)]
+    for one in newest_first(of_job):
+        if one.get("status") != "pending" or one.get("target_url") not in idle_runs:
+            return one
+    return skipped
+
+
+def of_check(found: Payload) -> Job:
+    """`found` is a check, a run or a job of a run. Any other conclusion needs a person."""
+    ended = _CONCLUSIONS.get(fields.text(found, "conclusion"), "cancelled")
+    return Job(
+        name=fields.short(found, "name"),
+        state=ended if found.get("status") == "completed" else "running",
+        description=fields.short(found, "output", "summary"),
+        url=fields.short(found, "html_url"),
+    )
+
+
+def may_test_base(run: Payload) -> bool:
+    return run.get("event") in _BASE_EVENTS
+
+
+def is_service(run: Payload) -> bool:
+    """Whether it is a run of GitHub's own that tests nothing."""
+    return fields.text(run, "path").startswith(_SERVICES)
+
+
+def of_service(run: Payload) -> list[Job]:
+    """Its result says nothing, but Copilot's review should arrive before the merge."""
+    job = replace(of_check(run), is_ci=False)
+    return [job] if job.state == "running" else []
+
+
+def of_unread(runs: Iterable[Payload]) -> list[Job]:
+    """One that has not passed needs a person, because no later run may have repeated its jobs."""
+    for run in runs:
+        job = of_check(run)
+        is_unstarted = _is_of_review(run) and run.get("conclusion") == "action_required"
+        if job.state != "green" and not is_unstarted:
+            why = "an early run has not passed, and there are too many later ones to read"
+            return [replace(job, state="cancelled", description=why)]
+    return []
+
+
+def _is_of_review(run: Payload) -> bool:
+    return run.get("event") in _REVIEW_EVENTS
+
+
+class Workflow:
+    """Takes the runs of one workflow on a commit, newest first, until it `is_complete`."""
+
+    def __init__(self) -> None:
+        self.results: list[Job] = []
+        self.is_complete = False
+        self._tested: set[str] = set()
+
+    def add(self, run: Payload, jobs: Sequence[Payload]) -> None:
+        whole = of_check(run)
+        parts = [_part_of(whole, one) for one in jobs if not is_skipped(one)]
+        if _is_of_review(run) and whole.state != "running" and not parts:
+            return
+        troubles = [one for one in parts if one.state != "green" and one.name not in self._tested]
+        stands_alone = not self.results or (not jobs and whole.state != "green")
+        self.results += troubles or ([whole] if stands_alone else [])
+        tested = [one.name for one in parts if one.state != "cancelled"]
+        self._tested.update(tested)
+        self.is_complete = whole.state != "cancelled" and len(tested) == len(jobs)
+
+
+def _part_of(run: Job, job: Payload) -> Job:
+    part = of_check(job)
+    part = replace(part, name=f"{run.name} / {part.name}", log=fields.number(job, "id") or 0)
+    if part.state == "red" and job.get("steps") == []:
+        why = "it ran no step; the minutes of Actions may be used up"
+        return replace(part, state="cancelled", description=why)
+    return replace(part, state="optional") if (part.state, run.state) == ("red", "green") else part

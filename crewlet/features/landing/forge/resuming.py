@@ -1,0 +1,54 @@
+"""Goes on with a pull request that a person has closed and reopened.
+
+Only claimed work without news needs no turn. Other work is followed too, so that a yes merges it.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from crewlet.features.landing.checks.keeper import Keepers
+from crewlet.features.landing.checks.machine.inputs import Stale
+from crewlet.features.landing.checks.machine.pull_inputs import Reopened
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.forges import Forges
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.work.tracker.items import OPEN_STATES
+from crewlet.features.work.tracker.queries import start_of
+from crewlet.features.work.tracker.results import Detail
+from crewlet.sources import Notification
+from crewlet.sources.native import POSITION
+from crewlet.turns.pending import PendingTurn
+
+
+async def resume(forges: Forges, work: PendingTurn, event: Notification) -> str:
+    """Return why the event starts no turn, or ''. Raises CrewletError."""
+    key = str(event.metadata.get("key", ""))
+    seat = work.seat.handle
+    item = await Board(forges.host).item(key)
+    if item is None or item.state not in OPEN_STATES:
+        return ""
+    keepers = forges.host.find(Keepers)
+    assert keepers is not None
+    keeper = keepers.of(seat, work.partition.fence)
+    for row in await keeper.store.of_item(item.id):
+        if row.pull is None or row.pull.state != "closed" or row.keys != (key,):
+            continue
+        if row.seat != seat or row.state != "withdrawn":
+            continue
+        words = await Holds(forges.host, seat, exact=True).words(key, row.items[0].read)
+        has_news = bool(words) or not _only_reopens(item, event)
+        with suppress(PostFailed, Stale):  # the agent takes it up instead
+            async with forges.of(seat) as forge:
+                found = await forge.pull(row.pull.number)
+            resumed = await keeper.apply(row, Reopened(found, has_news))
+            return "its pull request goes on unchanged" if resumed.is_claimed else ""
+    return ""
+
+
+def _only_reopens(item: Detail, event: Notification) -> bool:
+    position = start_of(str(event.metadata.get(POSITION, "")))
+    changes = (one for one in item.history if start_of(one.position) == position)
+    changed = [(one.field, one.old) for one in changes if one.field != "followers"]
+    return item.state == "todo" and changed == [("state", "dropped")]

@@ -1,0 +1,187 @@
+"""Makes HTML of Markdown: its own HTML as it is, and the source of each visible part as text."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from html import escape
+from typing import Any, Final
+
+from markdown_it.common.utils import normalizeReference
+from markdown_it.token import Token
+
+from crewlet.features.landing.forge.shown import doubts
+from crewlet.features.landing.forge.shown.page import BLOCK, LEFT_OUT
+from crewlet.features.landing.forge.shown.parser import MAX_DEPTH, parser
+from crewlet.features.outbound.meter import TooCostlyError
+
+_LABEL: Final = re.compile(r"\[([^\[\]]{1,999})\]:")
+_FOOTNOTE: Final = re.compile(r"\[\^[^\[\]\s]{1,999}\]")
+_LANGUAGE: Final = re.compile(r" ?[\w+#.-]{1,20}(?![\w-])|")
+_FRONT_MATTER: Final = re.compile(
+    r"\A\s*+-{3,}+[ \t]*+\n(?=[\s#]*+[^\n:]*+:).*?\n[ \t]*+-{3,}+[ \t]*+(?=\n|\Z)", re.DOTALL
+)
+_NO_GITEA_BLOCK: Final = re.compile(r"(?is)\s*+</(?:pre|script|style|textarea)\b.*\[")
+_ATTRIBUTES: Final = re.compile(r"\{(?:[#.]|[\w -]++=).*")
+
+
+class _DoubtError(Exception):
+    """The forge may read this block differently, and so all that follows it."""
+
+
+def as_html(text: str, *, may_be_gitea: bool) -> str:
+    text = re.sub(r"\r\n?", "\n", text).replace("\0", "\ufffd")
+    if may_be_gitea:
+        text = _FRONT_MATTER.sub(f"{LEFT_OUT}\n", text)
+    try:
+        return _Source(text, may_be_gitea).html().replace("\r", "\n")
+    except TooCostlyError:
+        return escape(doubts.before_markup(text))
+
+
+class _Source:
+    """`_html` has an entry for each line. A line break inside of HTML is a carriage return."""
+
+    def __init__(self, text: str, may_be_gitea: bool) -> None:
+        self._may_be_gitea = may_be_gitea
+        start = text[: doubts.MAX_CHARS]
+        self._unparsed = text[len(start) :]
+        self._lines = start.split("\n")
+        self._html = [f"{escape(line)}\n" for line in self._lines]
+        self._tokens: list[Token] = []
+        self._env: dict[str, Any] = {"references": {}}
+        self._cited: set[str] = set()
+        self._linked: set[str] = set()
+        parser().block.parse(start, parser(), self._env, self._tokens)
+        for label in _LABEL.findall(text if self._unparsed else ""):
+            self._env["references"].setdefault(normalizeReference(label), {"href": "", "title": ""})
+
+    def html(self) -> str:
+        rest = self._convert()
+        footnotes = "".join(self._take_footnotes())
+        return "".join([*self._html, footnotes, BLOCK, escape(rest)])
+
+    def _convert(self) -> str:
+        """Convert the blocks before the first doubt, and return what stays of the others."""
+        footnote = range(0)
+        for index, token in enumerate(self._tokens):
+            if token.map is None:
+                continue
+            start, end = token.map
+            if token.type == "footnote_open" and start not in footnote:
+                footnote = range(start, end)
+            try:
+                self._convert_block(index, start, end)
+            except _DoubtError:
+                del self._html[start:]
+                rest = "\n".join(self._lines[start:]) + self._unparsed
+                return LEFT_OUT if start in footnote else doubts.before_markup(rest)
+        return self._unparsed and LEFT_OUT
+
+    def _convert_block(self, index: int, start: int, end: int) -> None:
+        token, parent = self._tokens[index], self._tokens[index - 1]
+        if token.level >= MAX_DEPTH - 1:
+            raise _DoubtError
+        is_cut = self._unparsed and end >= len(self._lines) - 1
+        if is_cut and token.type in ("inline", "tr_open"):
+            raise _DoubtError
+        match token.type:
+            case "fence":
+                opening = self._lines[start].removesuffix(token.info)
+                language = _LANGUAGE.findall(token.info)[0]
+                self._put(start, start + 1, BLOCK + escape(opening + language))
+            case "code_block" if parent.type == "table_close" and self._lines[start - 1].strip():
+                raise _DoubtError  # Gitea takes it for a row
+            case "definition" if parent.type == "footnote_open":
+                raise _DoubtError
+            case "definition":
+                self._html[start:end] = [""] * (end - start)
+            case "html_block" if self._may_be_gitea and _NO_GITEA_BLOCK.match(token.content):
+                raise _DoubtError
+            case "html_block":
+                self._put(start, end, token.content.removesuffix("\n"))
+            case "tr_open":
+                self._put(start, end, f"{BLOCK}| {' | '.join(self._cells(index))} |")
+            case "inline" if parent.type in ("paragraph_open", "heading_open"):
+                self._put(start, end, BLOCK + self._paragraph(token, parent, start, end))
+
+    def _put(self, start: int, end: int, html: str) -> None:
+        self._html[start:end] = [f"{html}\n", *[""] * (end - start - 1)]
+
+    def _cells(self, index: int) -> Iterator[str]:
+        """The parser has dropped the cells beyond the header's, as a forge does."""
+        while (token := self._tokens[index]).type != "tr_close":
+            if token.type == "inline":
+                yield self._inline(token.content)
+            index += 1
+
+    def _paragraph(self, token: Token, parent: Token, start: int, end: int) -> str:
+        """Each line gets back the marks of its heading, list or quotation."""
+        text = token.content
+        if self._may_be_gitea and doubts.starts_gitea_block(text):
+            raise _DoubtError
+        if self._may_be_gitea and parent.type == "heading_open" and text.endswith("}"):
+            text = _ATTRIBUTES.sub("", text)
+        pairs = zip(self._lines[start:end], token.content.split("\n"), strict=False)
+        marks = (escape(line[: max(0, line.rfind(part))]) for line, part in pairs)
+
+        def marked(found: re.Match[str]) -> str:
+            mark = next(marks, "")
+            return found[0] if found[0] == "\r" else found[0] + mark
+
+        return re.sub(r"\A|[\r\n]", marked, self._inline(text))
+
+    def _inline(self, text: str) -> str:
+        if doubts.is_too_deep(text):
+            raise _DoubtError
+        spans = parser().inline.parse(text, parser(), self._env, [])
+        if doubts.may_hide(text, spans, may_be_gitea=self._may_be_gitea):
+            raise _DoubtError
+        return "".join(self._spelled(spans))
+
+    def _spelled(self, spans: Sequence[Token]) -> Iterator[str]:
+        endings = []
+        for index, span in enumerate(spans):
+            match span.type:
+                case "html_inline":
+                    yield span.content.replace("\n", "\r")
+                case "image":
+                    yield f"![]{self._address(span, 'src')}"
+                case "link_open" if span.markup == "autolink":
+                    endings.append("&gt;")
+                    yield "&lt;"
+                case "link_open":
+                    is_empty = spans[index + 1].type == "link_close"
+                    endings.append("]" if is_empty else f"]{self._address(span, 'href')}")
+                    yield "["
+                case "link_close":
+                    yield endings.pop()
+                case "hardbreak":
+                    yield "\\\n"
+                case "text_special" if span.info == "escape":
+                    yield escape(span.markup)
+                case "text":
+                    self._cited.update(_FOOTNOTE.findall(span.content))
+                    yield escape(span.content)
+                case _:
+                    yield escape(span.content)
+
+    def _address(self, span: Token, key: str) -> str:
+        """That of a reference is given once, so that the result is not longer than its source."""
+        address, label = str(span.attrs[key]), span.meta.get("label")
+        if label in self._linked:
+            return ""
+        if label:
+            self._linked.add(label)
+        return "" if re.search(r"\s", address) else f"({escape(address)})"
+
+    def _take_footnotes(self) -> list[str]:
+        """A page ends with the first footnote of each label that its text cites."""
+        footnotes = {}
+        for token in reversed(self._tokens):  # an inner one before the one that holds it
+            if token.type == "footnote_open" and token.map:
+                lines = self._html[slice(*token.map)]
+                self._html[slice(*token.map)] = [""] * len(lines)
+                footnotes[token.info.lower()] = "".join(lines)
+        labels = dict.fromkeys(_FOOTNOTE.findall("".join(self._html)))
+        return [footnotes.pop(one.lower(), "") for one in labels if one in self._cited]

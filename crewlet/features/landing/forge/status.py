@@ -1,0 +1,99 @@
+"""Keeps one comment current for each item: on its issue, or else on its pull request."""
+
+from __future__ import annotations
+
+from crewlet.features.landing.checks.hints import has_several
+from crewlet.features.landing.checks.machine.advice import Audience
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.thread import is_waiting
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.forge import status_text
+from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.client import Forge, unless_refused
+from crewlet.features.landing.forge.forges import Forges, seats_by_place
+from crewlet.features.landing.forge.links import Shown, place_of
+from crewlet.features.landing.forge.people import logins_of
+from crewlet.features.landing.polling.failures import NO_POSTS, ThreadFailures
+from crewlet.features.landing.stalls import rules, survey
+from crewlet.features.work.tracker.items import OPEN_STATES
+from crewlet.features.work.tracker.progress import OpenItem
+
+
+class Statuses:
+    """For one read of one repository. Methods raise PostFailed, and as those of `survey`."""
+
+    def __init__(self, forges: Forges, forge: Forge, failures: ThreadFailures) -> None:
+        self._host = forges.host
+        self._links = forges.links
+        self._forge = forge
+        self._failures = failures
+        self._place = place_of(forge.address)
+        self._shown: dict[str, Shown] = {}
+
+    async def update(self) -> None:
+        self._shown = await self._links.shown(self._forge.address)
+        listed = await survey.open_items(self._host)
+        items = [one for one in listed.items if await self._is_here(one)]
+        for id in sorted(self._shown.keys() - {one.id for one in items}):
+            await self._end(id)
+        if not items:
+            return
+        facts = await survey.facts_about(self._host, items)
+        for one in items:
+            row = await self._row(one.id)
+            audience = await self._audience(one, row)
+            state = status_text.of_open(rules.wait_of(one, facts).code, row, audience)
+            await self._show(one.id, one.item.key, state, row)
+
+    async def _audience(self, one: OpenItem, row: Landing | None) -> Audience:
+        if row is None or not is_waiting(row) or row.is_under_way:
+            return Audience(())  # it gets no advice
+        company = self._host.company()
+        return Audience(
+            self._host.disabled.without(company.approvers_of(row.seat)),
+            logins_of(company, self._forge.address.vendor),
+            await has_several(self._host, row, one.id, one.item.key),
+        )
+
+    async def _is_here(self, one: OpenItem) -> bool:
+        seats = seats_by_place(self._host.company())[self._place]
+        is_followed = one.id in self._shown or one.item.assignee in seats
+        if not is_followed or one.item.state not in OPEN_STATES:
+            return False
+        return (await self._links.of_item(one.id)).place == self._place
+
+    async def _end(self, id: str) -> None:
+        key = self._shown[id].key
+        item = await Board(self._host).item(key)
+        row = await self._row(id)
+        state = item.state if item else "dropped"
+        if state in OPEN_STATES:
+            return
+        is_shown = await self._show(id, key, status_text.of_closed(state, row), row)
+        if is_shown and (row is None or not row.has_pull):  # else it may still learn of a merge
+            del self._shown[id]
+            await self._save()
+
+    async def _row(self, id: str) -> Landing | None:
+        rows = await LandingStore(self._host.store).of_item(id)
+        return next((row for row in rows if not row.is_aside), None)
+
+    async def _show(self, id: str, key: str, state: str, row: Landing | None) -> bool:
+        """Return False if the thread has failed."""
+        link = await self._links.of_item(id)
+        if link.issue and row is not None and row.pull is not None and row.pull.number:
+            state += f" Pull request: #{row.pull.number}"
+        new = Shown(key, link.issue or link.pull, state)
+        if link.place != self._place or self._shown.get(id) == new:
+            return True
+        self._shown[id] = Shown(key)  # after a crash, the comment may have either text
+        await self._save()
+        text = status_text.comment_of(state, key, len(link.omitted))
+        async with self._failures.apart(new.number, NO_POSTS):
+            await unless_refused(self._forge.keep_comment(new.number, text, f"{id}-status"))
+            self._shown[id] = new
+            await self._save()
+        return self._shown[id] == new
+
+    async def _save(self) -> None:
+        await self._links.set_shown(self._forge.address, self._shown)

@@ -1,0 +1,122 @@
+"""Says in fixed phrases where an item stands, for readers who have only the forge. No I/O.
+
+The repository may be public, so nothing here quotes a question, a log or another item.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.common.wording import counted
+from crewlet.features.landing.checks.machine.advice import Audience, Step, step_for, who_objects
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
+
+_OPERATOR: Final = "**Waiting for the person who runs crewlet.** `crewlet report` says why."
+_WORKING: Final = "**In progress.**"
+_OTHER_WORK: Final = "**Waiting for other work** that must be finished first."
+_ANY_READER: Final = Audience(approvers=("an approver",))
+
+_WAITS: Final = {
+    "working": _WORKING,
+    "queued": _WORKING,
+    "unread": _WORKING,
+    "check": _WORKING,
+    "ask": _WORKING,
+    "question": "**Waiting for an answer** to a question.",
+    "blocked": _OTHER_WORK,
+    "parts": _OTHER_WORK,
+    "base": "**Waiting for the base branch,** which fails its check.",
+    "held": "**On hold.** The agent cannot work at present, and goes on when it can.",
+    "stopped": "**Stopped.** A comment resumes the work.",
+    "stalled": "**Idle.** A comment wakes the agent.",
+    "person": "**A person has taken this over.**",
+}
+"""By the code of what an open item waits for."""
+
+
+def of_closed(state: str, row: Landing | None) -> str:
+    if state != "done":
+        return "**Dropped.** No agent works on this any more."
+    return "**Merged.**" if row is not None and row.state == "merged" else "**Done.**"
+
+
+def of_open(wait: str, row: Landing | None, audience: Audience = _ANY_READER) -> str:
+    """`wait` is the code of what the item waits for."""
+    if row is None or wait == "working":
+        return _WAITS.get(wait, _OPERATOR)
+    if row.state == "reviewing":
+        return _WORKING
+    if row.state == "declined":
+        step = _step(row, audience)
+        how = f"An {_yes(step)}" if step.needs_approver else "An approving review"
+        return f"**Not merged:** it has no yes.{_objects(row, audience)} {how} merges it."
+    if row.state == "failed" and row.mender == "person" and wait == "question":
+        return "**Waiting for a person:** the work does not pass. A comment reaches the agent."
+    if row.has_pull and (wait in ("forge", "review") or row.state == "waiting"):
+        return _of_pull(row, audience)
+    return _WAITS.get(wait, _OPERATOR)
+
+
+def _of_pull(row: Landing, audience: Audience) -> str:
+    pull = pull_of(row)
+    head = head_of(row)
+    if row.is_under_way:
+        is_next = head.green_since and (head.place or head.queued_since)
+        return "**Waiting for its turn to merge.**" if is_next else "**Waiting for CI.**"
+    if row.state == "waiting" and head.waiver:
+        return "**Waiting for a person:** CI has not passed, and the agent cannot mend that."
+    step = _step(row, audience)
+    objects = _objects(row, audience)
+    also = f" and for an {_yes(step)}" if step.needs_approver else ""
+    if step.needs_dismissal:
+        return f"**Waiting for a person** to dismiss a request for changes{also}.{objects}"
+    if step.reviewers:
+        return f"**Waiting for a review** by {audience.listed(step.reviewers)}{also}.{objects}"
+    if also and step.needs_review:
+        return f"**Waiting for an approving review,**{also}.{objects}"
+    if also and row.state == "waiting":
+        return f"**Waiting for a yes.**{objects} An {_yes(step)} merges it."
+    if row.reviewers:
+        names = ", ".join(f"`{one}`" for one in row.reviewers)
+        return f"**Waiting for a review** by {names}.{objects}"
+    if row.state == "waiting":
+        return f"**Waiting for a yes:** an approving review, or an {_yes(step)}."
+    if row.reviewers is not None:
+        return "**Waiting for an approving review.**"
+    return "**Waiting for a person to merge it.**" if pull.merge == "off" else _OPERATOR
+
+
+def _step(row: Landing, audience: Audience) -> Step:
+    pull = pull_of(row)
+    objections = pull.objections
+    if row.refused_at is not None and not row.is_claimed:  # the last read may be older
+        objections = replace(objections, needs_approver=True)
+    logins = () if row.state == "declined" else row.reviewers or ()
+    asked = [one for one in objections.reviewers if audience.name_of(one) in logins]
+    has_yes = bool(row.approved_by) or pull.merge == "off"
+    return step_for(row, objections, audience, has_yes=has_yes, reviewers=asked)
+
+
+def _yes(step: Step) -> str:
+    if step.comment:
+        return f"approver's comment `{step.comment}`"
+    return f"approver's command `{step.command}`"
+
+
+def _objects(row: Landing, audience: Audience) -> str:
+    pull = pull_of(row)
+    if row.approved_by or set(pull.objections.by) <= {one.by for one in pull.vetoes}:
+        return ""
+    return f" {who_objects(pull.objections, audience)}."
+
+
+def comment_of(state: str, key: str, omitted: int) -> str:
+    parts = [state]
+    if omitted:
+        others = f"{counted(omitted, 'comment')} of bots or of people with no known right to push"
+        parts.append(f"The agent was not given {others}. Quote one to pass it on.")
+    parts.append(f"<sub>crewlet has taken this as {key}, and keeps this comment current.</sub>")
+    return "\n\n".join(parts)

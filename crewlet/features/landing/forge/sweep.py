@@ -1,0 +1,40 @@
+"""Erases the links of items that were purged, or have been closed for a year."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from crewlet.features.landing.forge.ages import Ages
+from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.forges import Forges
+from crewlet.features.landing.stalls import survey
+
+
+async def sweep(forges: Forges) -> None:
+    """Raises CrewletError. The threads go last, so the next sweep ends what a crash has cut."""
+    host, links = forges.host, forges.links
+    ages = Ages(host.clock.now(), timedelta(), "")
+    board = Board(host)
+
+    async def has_ended(key: str) -> bool:
+        for stale in (True, False):  # an exact read appends to the tracker's log
+            item = await board.item(key, stale=stale)
+            if item is not None and not ages.has_expired(item):
+                return False
+        return True
+
+    by_item = await links.of_all_items()
+    threads = await links.of_all_threads()
+    ended = {thread for thread, key in threads.items() if await has_ended(key)}
+    if not ended:
+        return
+    # Several items can share a pull request, whose row names only one of them.
+    open_ids = {one.id for one in (await survey.open_items(host)).items}
+    for id, link in by_item.items():
+        own = {(link.place, number) for number in (link.issue, link.pull)} & threads.keys()
+        if id in open_ids:
+            ended -= own
+        elif own and own <= ended:
+            await links.erase_item(id)
+    for place, number in ended:
+        await links.erase_thread(place, number)

@@ -1,0 +1,48 @@
+"""Tells other features what an item's issue and pull request add to it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import timedelta
+
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine.thread import Post
+from crewlet.features.landing.checks.people.elsewhere import ForgeThreads, OnForge
+from crewlet.features.landing.forge.forges import Forges, address_for
+from crewlet.features.landing.forge.links import Link
+from crewlet.features.work.tracker.lookup import read_item
+from crewlet.features.work.tracker.requesters import Requesters
+
+
+class LinkedThreads(ForgeThreads, Requesters):
+    def __init__(self, forges: Forges) -> None:
+        self._host = forges.host
+        self._links = forges.links
+
+    async def complete(self, item_id: str, posts: Sequence[Post]) -> OnForge:
+        link = await self._links.of_item(item_id)
+        dated = [_as_written(post, link) for post in posts]
+        return OnForge([*dated, *link.uncopied], link.login)
+
+    async def of(self, handle: str, key: str) -> str:
+        company = self._host.company()
+        if (address := address_for(company, handle)) is None:
+            return ""
+        if (item := await read_item(self._host.state_logs, key, stale=True)) is None:
+            return ""
+        login = (await self._links.of_item(item.id)).handed_by
+        seat = company.by_contact(f"{address.vendor}_login", login)
+        return "" if seat is None or seat.is_agent else seat.handle
+
+
+def _as_written(post: Post, link: Link) -> Post:
+    copy = next((one for one in link.copies if one.position == post.position), None)
+    if copy is None and link.copying is not None:
+        by, coming = link.copying
+        copy = coming if post.by == by and post.position > coming.position else None
+    if copy is None:
+        return post
+    at = copy.at - timedelta(seconds=link.ahead_s)
+    place = copy.number or link.replies_to
+    return replace(post, at=at, read_at=post.at, place=place, review=copy.review)

@@ -1,0 +1,79 @@
+"""Reads all that has happened on one issue or pull request, as webhooks would have told it."""
+
+from __future__ import annotations
+
+from crewlet.features.landing.polling import other_posts
+from crewlet.features.landing.polling.deliveries import (
+    Delivery,
+    as_last_written,
+    deliveries,
+    of_gitea,
+)
+from crewlet.features.landing.polling.gitea_timeline import read_timeline
+from crewlet.features.outbound import lists
+from crewlet.features.outbound.api import VendorApi
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+
+async def read_issue(api: VendorApi, repo: str, number: int) -> Payload:
+    """`repo` is the repository's path. The result is empty if the issue was deleted or moved."""
+    try:
+        return fields.obj(await api.get(f"{repo}/issues/{number}"))
+    except PostFailed as failure:
+        if failure.kind != "permanent":
+            raise
+        return {}
+
+
+class Histories:
+    """For one repository. Methods raise PostFailed.
+
+    With `all_words`, a history also has the posts of other_posts.py, and an edited comment has
+    the time of its edit."""
+
+    def __init__(self, api: VendorApi, repo: str, *, all_words: bool) -> None:
+        self._api = api
+        self._path = f"/repos/{repo}"
+        self._all_words = all_words
+
+    async def of(self, issue: Payload) -> list[Delivery]:
+        """Oldest first. It is empty only if the issue was deleted or moved since it was listed."""
+        number = fields.number(issue, "number") or 0
+        path = f"{self._path}/pulls/{number}"
+        read = self._of_gitea if lists.is_gitea(self._api) else self._of_github
+        try:
+            pull = await self._api.get(path) if issue.get("pull_request") else {}
+            found = await read(issue, pull, path)
+        except PostFailed as failure:
+            if failure.kind != "permanent" or await read_issue(self._api, self._path, number):
+                raise
+            return []
+        if not self._all_words:
+            return found
+        return sorted(map(as_last_written, found), key=lambda one: one.at)
+
+    async def _of_github(self, issue: Payload, pull: Payload, path: str) -> list[Delivery]:
+        number = fields.number(issue, "number")
+        lines = await lists.whole(self._api, f"{path}/comments") if pull else []
+        timeline = await lists.whole(self._api, f"{self._path}/issues/{number}/timeline")
+        others = other_posts.of_github(pull, timeline) if pull and self._all_words else ()
+        return [*deliveries(issue, pull, timeline, lines), *others]
+
+    async def _of_gitea(self, issue: Payload, pull: Payload, path: str) -> list[Delivery]:
+        reviews = await lists.reviews(self._api, path) if pull else []
+        entries = await read_timeline(self._api, self._path, issue, reviews)
+        submitted = {one.get("id") for one in reviews if one.get("state") != "PENDING"}
+        if {one.get("review_id") for one in entries if one.get("type") == "review"} - submitted:
+            reviews = await lists.reviews(self._api, path)  # one was submitted between the reads
+        timeline = [of_gitea(one, reviews) for one in entries]
+        if not self._all_words:
+            return deliveries(issue, pull, timeline, [])
+        with_lines = {one.get("id") for one in reviews if one.get("comments_count")}
+        for index, one in enumerate(timeline):
+            if one["event"] == "reviewed" and one.get("review_id") in with_lines:
+                lines = await lists.whole(self._api, f"{path}/reviews/{one['review_id']}/comments")
+                timeline[index] = other_posts.with_lines(one, lines, entries)
+        others = other_posts.of_gitea(pull, timeline, reviews)
+        return [*deliveries(issue, pull, timeline, []), *others]

@@ -1,0 +1,80 @@
+"""Finds the words on a pull request that are neither a comment nor a review. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from crewlet.features.landing.polling.deliveries import Delivery, seconds
+from crewlet.features.outbound.lists import objects_in
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+REPLY: Final = "reply"
+ON_COMMIT: Final = "commit"
+DISMISSAL: Final = "dismissal"
+
+_BY_PROTECTION: Final = "New commits pushed, approval review dismissed automatically"
+"""Gitea writes this in the name of the person who has pushed. No field marks it."""
+
+_OUTDATED_WITHIN_S: Final = 60.0
+
+
+def of_github(pull: Payload, timeline: Sequence[Payload]) -> Iterator[Delivery]:
+    """Yield the comments on its commits, and the reason for each dismissal of an approval."""
+    for entry in timeline:
+        if entry.get("event") == "commit-commented":
+            comments = objects_in(entry.get("comments") or [])
+            yield from (_post(ON_COMMIT, one, pull) for one in comments)
+        dismissed = fields.obj(entry, "dismissed_review")
+        if dismissed.get("state") == "approved" and not dismissed.get("dismissal_commit_id"):
+            yield from _dismissal(entry, fields.text(dismissed, "dismissal_message"), pull)
+
+
+def of_gitea(
+    pull: Payload, timeline: Sequence[Payload], reviews: Sequence[Payload]
+) -> Iterator[Delivery]:
+    """Yield the replies that `with_lines` has found, and the reason for each such dismissal."""
+    approvals = {one.get("id") for one in reviews if one.get("state") == "APPROVED"}
+    for entry in timeline:
+        yield from (_post(REPLY, one, pull) for one in entry.get("replies", ()))
+        reason = fields.text(entry, "body")
+        is_dismissal = entry.get("type") == "dismiss_review" and entry.get("review_id") in approvals
+        if is_dismissal and not reason.startswith(_BY_PROTECTION):
+            yield from _dismissal(entry, reason, pull)
+
+
+def with_lines(entry: Payload, listed: Sequence[Payload], timeline: Sequence[Payload]) -> Payload:
+    """Give a review in Gitea's timeline its own `lines`, and the `replies` to them."""
+    pushes = [seconds(one, "created_at") for one in timeline if one.get("type") == "pull_push"]
+    marked = [{**one, "is_outdated": _is_outdated(one, pushes)} for one in listed]
+    replies = [one for one in marked if is_reply(one, entry)]
+    return {**entry, "lines": [one for one in marked if one not in replies], "replies": replies}
+
+
+def is_reply(line: Payload, entry: Payload) -> bool:
+    """Gitea adds each person's reply to the old review, and nothing to the timeline.
+
+    Lines and entries share one sequence of ids, and a review's entry follows its own lines."""
+    return (fields.number(line, "id") or 0) > (fields.number(entry, "id") or 0)
+
+
+def _is_outdated(line: Payload, pushes: Sequence[float]) -> bool:
+    """A push that changes the line gives its comment a new `updated_at`, as an edit does."""
+    later = (at for at in pushes if at > seconds(line, "created_at"))
+    return any(abs(seconds(line, "updated_at") - at) <= _OUTDATED_WITHIN_S for at in later)
+
+
+def _dismissal(entry: Payload, reason: str, pull: Payload) -> Iterator[Delivery]:
+    if reason.strip():
+        post = {"id": entry.get("id"), "created_at": entry.get("created_at")}
+        post |= {"user": entry.get("actor"), "body": f"An approval was dismissed:\n\n{reason}"}
+        yield _post(DISMISSAL, post, pull)
+
+
+def _post(kind: str, post: Payload, pull: Payload) -> Delivery:
+    """It belongs to no review, whose words would be a part of that review's yes."""
+    comment = {**post, "pull_request_review_id": None}
+    payload = {"action": "created", "comment": comment, "pull_request": pull}
+    at = seconds(post, "created_at")
+    return Delivery(f"{kind}-{post.get('id')}", at, kind, {**payload, "sender": post.get("user")})

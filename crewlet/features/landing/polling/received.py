@@ -1,0 +1,127 @@
+"""Finds out whether a polled change has arrived as a webhook, from the recorded deliveries.
+
+The two share no id. A comment or an opening happens once, so it is known by what it is. Any other
+change is known by a webhook of its kind at about its time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Final, NamedTuple
+
+import msgspec
+
+from actors.admin import Refused
+from crewlet import topics
+from crewlet.broker.retained import Retaining
+from crewlet.events import types
+from crewlet.features.landing.polling.deliveries import Delivery, seconds
+from crewlet.features.landing.polling.poller import OVERLAP_S
+from crewlet.framework.feature import Host
+from crewlet.sources import fields, github_rules, registry
+from crewlet.sources.body import Unreadable, field_of, is_form
+from crewlet.sources.fields import Payload
+from crewlet.sources.github import GitHub
+from crewlet.storage.history.arguments import EventsArgs
+from crewlet.storage.record.rows import KEEP_DAYS
+
+ARRIVES_S: Final = 10.0
+"""The time for which a new change is left to its webhook."""
+
+ROUTED_S: Final = 2.0
+"""The least wait, for a webhook that was accepted before a stop and is only routed now."""
+
+EARLY_S: Final = 2.0
+LATE_S: Final = 60.0
+"""How far a webhook's time may be from its change. A vendor states its time in whole seconds."""
+
+MOST: Final = 2000
+
+RECORDED_S: Final = KEEP_DAYS * 86_400.0
+
+
+class Act(NamedTuple):
+    conversations: tuple[str, ...]
+    what: str
+    happens_once: bool
+
+
+class Received:
+    """The webhooks of one vendor, for one poll."""
+
+    def __init__(self, host: Host, vendor: str) -> None:
+        source = registry.find(vendor)
+        assert isinstance(source, GitHub)
+        self._host = host
+        self._source = source
+        self._times: dict[Act, list[float]] = {}
+        self._without_body: list[tuple[str, float]] = []
+        self._covered = (0.0, 0.0)
+
+    async def has(self, change: Delivery, skew_s: float, since: float) -> bool:
+        """Raises BrokerError.
+
+        `skew_s` is how far the vendor's clock is ahead, and `since` where the poll begins."""
+        at = change.at - skew_s
+        now = self._host.clock.now().timestamp()
+        if at < now - RECORDED_S and change.at <= since + OVERLAP_S:
+            return True  # the node still ran then, and the record of that webhook has expired
+        if not self._covered[0] <= at <= self._covered[1]:
+            await asyncio.sleep(min(ARRIVES_S, max(ROUTED_S, at + ARRIVES_S - now)))
+            await self._read(at)
+        kind = f"{change.event}.{change.payload['action']}"
+        for bare in self._without_body:
+            if bare[0] == kind and abs(bare[1] - at) <= EARLY_S:
+                self._without_body.remove(bare)
+                return True
+        act = _act(change.event, change.payload)
+        times = self._times.get(act, ())
+        return any(act.happens_once or -EARLY_S <= one - at <= LATE_S for one in times)
+
+    async def _read(self, start: float) -> None:
+        end = self._host.clock.now().timestamp() - ARRIVES_S
+        since = datetime.fromtimestamp(start - LATE_S, UTC)
+        deliveries = await self._deliveries(since)
+        self._covered = (start, end)
+        self._times = defaultdict(list)
+        self._without_body = []
+        for stored in deliveries:
+            if fields.text(stored, "delivery").startswith("poll-"):
+                continue
+            at = seconds(stored, "timestamp")
+            headers = fields.obj(stored, "headers")
+            body = fields.text(stored, "text").encode()
+            if not body:
+                self._without_body.append((fields.text(stored, "event"), at))
+            with suppress(msgspec.MsgspecError, Unreadable):
+                body = field_of(body, "payload") if is_form(headers) else body
+                payload = msgspec.json.decode(body, type=dict)
+                act = _act(*self._source.translated(self._source.event_of(headers), payload))
+                self._times[act].append(at)
+
+    async def _deliveries(self, since: datetime) -> list[Payload]:
+        """Only an event store has the bodies. The broker also has what a dead node has received."""
+        host = self._host
+        events: list[bytes] = []
+        if isinstance(host.broker, Retaining):
+            async for page in host.broker.retained(topics.event(types.INBOUND_DELIVERY), since):
+                events = [*events, *page][-MOST:]
+        wanted = EventsArgs(type=types.INBOUND_DELIVERY, source=self._source.name, since=since)
+        with suppress(Refused):  # no node has an event store
+            stored = await host.vitals.history.details(wanted, MOST)
+            events += [bytes(row.event) for row in stored.rows]
+        by_id = {fields.text(one, "id"): one for one in map(msgspec.json.decode, events)}
+        return [one for one in by_id.values() if fields.text(one, "vendor") == self._source.name]
+
+
+def _act(event: str, payload: Payload) -> Act:
+    conversations = github_rules.identities(event, payload)
+    if (comment := fields.at(payload, "comment", "id")) is not None:
+        return Act(conversations, f"{event} {comment}", happens_once=True)
+    # Some versions of Gitea send one action for an added label and for a removed one.
+    action = fields.text(payload, "action").replace("unlabeled", "labeled")
+    by = fields.name(payload, "sender", "login")
+    return Act(conversations, f"{event}.{action} {by}", happens_once=action == "opened")

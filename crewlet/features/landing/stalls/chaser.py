@@ -1,0 +1,126 @@
+"""Comments on stalled items, and withdraws moot questions. The comments are the only state."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import aclosing, suppress
+from datetime import datetime
+from typing import Final
+
+import msgspec
+import structlog
+
+from actors.fleet.lease import SeatLease
+from crewlet.agents.rows import Events
+from crewlet.agents.transcripts.listing import turns_back
+from crewlet.agents.transcripts.service import Transcripts
+from crewlet.broker.coordination.store import CONFIG
+from crewlet.broker.port import COUNTED
+from crewlet.features.landing.stalls import questions, rules, survey
+from crewlet.features.landing.stalls.rules import Chase
+from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
+from crewlet.features.work.tracker.progress import CHASE, CHASE_MARK, OpenItem
+from crewlet.framework.feature import Host
+from crewlet.sources.native import NODE, TRACKER
+from crewlet.storage.history.arguments import EventsArgs
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import SYSTEM, Author
+from crewlet.storage.statelog.operation_id import derived_op_id
+
+SWEEP_S: Final = 60.0
+
+CONFIRM_S: Final = 1.0
+"""The wait before a second look. A turn that has just ended is not on its item yet."""
+
+log = structlog.get_logger(__name__)
+
+
+async def run(host: Host, started: datetime, lease: SeatLease) -> None:
+    """Sweep until cancelled. A sweep that cannot read a fact does nothing."""
+    while True:
+        try:
+            if survey.has_tracker(host):
+                await _sweep(host, started, lease)
+        except survey.UNREADABLE as error:
+            log.warning("chase_postponed", error=str(error))
+        after_s = host.company().approvals.stalled_after_s
+        await asyncio.sleep(min(SWEEP_S, after_s or SWEEP_S))
+
+
+async def _sweep(host: Host, started: datetime, lease: SeatLease) -> None:
+    items = (await survey.open_items(host)).items
+    for progress in items:
+        await _withdraw_moot(host, progress)
+    if await host.store.get(CONFIG, survey.CHASED_FROM) is None:
+        await host.store.put(CONFIG, survey.CHASED_FROM, msgspec.json.encode(started))
+    elif host.company().approvals.stalled_after_s and (first := await _due(host, items)):
+        await asyncio.sleep(CONFIRM_S)
+        for chase in await _due(host, (await survey.open_items(host)).items):
+            if chase in first and lease.may_start(host.clock.monotonic()):
+                await _comment(host, chase)
+
+
+async def _due(host: Host, items: Sequence[OpenItem]) -> list[Chase]:
+    quiet = [one for one in items if rules.may_stall(one, host.company(), host.clock.now())]
+    return rules.chases(quiet, await survey.facts_about(host, quiet, COUNTED)) if quiet else []
+
+
+async def _comment(host: Host, chase: Chase) -> None:
+    item = chase.progress.item
+    assert item.assignee is not None
+    if chase.ask:
+        text = f"{item.assignee} was reminded once, and still {CHASE}. What should happen to it?"
+        comment = AddComment(key=item.key, text=text, ask=chase.ask)
+    else:
+        text = f"@{item.assignee} {CHASE}. Finish it, or say what it waits for."
+        comment = AddComment(key=item.key, text=text, mentions=(item.assignee,))
+    outsider = not await _was_for_insiders(host, chase.progress)
+    by = Author(name=NODE, role=SYSTEM, turn=CHASE_MARK, outsider=outsider)
+    op_id = _op_id(host, chase.progress.id, chase.counted_from, chase.ask, step="chase")
+    await host.state_logs.write(ADD_COMMENT, comment, by=by, op_id=op_id)
+    log.info("item_chased", item=item.key, seat=item.assignee, asks=chase.ask)
+
+
+async def _withdraw_moot(host: Host, progress: OpenItem) -> None:
+    for question in progress.item.questions:
+        if why := questions.why_moot(question, progress, host.company()):
+            text = f"The question is withdrawn: {why}."
+            comment = AddComment(key=progress.item.key, text=text, answers=question.comment)
+            # With the asker as its author too, the answer does not wake it.
+            by = Author(name=NODE, role=SYSTEM, seat=progress.askers[question.comment])
+            op_id = _op_id(host, progress.id, question.comment, why, step="withdraw")
+            with suppress(Rejected):  # it has just been answered
+                await host.state_logs.write(ADD_COMMENT, comment, by=by, op_id=op_id)
+
+
+def _op_id(host: Host, *parts: object, step: str) -> str:
+    """A log refuses an id that is older than a month, so the id has the day and no act's time."""
+    today = host.clock.now().replace(hour=0, minute=0, second=0, microsecond=0)
+    return derived_op_id(today, *parts, step=step)
+
+
+async def _was_for_insiders(host: Host, progress: OpenItem) -> bool:
+    """Whether insiders caused the last wake for the item. Stalling must gain a seat no tools.
+
+    A seat that took the item itself was never woken for it, so the turn that took it counts."""
+    handle = progress.item.assignee or ""
+    rows = await _events(host, handle, f"{TRACKER}:{progress.item.key}")
+    if not rows and not progress.assigned_in:
+        return True
+    if not rows:
+        page = await host.vitals.history.events(EventsArgs(turn=progress.assigned_in))
+        if found := next((row for row in page.rows if row.conversation), None):
+            rows = await _events(host, found.seat, found.conversation, progress.assigned_in)
+    return bool(rows) and all(row.insiders for row in rows)
+
+
+async def _events(host: Host, handle: str, conversation: str, turn_id: str = "") -> list[Events]:
+    """Return what woke a turn of the conversation, by default the last."""
+    logs = Transcripts(host.store, host.clock)
+    async with aclosing(turns_back(logs, handle, conversation)) as spans:
+        async for span in spans:
+            rows = [row for _, row in span.decoded() if isinstance(row, Events)]
+            if any(turn_id in ("", row.turn_id) for row in rows):
+                return rows
+    return []

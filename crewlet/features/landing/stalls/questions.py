@@ -1,0 +1,56 @@
+"""Decides whether a question to a person still matters. No I/O."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from crewlet.company import Company
+from crewlet.features.work.tracker.items import OPEN_STATES
+from crewlet.features.work.tracker.progress import CHASE_MARK, OpenItem
+from crewlet.features.work.tracker.results import OpenQuestion
+from crewlet.features.work.tracker.standing import Act
+from crewlet.framework.domains.seats import is_agent, is_agent_or_program, is_person
+from crewlet.sources.native import NODE
+
+
+def for_people(progress: OpenItem, company: Company) -> list[OpenQuestion]:
+    """Return the questions that a person should still answer."""
+    asked = () if progress.item.state == "dropped" else progress.item.questions
+    to_people = (one for one in asked if is_person(company, one.ask))
+    return [one for one in to_people if not why_moot(one, progress, company)]
+
+
+def is_only_chased(progress: OpenItem) -> bool:
+    """Whether the item has no open question but that of its chase."""
+    acts = (progress.asking(one.comment) for one in progress.item.questions)
+    return all(act is not None and act.turn == CHASE_MARK for act in acts)
+
+
+def why_moot(question: OpenQuestion, progress: OpenItem, company: Company) -> str:
+    """Say why the node withdraws a question, or return ''. It leaves those of people and code."""
+    item = progress.item
+    asked = progress.asking(question.comment)
+    is_ours = question.by == NODE or is_agent_or_program(company, question.by)
+    if asked is None or not is_ours or not is_person(company, question.ask):
+        return ""
+    later = [act for act in progress.since_questions if act.position > asked.position]
+    by_people = [act for act in later if act.is_by_person(partial(is_agent, company))]
+    states = [act for act in later if act.field == "state"]
+    if states and item.state not in OPEN_STATES:
+        # An agent cannot get rid of a question by calling its item done.
+        is_decided = states[-1] in by_people or NODE in (states[-1].by, question.by)
+        if is_decided or item.state == "dropped" or _has_commented(question.ask, asked, progress):
+            return f"{item.key} is {item.state}"
+    if asked.turn == CHASE_MARK and by_people:
+        return f"{by_people[-1].by} has decided"
+    if asked.turn == CHASE_MARK and item.state == "review":
+        return f"{item.key} is in review"
+    for act in by_people:
+        if act.field == "assignee" and act.old != item.assignee and question.by in (act.old, NODE):
+            return f"{act.by} has reassigned {item.key}"
+    return ""
+
+
+def _has_commented(person: str, asked: Act, progress: OpenItem) -> bool:
+    comments = (act for act in progress.last_acts if act.field == "comment" and act.by == person)
+    return any(act.position > asked.position for act in comments)

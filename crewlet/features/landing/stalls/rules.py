@@ -1,0 +1,153 @@
+"""Decides what an open item waits for, and whether to chase it. No I/O.
+
+Recovery that repeats costs more than the stall. So an item is chased once and then goes to a
+person, and its state is never changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence, Set
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.common.display_names import word
+from crewlet.company import Company
+from crewlet.features.landing.stalls.seats import SeatState
+from crewlet.features.work.tracker.progress import OpenItem
+from crewlet.framework.domains.seats import is_agent, is_agent_or_program
+from crewlet.inbound.disabled import whom_to_ask
+from crewlet.sources.native import TRACKER
+
+BUSY: Final = ("working", "slot", "retry")
+"""The states of a seat that gets to its messages by itself."""
+
+
+class Wait(Struct, frozen=True):
+    """`code` is stable. `text` follows the item's key in a sentence."""
+
+    code: str
+    text: str
+
+
+STALLED: Final = Wait("stalled", "nothing will move it")
+
+SETTLING: Final = timedelta(seconds=3)
+"""For this long after a change, its wake may still be on the way to a mailbox."""
+
+
+class Facts(Struct, frozen=True, kw_only=True):
+    """`pending` has the open runs, asks and dead letters, by conversation.
+
+    Only an item that has changed from `chased_from` on is chased. `merging` has the seat for each
+    item whose approved merge is under way. `mergeable` has the commit for each item and seat whose
+    work a go-ahead would merge."""
+
+    company: Company
+    now: datetime
+    chased_from: datetime
+    seats: Mapping[str, SeatState]
+    with_mail: Set[str]
+    pending: Mapping[str, Wait]
+    merging: Mapping[str, str] = {}
+    mergeable: Mapping[tuple[str, str], str] = {}
+    disabled: Set[str] = frozenset()
+
+
+class Chase(Struct, frozen=True):
+    """The first chase of an item wakes its assignee. The second has the person to `ask`."""
+
+    progress: OpenItem
+    counted_from: datetime
+    ask: str = ""
+
+
+def wait_of(progress: OpenItem, facts: Facts) -> Wait:
+    return next(_waits(progress, facts), STALLED)
+
+
+def shown_wait(progress: OpenItem, facts: Facts) -> Wait:
+    """Return the wait for a reader, who may look right after a change."""
+    wait = wait_of(progress, facts)
+    is_settling = wait == STALLED and facts.now - progress.active < SETTLING
+    return Wait("queued", "has just changed") if is_settling else wait
+
+
+def _waits(progress: OpenItem, facts: Facts) -> Iterator[Wait]:
+    """Yield what may move the item, the most telling first."""
+    item = progress.item
+    conversation = f"{TRACKER}:{item.key}"
+    seat = facts.seats.get(item.assignee or "")
+    asked = [facts.seats.get(question.ask) for question in item.questions]
+    for worker in (seat, *asked):
+        if worker is not None and conversation in worker.conversations:
+            yield Wait("working", f"{worker.handle} is working on it")
+    if conversation in facts.pending:
+        yield facts.pending[conversation]
+    if item.questions:
+        yield Wait("question", f"waits for an answer from {item.questions[0].ask}")
+    if item.state == "review":
+        yield Wait("review", "waits for a review")
+    if item.waits_for:
+        yield Wait("blocked", f"waits for {', '.join(item.waits_for)}")
+    if progress.parts:
+        yield Wait("parts", f"waits for its parts: {', '.join(progress.parts)}")
+    if progress.stopped is not None and progress.stopped >= _counted_from(progress, facts.company):
+        yield Wait("stopped", "a person stopped it; a comment resumes it")
+    if item.assignee is None:
+        yield Wait("unassigned", "has no assignee")
+    elif facts.company.seat(item.assignee) is None:
+        yield Wait("unassigned", f"its assignee {item.assignee} has left the company")
+    elif seat is None:
+        yield Wait("person", f"waits for {item.assignee}")
+    elif seat.state not in ("idle", *BUSY):
+        yield Wait("held", f"waits for {seat.handle} ({word('state', seat.state)})")
+    elif seat.state in BUSY or seat.handle in facts.with_mail:
+        yield Wait("queued", f"{seat.handle} has other work first")
+
+
+def chases(items: Sequence[OpenItem], facts: Facts) -> list[Chase]:
+    """Return at most one for each seat, so that a backlog does not wake it all at once."""
+    found: dict[str, Chase] = {}
+    for progress in items:
+        if is_overdue(progress, facts) and (
+            chase := next_chase(progress, facts.company, facts.disabled)
+        ):
+            found.setdefault(progress.item.assignee or "", chase)
+    return list(found.values())
+
+
+def is_overdue(progress: OpenItem, facts: Facts) -> bool:
+    """Whether the item is of a kind that is chased, and has been stalled for long enough."""
+    is_quiet = may_stall(progress, facts.company, facts.now)
+    return (
+        is_quiet and progress.changed >= facts.chased_from and wait_of(progress, facts) == STALLED
+    )
+
+
+def may_stall(progress: OpenItem, company: Company, now: datetime) -> bool:
+    """What the item alone says. A Python or command handler would not expect a chase."""
+    if not is_agent_or_program(company, progress.item.assignee or ""):
+        return False
+    return 0 < company.approvals.stalled_after_s <= (now - progress.active).total_seconds()
+
+
+def next_chase(
+    progress: OpenItem, company: Company, disabled: Set[str] = frozenset()
+) -> Chase | None:
+    """None once both steps are used, or if there is no person to ask."""
+    start = _counted_from(progress, company)
+    made = sum(at > start for at in progress.chases)
+    approvers = whom_to_ask(company.approvers_of(progress.item.assignee or ""), disabled)
+    if made == 0:
+        return Chase(progress, start)
+    return Chase(progress, start, approvers[0]) if made == 1 and approvers else None
+
+
+def _counted_from(progress: OpenItem, company: Company) -> datetime:
+    """Return the time of the last act of a person, or of the last change of assignee."""
+    is_agents_name = partial(is_agent, company)
+    by_people = (act.at for act in progress.last_acts if act.is_by_person(is_agents_name))
+    return max([progress.assigned, *by_people])

@@ -1,0 +1,36 @@
+"""Asks a person on an item about which the provider has stopped the model as unsafe."""
+
+from __future__ import annotations
+
+from crewlet.agents import safety_stop
+from crewlet.common.wording import argument
+from crewlet.features.landing.checks.people.items import ItemWriter
+from crewlet.features.work.tracker.progress import CHASE_MARK
+from crewlet.framework.feature import Host
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.operation_id import derived_op_id
+from crewlet.turns.ending import Ending
+
+
+async def ask_on_item(host: Host, ending: Ending) -> bool:
+    """False unless the turn had a safety stop, its item is the seat's, and a person can be asked.
+
+    The open question keeps the chase away. With the chase's mark, any act of a person closes it."""
+    session = ending.state.session
+    stop = session and safety_stop.stop_in(session.log.note(safety_stop.NOTE))
+    item = ending.turn.work_item
+    if not stop or item is None or item.backend != TRACKER:
+        return False
+    handle = ending.turn.seat.handle
+    items = ItemWriter(host.state_logs, handle, CHASE_MARK, outsider=False)
+    person = next(iter(host.approvers_to_ask(handle)), None)
+    if person is None or await items.own(item.id) is None:
+        return False
+    conversation = f"{TRACKER}:{item.id}"
+    text = (
+        f"The provider has stopped the model of {handle} as unsafe:\n\n> {stop.words}\n\n"
+        f"`crewlet seat log {handle} {argument(conversation)}` shows what it did. "
+        "Your comment starts a fresh session."
+    )
+    await items.ask(item.id, person, text, derived_op_id(stop.at, item.id, handle, step="stop"))
+    return True

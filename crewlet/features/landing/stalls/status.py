@@ -1,0 +1,29 @@
+"""Gives the tracker's tools the sentence that the report has for an open item."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from crewlet.features.work.tracker.statuses import Statuses
+from crewlet.framework.feature import Host
+
+READ_S: Final = 5.0
+
+
+class ItemStatuses(Statuses):
+    def __init__(self, host: Host) -> None:
+        self._host = host
+
+    async def of(self, keys: Sequence[str]) -> dict[str, str]:
+        from crewlet.features.landing.stalls import rules, survey  # they import the tracker
+        from crewlet.features.work.tracker.progress import OPEN_AMONG, Among
+
+        with suppress(*survey.UNREADABLE):
+            async with asyncio.timeout(READ_S):
+                found = await survey.read_tracker(self._host, OPEN_AMONG, Among(keys=tuple(keys)))
+                facts = await survey.facts_about(self._host, found.items)
+            return {one.item.key: rules.shown_wait(one, facts).text for one in found.items}
+        return {}

@@ -1,0 +1,134 @@
+"""Reads the facts for the rules about stalls. Each function raises one of UNREADABLE."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence, Set
+from datetime import datetime
+from typing import Final, TypeVar
+
+import msgspec
+from msgspec import Struct
+
+from actors.admin import Refused
+from actors.ports import BrokerError
+from crewlet import topics
+from crewlet.broker.coordination.store import CONFIG
+from crewlet.company import Company
+from crewlet.errors import CrewletError
+from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.thread import is_waiting, was_shown
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.stalls.rules import Facts, Wait
+from crewlet.features.landing.stalls.seats import states_of
+from crewlet.features.work.tracker.arguments import Arguments
+from crewlet.features.work.tracker.progress import OPEN, OpenItem, OpenItems
+from crewlet.framework.feature import Host
+from crewlet.framework.todo import FAILED_SHOWN, as_shown, failure_row
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.answers import Freshness
+from crewlet.storage.statelog.domain import Question
+from crewlet.turns.runs.state_machine import Run, RunState, waits_for
+
+UNREADABLE: Final = (BrokerError, CrewletError, Refused, TimeoutError)
+
+CHASED_FROM: Final = "stalls.from"
+"""The row with the time at which the company first ran a version that chases."""
+
+IDLE_SEATS: Final = 256
+"""Seats without items or messages whose state is read too. A company may have 10,000."""
+
+A = TypeVar("A", bound=Struct)
+R = TypeVar("R", bound=Struct)
+
+
+def has_tracker(host: Host) -> bool:
+    return any(domain.name == TRACKER for domain in host.state_logs.domains())
+
+
+async def read_tracker(host: Host, question: Question[A, R], args: A) -> R:
+    """Include this node's own writes. A stricter read would append to the log at each look."""
+    logs = host.state_logs
+    fresh = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
+    answer = await logs.read(question, args, surface="rest", freshness=fresh)
+    if not answer.complete:
+        raise Refused("partial", "this node cannot apply all changes of the tracker; upgrade it")
+    return answer.value
+
+
+async def open_items(host: Host) -> OpenItems:
+    return await read_tracker(host, OPEN, Arguments()) if has_tracker(host) else OpenItems([])
+
+
+async def facts_about(host: Host, items: Sequence[OpenItem], letters: int = FAILED_SHOWN) -> Facts:
+    """`letters` limits the dead letters, because each is read with its body."""
+    company = host.company()
+    boxes = await host.broker.list(topics.INBOXES)
+    filled = {box.mailbox for box in boxes if box.waiting + box.in_flight}
+    agents = [seat.handle for seat in company.agents()]
+    with_mail = {handle for handle in agents if topics.inbox_of(handle) in filled}
+    wanted = {*with_mail, *(one.item.assignee for one in items), *agents[:IDLE_SEATS]}
+    start = await host.store.get(CONFIG, CHASED_FROM)
+    runs = await host.runs.all() if items else ()
+    runs = [run for run in runs if company.seat(run.handle)]  # a removed seat moves no item
+    pending = await _pending(host, runs, letters) if items else {}
+    rows = await LandingStore(host.store).open() if items and company.workspaces else []
+    landings = [row for row in rows if row.seat in company.workspaces and not row.in_turn]
+    now = host.clock.now()
+    return Facts(
+        company=company,
+        now=now,
+        chased_from=now if start is None else msgspec.json.decode(start.value, type=datetime),
+        seats=await states_of(host, (handle for handle in agents if handle in wanted)),
+        with_mail=with_mail,
+        pending=_of_landings(landings, with_mail) | pending,
+        merging={key: row.seat for row in landings if row.is_under_way for key in row.keys},
+        mergeable=_mergeable(landings, company, now),
+        disabled=host.disabled.known,
+    )
+
+
+def _mergeable(
+    rows: Sequence[Landing], company: Company, now: datetime
+) -> dict[tuple[str, str], str]:
+    """A go-ahead decides nothing if it may mean two branches."""
+    waiting = [(key, row) for row in rows if is_waiting(row) for key in row.keys]
+    branches = Counter(key for key, _ in waiting)
+    return {
+        (key, row.seat): row.head
+        for key, row in waiting
+        if branches[key] == 1 and was_shown(row, now) and company.workspaces[row.seat].merges
+        if row.is_mergeable or row.state == "approved"
+    }
+
+
+def _of_landings(rows: Sequence[Landing], with_mail: Set[str]) -> dict[str, Wait]:
+    """Words that no message carries stay unread, so their item must be chased."""
+    found: dict[str, Wait] = {}
+    for row in rows:
+        code = row.hold.code if row.hold else "queued"
+        if row.waits_for and (code != "unread" or row.seat in with_mail):
+            subject = (row.has_pull and row.pull and row.pull.url) or "its work"
+            wait = Wait(code, f"{subject} waits for {row.waits_for}")
+        elif row.has_pull and row.state == "pushed" and row.seat in with_mail:
+            wait = Wait("check", "its new commit waits for its check")
+        else:
+            continue
+        found |= {f"{TRACKER}:{key}": wait for key in row.keys}
+    return found
+
+
+async def _pending(host: Host, runs: Sequence[Run], letters: int) -> dict[str, Wait]:
+    found = {}
+    for row in map(failure_row, await host.broker.dead_letters(letters)):
+        found[row.conversation] = Wait("failed", f"its turn failed: `crewlet dlq show {row.id}`")
+    for stored in await ChannelStore(host.store).all():
+        if (channel := stored.channel).state != "closed":
+            found[channel.asked_in] = Wait("ask", f"waits for an answer from {channel.target}")
+    for run in runs:
+        if not run.over:
+            shown = as_shown(run, host.disabled.known)
+            what = waits_for(shown) if run.state is RunState.ASKING else f"the run {run.run_id}"
+            found[run.origin.conversation_identity] = Wait("run", f"waits for {what}")
+    return found

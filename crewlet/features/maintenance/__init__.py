@@ -1,0 +1,1 @@
+"""Backups, and the trimming of the state logs."""

@@ -1,0 +1,91 @@
+"""Gives each of a node's replicas its keeper, and runs the singleton `worker:trim`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, cast
+
+from actors.admin import Refused
+from actors.fleet.lease import SeatLease
+from crewlet.broker.logs import HasStateLogs, StateLogs
+from crewlet.broker.port import CompanyBroker
+from crewlet.company.node_file import RetentionSettings
+from crewlet.features.work.wakes.cursor import read_cursor
+from crewlet.sources import native
+from crewlet.storage.statelog.position import Mark
+from crewlet.storage.statelog.reads import Mode
+from crewlet.storage.statelog.retention.rows import RetentionRows
+from crewlet.storage.statelog.retention.trimmer import Trimmer
+from crewlet.storage.statelog.service import StateLogService
+from crewlet.storage.statelog.writes import ceiling
+
+if TYPE_CHECKING:
+    from crewlet.storage.statelog.replica import Replica
+    from crewlet.storage.statelog.retention.keeper import LogKeeper
+
+
+class NodeRetention:
+    """Build it before the service starts a replica."""
+
+    def __init__(
+        self, service: StateLogService, broker: CompanyBroker, settings: RetentionSettings
+    ) -> None:
+        self.service = service
+        self.rows = RetentionRows(broker.store)
+        self._broker = broker
+        self._settings = settings
+        self._keepers: dict[str, LogKeeper] = {}
+        service.add_companion(self._keep)
+
+    @property
+    def logs(self) -> StateLogs:
+        """Only while the company uses a domain."""
+        assert isinstance(self._broker, HasStateLogs)
+        return self._broker.logs
+
+    def keeper(self, domain: str) -> LogKeeper | None:
+        """None while the node has no running copy of the domain."""
+        keeper = self._keepers.get(domain)
+        return keeper if keeper and keeper.replica is self.service.replica(domain) else None
+
+    def copy_to_back_up(self, domain: str) -> LogKeeper:
+        """Raises Refused if this node has no rows of the domain that are worth a backup."""
+        if (keeper := self.keeper(domain)) is None:
+            raise Refused("no_copy", f"this node runs no copy of {domain}; use a data node")
+        own = keeper.position()
+        if keeper.replica.health().closed or (own.finding and not own.seq):
+            raise Refused("no_copy", f"this node has no copy of {domain} to back up: {own.error}")
+        return keeper
+
+    async def trim(self, lease: SeatLease) -> None:
+        """The singleton. It needs no fence: the floor is a conditional write and never falls."""
+        trimmer = Trimmer(
+            self.logs,
+            self.rows,
+            self.service.clock,
+            min_age_days=self._settings.min_age_days,
+            wait_for_backup=self._settings.wait_for_backup,
+            cursor=self._cursor,
+            ceiling=self._ceiling,
+        )
+        await trimmer.run(lambda: {one.name: one.stream for one in self.service.domains()})
+
+    def _ceiling(self, domain: str, max_bytes: int) -> int:
+        sizes = {one.name: one.max_record_bytes for one in self.service.domains()}
+        return ceiling(max_bytes, sizes.get(domain, 0))
+
+    async def _cursor(self, domain: str) -> Mark | None:
+        return await read_cursor(self._broker.store, domain) if domain in native.NAMES else None
+
+    def _keep(self, replica: Replica) -> LogKeeper:
+        from crewlet.storage.statelog.retention.keeper import (
+            LogKeeper,  # it imports SQLite's driver
+        )
+
+        keeper = self._keepers[replica.domain.name] = LogKeeper(
+            replica,
+            self._broker,
+            clock=self.service.clock,
+            folder=self.service.folder,
+            mode=cast("Mode", self._settings.mode),
+        )
+        return keeper

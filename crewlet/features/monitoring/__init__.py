@@ -1,0 +1,1 @@
+"""How an operator watches a node: alarms, metrics and spans."""

@@ -1,0 +1,170 @@
+"""Evaluates a node's alarms when they are asked for, and remembers when each was first seen."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from datetime import datetime
+from functools import cached_property
+from typing import TYPE_CHECKING, Final
+
+import structlog
+from msgspec import Struct
+from msgspec.structs import replace
+
+from actors.admin import Caller, Refused
+from actors.ports import BrokerError
+from actors.tasks import Tasks
+from crewlet.broker.health import trouble_of
+from crewlet.broker.replication import Replicated
+from crewlet.errors import StoreUnavailable
+from crewlet.features.monitoring.alarms import Alarm, rules
+from crewlet.features.monitoring.alarms.absences import LOOK_S, Absences
+from crewlet.features.monitoring.alarms.facts import Absent, FleetFacts, NodeFacts
+from crewlet.features.monitoring.alarms.lasting import Lasting
+from crewlet.framework.feature import Host, Parts
+from crewlet.framework.operation import Nothing, Rows, Verbs
+from crewlet.framework.peers import ask_peer
+
+if TYPE_CHECKING:
+    from crewlet.features.monitoring.alarms.survey import Survey
+
+PARTIAL: Final = 4
+"""The exit code of a listing that is incomplete."""
+
+PEER_S: Final = 7.0
+"""Longer than a node waits for its broker, so that a slow broker makes no node look silent."""
+
+log = structlog.get_logger(__name__)
+
+
+class Report(Struct, frozen=True, omit_defaults=True):
+    """A node's alarms as one row, so that a node without alarms differs from a silent one."""
+
+    alarms: tuple[Alarm, ...]
+    absent: tuple[Absent, ...] = ()
+    """For a node that has not run long enough to know them itself."""
+
+
+class NodeAlarms:
+    """Apart from `watch`, a node that is not asked spends nothing on alarms."""
+
+    def __init__(self, host: Host) -> None:
+        self.host = host
+        cluster = host.settings.stream.cluster
+        self.absences = Absences(len(cluster.peers) if cluster else 0)
+        self._lasting: list[Lasting] = []
+        self._last: dict[str, list[Alarm]] = {}
+
+    @cached_property
+    def survey(self) -> Survey:
+        from crewlet.features.monitoring.alarms.survey import (
+            Survey,  # a node that is not asked never needs it
+        )
+
+        return Survey(self.host)
+
+    async def watch(self, broker: Replicated) -> None:
+        """Look at the replicas until cancelled. A look that fails changes nothing."""
+        while True:
+            await asyncio.sleep(LOOK_S)
+            try:
+                found = await broker.replication()
+                self.absences.see(found, await self.host.fleet.states(), self.host.clock.now())
+            except (BrokerError, StoreUnavailable, TimeoutError):
+                pass  # usual during an election
+            except Exception:
+                log.exception("replicas_not_read")
+
+    def lasting(self, code: str, what: str, fix: str) -> Lasting:
+        """Return an alarm that a later feature raises by reporting its failures."""
+        self._lasting.append(Lasting(code, what, fix, self.host.clock))
+        return self._lasting[-1]
+
+    def of_node(self, facts: NodeFacts) -> list[Alarm]:
+        own = (replace(alarm, node=facts.node) for one in self._lasting if (alarm := one.alarm()))
+        return self._dated("node", rules.ordered([*rules.node_alarms(facts), *own]), facts.now)
+
+    def of_broker(self) -> list[Alarm]:
+        """Return what this node knows of its broker without asking it."""
+        host = self.host
+        facts = NodeFacts(
+            node=host.node_id,
+            now=host.clock.now(),
+            connected=host.broker.connected,
+            trouble=trouble_of(host.broker),
+        )
+        return self._dated("broker", rules.node_alarms(facts), facts.now)
+
+    def of_fleet(self, facts: FleetFacts) -> list[Alarm]:
+        facts = replace(facts, absent=(*facts.absent, *self.absences.lasting))
+        return self._dated("fleet", rules.fleet_alarms(facts), facts.now)
+
+    def of_unanswered(self, nodes: Iterable[str]) -> list[Alarm]:
+        now = self.host.clock.now()
+        what = "did not answer"
+        return self._dated("unanswered", [rules.silent(node, what, now) for node in nodes], now)
+
+    def _dated(self, kind: str, alarms: list[Alarm], now: datetime) -> list[Alarm]:
+        self._last[kind] = rules.dated(alarms, self._last.get(kind, ()), now)
+        return self._last[kind]
+
+
+VERBS: Final = Verbs[NodeAlarms]()
+
+
+async def setup(host: Host) -> Parts:
+    alarms = NodeAlarms(host)
+    if host.settings.stream.replicas > 1 and isinstance(host.broker, Replicated):
+        tasks = Tasks()
+        host.closers.push_async_callback(tasks.stop)
+        tasks.start(alarms.watch(host.broker), name="replicas")
+    return Parts(verbs=VERBS.bound(alarms), provides=(alarms,))
+
+
+@VERBS.add("alarms.local", Nothing)
+async def local(alarms: NodeAlarms, _: Nothing, caller: Caller) -> Rows:
+    facts = await alarms.survey.of_node(await alarms.survey.mail())
+    yield Report(tuple(alarms.of_node(facts)), alarms.absences.lasting if facts.connected else ())
+
+
+@VERBS.add("alarms", Nothing, route="GET /alarms", about="The alarms of the fleet", row=Alarm)
+async def of_fleet(alarms: NodeAlarms, _: Nothing, caller: Caller) -> Rows:
+    """Yield the alarms, the most important first. Then refuse if a node did not answer."""
+    found, missing = await alarms_of_fleet(alarms, caller)
+    for alarm in found:
+        yield alarm
+    if missing:
+        why = f"the list is incomplete: no answer from {', '.join(missing)}"
+        raise Refused("partial", why, exit=PARTIAL)
+
+
+async def alarms_of_fleet(alarms: NodeAlarms, caller: Caller) -> tuple[list[Alarm], list[str]]:
+    """Return the alarms, and the nodes that did not answer."""
+    host = alarms.host
+    asked = [id for id in await host.fleet.alive() if id != host.node_id]
+    replies = asyncio.gather(*(_ask(host, peer, caller) for peer in asked))
+    (found, fleet), reports = await asyncio.gather(_known_here(alarms), replies)
+    if fleet is not None:
+        absent = tuple(server for report in reports for one in report for server in one.absent)
+        found += alarms.of_fleet(replace(fleet, absent=absent))
+    missing = [peer for peer, report in zip(asked, reports, strict=True) if not report]
+    found += [alarm for report in reports for one in report for alarm in one.alarms]
+    named = {alarm.node for alarm in found if alarm.code in ("node_silent", "node_gone")}
+    found += alarms.of_unanswered(peer for peer in missing if peer not in named)
+    return rules.ordered(rules.without_echoes(found)), missing
+
+
+async def _ask(host: Host, peer: str, caller: Caller) -> list[Report]:
+    if not host.broker.connected:
+        return []
+    return await ask_peer(
+        host.broker, peer, "alarms.local", Nothing(), caller, Report, within_s=PEER_S
+    )
+
+
+async def _known_here(alarms: NodeAlarms) -> tuple[list[Alarm], FleetFacts | None]:
+    """Without its broker, a node's view of the fleet is stale and raises nothing."""
+    mail = await alarms.survey.mail()
+    own = alarms.of_node(await alarms.survey.of_node(mail))
+    return own, None if mail is None else await alarms.survey.of_fleet(mail)

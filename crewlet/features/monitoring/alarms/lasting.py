@@ -1,0 +1,59 @@
+"""A feature's own alarm, for work that has kept failing for some time."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import datetime, timedelta
+from typing import Final
+
+import structlog
+
+from actors.ports import Clock
+from crewlet.features.monitoring.alarms.alarm import Alarm
+
+AFTER: Final = timedelta(minutes=5)
+MAX_REASON_CHARS: Final = 400
+
+log = structlog.get_logger(__name__)
+
+
+class Lasting:
+    """`reason` is that of the latest failure, and empty after a success. Logs each change."""
+
+    def __init__(self, code: str, what: str, fix: str, clock: Clock) -> None:
+        self.reason = ""
+        self._code = code
+        self._what = what
+        self._fix = fix
+        self._clock = clock
+        self._since: datetime | None = None
+
+    def failed(self, reason: str) -> None:
+        reason = reason[:MAX_REASON_CHARS]
+        if self._since is None:
+            log.warning(self._code, what=self._what, reason=reason)
+        self.reason = reason
+        self._since = self._since or self._clock.now()
+
+    def ended(self) -> None:
+        if self._since is not None:
+            log.info(f"{self._code}_ended", what=self._what)
+        self.reason = ""
+        self._since = None
+
+    @contextmanager
+    def watching(self) -> Iterator[None]:
+        """Note whether the block raises. The error is passed on."""
+        try:
+            yield
+        except Exception as error:
+            self.failed(str(error) or type(error).__name__)
+            raise
+        self.ended()
+
+    def alarm(self) -> Alarm | None:
+        if self._since is None or self._clock.now() - self._since < AFTER:
+            return None
+        text = f"{self._what}: {self.reason}"
+        return Alarm(code=self._code, since=self._since, text=text, fix=self._fix)

@@ -1,0 +1,382 @@
+"""Pure rules that turn facts into alarms.
+
+An alarm whose facts do not say when it began has `since == facts.now`; `dated` corrects that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.broker.health import STORAGE_FULL
+from crewlet.common.remedies import remedy
+from crewlet.common.wording import argument, counted
+from crewlet.features.monitoring.alarms.alarm import CODES, Alarm
+from crewlet.features.monitoring.alarms.facts import Absent, Backlog, FleetFacts, NodeFacts, Refusal
+from crewlet.features.monitoring.alarms.state_logs import log_alarms
+from crewlet.storage.history.coverage import Missing
+from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
+
+STALLED: Final = timedelta(minutes=5)
+"""How long a message may wait for a seat that nothing holds."""
+
+REFUSED: Final = timedelta(minutes=15)
+DROPPED: Final = timedelta(minutes=5)
+"""How long these alarms stay after the last refusal or dropped event."""
+
+UNPOSTED: Final = timedelta(hours=24)
+"""How long the alarm stays after an answer was not posted."""
+
+PARTIAL_SHARE: Final = 0.05
+"""The share of partial history reads above which the alarm is raised."""
+
+NAMED: Final = 5
+"""Maximum number of seats that a text lists."""
+
+_UNEXPLAINED: Final = ("idle", "detached", "not_here", "no_owner", "no_handler", "silent")
+"""The states in which waiting mail is neither a person's choice nor another alarm's subject."""
+
+_HOLDS: Final = {
+    SETUP: ("a wrong set-up", "{} tries again now"),
+    PROVIDER: ("an unavailable provider", "the node tries again by itself; {} tries now"),
+    BUDGET: ("a budget", "wait for the reset ({}), or `crewlet apply` a higher limit"),
+}
+
+_NODES: Final = remedy("node", "ls")
+
+_REPAIR: Final = "restore a new backup into empty folders (docs/guide/fleet.md#repairing-a-cluster)"
+
+_RECORD: Final = {
+    "full": "the event store has stopped writing, to leave the disk to the broker",
+    "broken": "a file of the event store was corrupt",
+    "unwritable": "the event store cannot write",
+}
+
+
+def node_alarms(facts: NodeFacts) -> list[Alarm]:
+    """Return the alarms of one node and its seats."""
+    rules = (_broker, _behind, _stuck, _idle, _held, _unposted, _refused, _record, _history)
+    found = [alarm for rule in (*rules, log_alarms) for alarm in rule(facts)]
+    found += _stalled(facts.backlogs or (), facts.now)
+    return ordered(replace(alarm, node=facts.node) for alarm in found)
+
+
+def fleet_alarms(facts: FleetFacts) -> list[Alarm]:
+    """Return the alarms that any node can raise."""
+    found = [
+        *_gone(facts),
+        *_unplaceable(facts),
+        *_dead(facts),
+        *_stalled(facts.backlogs, facts.now),
+    ]
+    found += [silent(node, "has not renewed its session", facts.now) for node in facts.silent]
+    return ordered(found)
+
+
+def silent(node: str, what: str, now: datetime) -> Alarm:
+    return Alarm(
+        code="node_silent",
+        since=now,
+        node=node,
+        text=f"{node} {what}, so its alarms are unknown",
+        fix=f"unless it is starting or older, check its process and network ({_NODES})",
+        remedies=(_NODES,),
+    )
+
+
+def ordered(alarms: Iterable[Alarm]) -> list[Alarm]:
+    """Sort by importance. Codes of a newer version come last."""
+    rank = {code: index for index, code in enumerate(CODES)}
+    return sorted(alarms, key=lambda one: (rank.get(one.code, len(rank)), one.node, one.since))
+
+
+def without_echoes(alarms: Sequence[Alarm]) -> list[Alarm]:
+    """A node that is gone is missing from the history reads of each other node. Say it once."""
+    is_explained = any(one.code == "node_gone" for one in alarms)
+    return [one for one in alarms if not (is_explained and one.code == "history_partial")]
+
+
+def dated(alarms: Iterable[Alarm], before: Iterable[Alarm], now: datetime) -> list[Alarm]:
+    """Give each alarm that does not know its start the time at which it was first seen."""
+    seen = {(one.code, one.node): one.since for one in before}
+    return [
+        replace(one, since=seen.get((one.code, one.node), now)) if one.since == now else one
+        for one in alarms
+    ]
+
+
+def may_stall(backlog: Backlog, now: datetime) -> bool:
+    """Whether only the age of its oldest message decides if the mailbox is stalled."""
+    recent = backlog.last_turn is not None and now - backlog.last_turn < STALLED
+    retrying = backlog.in_flight > 0 and backlog.state == "idle"
+    return backlog.state in _UNEXPLAINED and not retrying and not recent
+
+
+def _broker(facts: NodeFacts) -> Iterator[Alarm]:
+    trouble = facts.trouble
+    now = facts.now
+    if trouble is not None:
+        code = "storage_full" if trouble.code == STORAGE_FULL else "broker_away"
+        yield Alarm(code=code, since=now, text=trouble.summary, fix=trouble.detail)
+    elif not facts.connected:
+        text = "the broker does not answer: no webhook is accepted and no turn starts"
+        fix = f"check the broker and the network; a cluster needs most of its members ({_NODES})"
+        yield Alarm(code="broker_away", since=now, text=text, fix=fix, remedies=(_NODES,))
+
+
+def _behind(facts: NodeFacts) -> Iterator[Alarm]:
+    if facts.behind:
+        text = f"{facts.node} runs an older revision, {facts.behind}"
+        fix = "fix that, and `crewlet apply` the same file again"
+        yield Alarm(code="node_behind", since=facts.now, text=text, fix=fix)
+
+
+def _stuck(facts: NodeFacts) -> Iterator[Alarm]:
+    for turn in facts.turns:
+        if turn.overdue:
+            yield Alarm(
+                code="handler_stuck",
+                since=turn.started_at,
+                seat=turn.seat,
+                text=f"turn {turn.turn_id} of {turn.seat} does not end: {turn.overdue}",
+                fix=f"`crewlet drain --on {facts.node}` stops the process; start it again",
+            )
+    for reflection in facts.reflections:
+        if reflection.is_overdue:
+            yield Alarm(
+                code="handler_stuck",
+                since=reflection.started_at,
+                seat=reflection.seat,
+                text=f"{reflection} of {reflection.seat} does not end, so later ones wait",
+                fix=f"`crewlet drain --on {facts.node}` stops the process; start it again",
+            )
+
+
+def _idle(facts: NodeFacts) -> Iterator[Alarm]:
+    for turn in facts.turns:
+        if turn.stalls_at is not None and turn.stalls_at <= facts.now:
+            yield Alarm(
+                code="run_stalled",
+                since=turn.stalls_at,
+                seat=turn.seat,
+                text=f"the program of {turn.seat} has printed and requested nothing for `stall_s`",
+                fix=f"`crewlet turn show {argument(turn.turn_id)} --follow` shows its last step; "
+                f"end it with `crewlet turn stop {argument(turn.turn_id)}`, or raise `stall_s`",
+            )
+
+
+def _held(facts: NodeFacts) -> Iterator[Alarm]:
+    """One alarm for each kind of hold: an outage holds many seats for one reason."""
+    for hold, (cause, fix) in _HOLDS.items():
+        held = sorted((one.since, seat) for seat, one in facts.outages.items() if one.hold == hold)
+        if not held:
+            continue
+        seats = [seat for _, seat in held]
+        first = facts.outages[seats[0]]
+        release = remedy("seat", "release", seats[0], hold)
+        way = remedy("spend", "--seat", seats[0]) if hold == BUDGET else release
+        whose = "" if len(seats) == 1 else f"; {seats[0]}"
+        yield Alarm(
+            code=f"held_by_{hold}",
+            since=first.since,
+            seats=tuple(seats),
+            causes=tuple(sorted({_cause(facts.outages[seat]) for seat in seats})),
+            seat=_only(seats),
+            count=len(seats),
+            text=f"{cause} holds {_listed(seats)}{whose}: {first.reason}",
+            fix="; ".join(filter(None, (first.fix, fix.format(way)))),
+            remedies=(*first.remedies, way),
+        )
+
+
+def _cause(outage: Outage) -> str:
+    """A reason varies with each try. A fix does not, nor a budget's name."""
+    if outage.hold == BUDGET:
+        return outage.budget
+    # A model and a program advise the same command in different words.
+    return next((one.command for one in outage.remedies if one.verb == "secret.set"), outage.fix)
+
+
+def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:
+    stalled = sorted(
+        (one.oldest, one.seat, one.waiting + one.in_flight)
+        for one in backlogs
+        if one.oldest is not None and now - one.oldest >= STALLED and may_stall(one, now)
+    )
+    if of_seats := [one for one in stalled if one[1]]:
+        seats = [seat for _, seat, _ in of_seats]
+        why = remedy("why", seats[0])
+        mail = counted(sum(count for _, _, count in of_seats), "message")
+        yield Alarm(
+            code="mail_stalled",
+            since=of_seats[0][0],
+            seat=_only(seats),
+            count=len(seats),
+            text=f"no turn starts for {mail} to {_listed(seats)}",
+            fix=str(why),
+            remedies=(why,),
+        )
+    for since, seat, count in stalled:
+        if not seat:
+            text = f"no node routes {counted(count, 'accepted webhook')}"
+            fix = "start a node with the role `ingress`; `crewlet consumer ls` shows its router"
+            yield Alarm(code="mail_stalled", since=since, text=text, fix=fix)
+
+
+def _unposted(facts: NodeFacts) -> Iterator[Alarm]:
+    if rows := facts.unposted:
+        yield Alarm(
+            code="answers_not_posted",
+            since=rows[-1].at,
+            seat=_only(list({row.seat for row in rows})),
+            count=len(rows),
+            text=f"{counted(len(rows), 'answer')} did not arrive; the newest: {rows[0].summary}",
+            fix="`crewlet events --type answer_not_posted -o json` has the text; pass it on",
+        )
+
+
+def _refused(facts: NodeFacts) -> Iterator[Alarm]:
+    for one in facts.refusals:
+        if facts.now - one.last < REFUSED:
+            yield Alarm(
+                code="webhooks_refused",
+                since=one.since,
+                count=one.count,
+                text=f"{counted(one.count, 'webhook')} of {one.source} got status {one.status}, "
+                f"the last at {one.last:%H:%M:%S} UTC: {one.reason}",
+                fix=f"{_remedy(one, facts.node)}, then redeliver them at the sender",
+            )
+
+
+def _remedy(refusal: Refusal, node: str) -> str:
+    if refusal.status in (401, 403):
+        return "give the sender and the company file the same secret"
+    if refusal.status >= 500 or refusal.status == 429:
+        return f"check the node with `crewlet status --on {node}`"
+    return "correct the webhook's settings at the sender or in the company file"
+
+
+def _record(facts: NodeFacts) -> Iterator[Alarm]:
+    health = facts.record
+    if health.state in _RECORD:
+        text = _RECORD[health.state]
+        yield Alarm(code=f"record_{health.state}", since=facts.now, text=text, fix=health.detail)
+        return
+    recent = [gap for gap in health.gaps if facts.now - gap.until < DROPPED]
+    if health.dropped and recent:
+        yield Alarm(
+            code="record_dropping",
+            since=min(gap.since for gap in recent),
+            count=health.dropped,
+            text=f"the event store has dropped {counted(health.dropped, 'event')} since the node "
+            f"started: {recent[-1].reason}",
+            fix="check the load and the free space of the data folder's disk; the store reads "
+            "most dropped events back from the broker",
+        )
+
+
+def _history(facts: NodeFacts) -> Iterator[Alarm]:
+    if facts.partial_reads > PARTIAL_SHARE * facts.reads:
+        reasons = "".join(f". {one.node}: {one.error}" for one in facts.missing[:NAMED])
+        yield Alarm(
+            code="history_partial",
+            since=facts.now,
+            count=facts.partial_reads,
+            text=f"a node was missing from {facts.partial_reads} of "
+            f"{counted(facts.reads, 'history read')} in the last five minutes{reasons}",
+            fix=_history_fix(facts.missing),
+        )
+
+
+def _history_fix(missing: Sequence[Missing]) -> str:
+    """It advises no start: the data of a node that has left may be restored elsewhere."""
+    steps = []
+    if present := [one.node for one in missing if one.ends is None]:
+        steps.append(f"check the log and the network of {_listed(present)} ({_NODES})")
+    steps.append("the alarm ends five minutes after the last incomplete read")
+    if ends := {one.node: one.ends for one in missing if one.ends is not None}:
+        steps.append(
+            f"a later `--since` does not need {_listed(list(ends))}, "
+            f"and no read does after {max(ends.values()):%Y-%m-%d %H:%M} UTC"
+        )
+    return "; ".join(steps)
+
+
+def _gone(facts: FleetFacts) -> Iterator[Alarm]:
+    """One alarm for each node or server. Its code stays, so that a person is told once."""
+    absent = {one.server: one for one in sorted(facts.absent, key=lambda one: one.surplus)}
+    for one in absent.values():
+        if one.server not in facts.silent:
+            yield _absent(one, gone=one.gone or one.server in facts.missed)
+    for node in set(facts.missed) - absent.keys():
+        yield Alarm(
+            code="node_gone",
+            since=facts.now,
+            node=node,
+            text=f"{node} is gone without a drain: it has died or lost its network",
+            fix=f"check its machine, and start it with its own `--node` and `--data` ({_NODES}); "
+            "a machine that replaces a member must keep its id",
+            remedies=(_NODES,),
+        )
+
+
+def _absent(one: Absent, *, gone: bool) -> Alarm:
+    server = one.server or "a server of the cluster"
+    what = "is gone" if gone else "is down or behind"
+    if one.surplus:
+        fix = (
+            "the cluster counts more members than `peers` lists, as after a new id. Going back to "
+            f"the old id does not help: {_REPAIR}"
+        )
+    else:
+        check = "" if gone else "if it runs, check its disk and network; otherwise "
+        fix = f"{check}start it with the id that it had, also on a new machine. Or else {_REPAIR}"
+    return Alarm(
+        code="node_gone" if gone else "spare_lost",
+        since=one.since,
+        node=one.server,
+        text=f"{server} {what}, so the fleet can survive fewer failures; "
+        f"copies are on {_listed(one.holders)}",
+        fix=fix,
+    )
+
+
+def _unplaceable(facts: FleetFacts) -> Iterator[Alarm]:
+    if seats := list(facts.unplaceable):
+        yield Alarm(
+            code="seats_unplaceable",
+            since=facts.now,
+            seat=_only(seats),
+            count=len(seats),
+            text=f"no node may work {_listed(seats)} ({facts.unplaceable[seats[0]]})",
+            fix="`crewlet node undrain`, `crewlet node label`, or `placement` in the company file",
+        )
+
+
+def _dead(facts: FleetFacts) -> Iterator[Alarm]:
+    if (dead := facts.dead) is not None:
+        show, replay, drop = (remedy("dlq", verb, dead.id) for verb in ("show", "replay", "drop"))
+        letters = ("at least " if dead.more else "") + counted(dead.count, "dead letter")
+        whose = _listed([seat or "shared mailboxes" for seat in dead.seats])
+        yield Alarm(
+            code="dead_letters",
+            since=dead.since,
+            seat=_only(dead.seats),
+            causes=dead.seats,
+            count=dead.count,
+            text=f"{letters} of {whose}; the newest: {dead.reason}",
+            fix=f"{show}; fix the cause and {replay}, or {drop}",
+            remedies=(show, replay, drop),
+        )
+
+
+def _only(seats: Sequence[str]) -> str:
+    return seats[0] if len(seats) == 1 else ""
+
+
+def _listed(seats: Sequence[str]) -> str:
+    more = f" and {len(seats) - NAMED:,} more" if len(seats) > NAMED else ""
+    return ", ".join(seats[:NAMED]) + more

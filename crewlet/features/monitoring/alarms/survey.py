@@ -1,0 +1,254 @@
+"""Collects the facts that alarms and gauges are made of. A silent broker makes none of it fail."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Mapping, Sequence
+from datetime import datetime
+from typing import Final, TypeAlias
+
+from msgspec.structs import replace
+
+from actors.delivery import Mailbox
+from actors.ports import BrokerError, MailboxState
+from crewlet import topics
+from crewlet.broker.health import trouble_of
+from crewlet.broker.port import COUNTED, DeadLetter
+from crewlet.common.redaction import redacted
+from crewlet.company import Seat
+from crewlet.errors import CrewletError
+from crewlet.events import types
+from crewlet.features.monitoring.alarms.facts import (
+    Backlog,
+    DeadLetters,
+    FleetFacts,
+    NodeFacts,
+    Refusal,
+)
+from crewlet.features.monitoring.alarms.rules import UNPOSTED, may_stall
+from crewlet.framework.feature import Host
+from crewlet.inbound.refusals import UNKNOWN_SOURCE
+from crewlet.storage.record.rows import EventRow, Filter
+from crewlet.turns.outage import Outage
+
+Mail: TypeAlias = Mapping[Mailbox, MailboxState]
+
+LISTING_S: Final = 5.0
+"""A broker that does not list the mailboxes within this time counts as away."""
+
+DETAILS_S: Final = 2.0
+"""The limit for each further step. With the listing, a scrape stays under Prometheus's 10 s."""
+
+PEEKED: Final = 200
+"""Mailboxes whose oldest message is read: those of the seats that have had no turn for longest."""
+
+AT_A_TIME: Final = 20
+DESCRIBED: Final = 256
+"""Mailboxes that are read, and seats that are described, in one step."""
+
+RECOUNT_S: Final = 30.0
+"""How long a count of the dead letters is reused while the newest one stays the same."""
+
+COUNTED_ANSWERS: Final = 100
+MAX_REASON: Final = 300
+
+
+class Survey:
+    """`ages`: also read the oldest message of mailboxes that cannot be stalled, for the gauge."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._vitals = host.vitals
+        self._dead: DeadLetters | None = None
+        self._recount_at = 0.0
+
+    async def mail(self) -> Mail | None:
+        """Return the counts of all inboxes; None if the broker does not answer."""
+        async with _within(LISTING_S):
+            if self._host.broker.connected:
+                listed = await self._host.broker.list(topics.INBOXES)
+                return {state.mailbox: state for state in listed}
+        return None
+
+    def seats_of(self, node_id: str | None) -> list[Seat]:
+        """Return the seats of a node, or with None those without a node."""
+        owner_of = self._host.fleet.owner_of
+        return [seat for seat in self._host.company().agents() if owner_of(seat.handle) == node_id]
+
+    async def states(self, seats: Sequence[Seat]) -> dict[str, str]:
+        """Return the `why` code of each of this node's `seats`; `unknown` if time ran out."""
+        states = {seat.handle: "unknown" for seat in seats}
+        async with _within(DETAILS_S):
+            for start in range(0, len(seats), DESCRIBED):
+                states.update(await self._vitals.states(seats[start : start + DESCRIBED]))
+        return states
+
+    async def of_node(self, mail: Mail | None, *, ages: bool = False) -> NodeFacts:
+        host = self._host
+        backlogs = None
+        seats = self.seats_of(host.node_id)
+        if mail is not None:
+            states = await self.states([seat for seat in seats if _has_mail(mail, seat.handle)])
+            backlogs = await self._with_ages(self._backlogs(mail, states), ages=ages)
+        reads, partial_reads = self._vitals.history.recent_reads()
+        return NodeFacts(
+            node=host.node_id,
+            now=host.clock.now(),
+            connected=mail is not None,
+            trouble=trouble_of(host.broker),
+            behind=self._vitals.behind(),
+            turns=tuple(host.turns.all_running()),
+            reflections=self._vitals.reflections(),
+            outages=self._outages(seats, mail or {}),
+            backlogs=backlogs,
+            refusals=self._refusals(),
+            unposted=await self._unposted(),
+            record=self._vitals.record.health(),
+            reads=reads,
+            partial_reads=partial_reads,
+            missing=self._vitals.history.recently_missing(),
+            copies=host.state_logs.statuses(),
+        )
+
+    async def of_fleet(self, mail: Mail, *, ages: bool = False) -> FleetFacts:
+        host = self._host
+        fleet = self._host.fleet
+        unowned = self.seats_of(None)
+        barred = {seat.handle: "; ".join(fleet.barred(seat.demand)) for seat in unowned}
+        states = {handle: "unplaceable" if why else "no_owner" for handle, why in barred.items()}
+        backlogs = self._backlogs(mail, states)
+        async with _within(DETAILS_S):
+            unrouted, _ = await asyncio.gather(self._unrouted(), self._count_dead())
+            backlogs += unrouted
+        nodes = await fleet.states()
+        return FleetFacts(
+            backlogs=await self._with_ages(backlogs, ages=ages),
+            now=host.clock.now(),
+            silent=tuple(id for id in nodes if nodes[id] == "silent" and id != host.node_id),
+            missed=tuple(fleet.missed()),
+            unplaceable={handle: why for handle, why in barred.items() if why},
+            dead=self._dead,
+        )
+
+    def _outages(self, seats: Sequence[Seat], mail: Mail) -> dict[str, Outage]:
+        """An outage lasts while its hold is lifted for a try, or its alarm would come and go."""
+        outages = self._vitals.outages
+        found = {}
+        for seat in seats:
+            outage = outages.known(seat.handle)
+            if outage and (outages.holding(seat.handle) or _has_mail(mail, seat.handle)):
+                found[seat.handle] = replace(outage, reason=_short(outage.reason))
+        return found
+
+    async def _unposted(self) -> tuple[EventRow, ...]:
+        rows: Sequence[EventRow] = ()
+        since = self._host.clock.now() - UNPOSTED
+        wanted = Filter(type=types.ANSWER_NOT_POSTED, failed=True, since=since)
+        async with _within(DETAILS_S):
+            with contextlib.suppress(CrewletError):  # the event store has alarms of its own
+                rows, _ = await self._vitals.record.page(wanted, limit=COUNTED_ANSWERS)
+        return tuple(replace(row, summary=_short(row.summary)) for row in rows)
+
+    def _refusals(self) -> tuple[Refusal, ...]:
+        """Requests for paths that name no source are left out: any open port gets them."""
+        return tuple(
+            Refusal(
+                source=row.source,
+                status=row.status,
+                count=row.count,
+                since=row.since,
+                last=row.last,
+                reason=row.reason,
+            )
+            for row in self._vitals.refusals.rows()
+            if row.source != UNKNOWN_SOURCE
+        )
+
+    def _backlogs(self, mail: Mail, states: Mapping[str, str]) -> list[Backlog]:
+        return [
+            Backlog(
+                seat=handle,
+                waiting=mail[topics.inbox_of(handle)].waiting,
+                in_flight=mail[topics.inbox_of(handle)].in_flight,
+                state=state,
+                last_turn=self._host.turns.tally(handle).last_turn,
+            )
+            for handle, state in states.items()
+            if _has_mail(mail, handle)
+        ]
+
+    async def _unrouted(self) -> list[Backlog]:
+        listed: Sequence[MailboxState] = ()
+        with contextlib.suppress(BrokerError):
+            listed = await self._host.broker.list(topics.INBOUND)
+        return [
+            Backlog(seat="", waiting=state.waiting, in_flight=state.in_flight)
+            for state in listed
+            if state.mailbox == topics.inbound() and state.waiting + state.in_flight
+        ]
+
+    async def _with_ages(self, backlogs: Sequence[Backlog], *, ages: bool) -> tuple[Backlog, ...]:
+        now = self._host.clock.now()
+        wanted = [one for one in backlogs if ages or may_stall(one, now)]
+        wanted.sort(key=lambda one: (not may_stall(one, now), _seconds(one.last_turn)))
+        oldest: dict[str, datetime] = {}
+
+        async def peek(seat: str) -> None:
+            mailbox = topics.inbox_of(seat) if seat else topics.inbound()
+            with contextlib.suppress(BrokerError):
+                for message in await self._host.broker.peek(mailbox, 1):
+                    oldest[seat] = message.at
+
+        async with _within(DETAILS_S):
+            for start in range(0, min(len(wanted), PEEKED), AT_A_TIME):
+                await asyncio.gather(*(peek(one.seat) for one in wanted[start : start + AT_A_TIME]))
+        return tuple(replace(one, oldest=oldest.get(one.seat)) for one in backlogs)
+
+    async def _count_dead(self) -> None:
+        """Count sparingly, because each dead letter is read with its body."""
+        broker = self._host.broker
+        now = self._host.clock.monotonic()
+        newest = await broker.dead_letters(1)
+        if not newest:
+            self._dead = None
+        elif self._dead is None or self._dead.id != newest[0].id or now >= self._recount_at:
+            if self._dead is None:  # raise the alarm even if the count takes too long
+                self._dead = _summary(newest, more=True)
+            letters = await broker.dead_letters(COUNTED)
+            self._dead = _summary(letters, more=len(letters) >= COUNTED)
+            self._recount_at = now + RECOUNT_S
+
+
+def _summary(letters: Sequence[DeadLetter], *, more: bool) -> DeadLetters | None:
+    if not letters:
+        return None
+    return DeadLetters(
+        count=len(letters),
+        since=letters[-1].at,
+        seats=tuple(dict.fromkeys(topics.handle_of(one.mailbox.topic) or "" for one in letters)),
+        id=letters[0].id,
+        reason=_short(letters[0].reason),
+        more=more,
+    )
+
+
+@contextlib.asynccontextmanager
+async def _within(seconds: float) -> AsyncIterator[None]:
+    """Leave the block without an error if the broker fails or the time is up."""
+    with contextlib.suppress(BrokerError, TimeoutError):
+        async with asyncio.timeout(seconds):
+            yield
+
+
+def _has_mail(mail: Mail, handle: str) -> bool:
+    state = mail.get(topics.inbox_of(handle))
+    return state is not None and state.waiting + state.in_flight > 0
+
+
+def _seconds(at: datetime | None) -> float:
+    return 0.0 if at is None else at.timestamp()
+
+
+def _short(reason: str) -> str:
+    return redacted(reason)[:MAX_REASON]

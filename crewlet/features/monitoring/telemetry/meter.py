@@ -1,0 +1,60 @@
+"""Offers the metrics to an OpenTelemetry meter."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Final, TypeAlias
+from weakref import WeakKeyDictionary
+
+from opentelemetry.metrics import CallbackOptions, Histogram, Meter, Observation
+
+from crewlet.features.monitoring.telemetry.instruments import ALL, Instrument
+from crewlet.features.monitoring.telemetry.metrics import Labels, Values
+
+NODE: Final = "crewlet.node"
+"""The attribute that tells apart the nodes that share an embedding program's meter."""
+
+Sources: TypeAlias = dict[str, Callable[[], Values]]
+
+_known: WeakKeyDictionary[Meter, tuple[Sources, dict[Instrument, Histogram]]] = WeakKeyDictionary()
+"""A meter ignores the callbacks of an instrument that it has already, so nodes share the first."""
+
+
+def connect(
+    meter: Meter, node: str, read: Callable[[], Values]
+) -> Callable[[Instrument, Labels, float], None]:
+    """Let the meter `read` a node's counters and gauges, in place of an earlier node of this id.
+
+    `read` is called in the exporter's thread. The result records a value of a histogram."""
+    if meter not in _known:
+        _known[meter] = _instruments(meter)
+    sources, histograms = _known[meter]
+    sources[node] = read
+
+    def record(instrument: Instrument, labels: Labels, value: float) -> None:
+        histograms[instrument].record(value, {**instrument.attributes(labels), NODE: node})
+
+    return record
+
+
+def _instruments(meter: Meter) -> tuple[Sources, dict[Instrument, Histogram]]:
+    sources: Sources = {}
+    histograms = {}
+    for one in ALL:
+        callbacks = [partial(_observe, sources, one)]
+        if one.kind == "counter":
+            meter.create_observable_counter(one.name, callbacks, one.unit, one.about)
+        elif one.kind == "gauge":
+            meter.create_observable_gauge(one.name, callbacks, one.unit, one.about)
+        else:
+            histograms[one] = meter.create_histogram(
+                one.name, one.unit, one.about, explicit_bucket_boundaries_advisory=one.bounds
+            )
+    return sources, histograms
+
+
+def _observe(sources: Sources, one: Instrument, _: CallbackOptions) -> Iterator[Observation]:
+    for node, read in sources.copy().items():
+        for labels, value in read().get(one, {}).items():
+            yield Observation(value, {**one.attributes(labels), NODE: node})

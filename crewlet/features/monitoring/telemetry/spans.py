@@ -1,0 +1,263 @@
+"""Describes the spans of events and turns by OpenTelemetry's conventions. No I/O.
+
+Every span has the id that its event carries, so the exported trace has the shape of the recorded
+one. Rounds, tool calls and deliveries have no event; their ids derive from their parent's.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Sequence
+from datetime import datetime, timedelta
+from typing import Final, TypeAlias
+
+import msgspec
+from msgspec import Struct
+from opentelemetry.trace import SpanKind
+
+from crewlet import topics
+from crewlet.events import Event, Trace, types
+from crewlet.events.bodies import AgentPhaseCompleted, AuxiliarySpend
+from crewlet.events.phases import Round, Spend, ToolUse
+from crewlet.features.monitoring.telemetry.providers import provider_name
+from crewlet.turns.contract.turn import Turn
+
+Attributes: TypeAlias = dict[str, str | int | float | tuple[str, ...]]
+
+MAX_CONTENT: Final = 16_000
+"""Characters of an input or an answer in a span. Collectors refuse large requests whole."""
+
+LONGEST_SEND: Final = timedelta(minutes=1)
+"""An older event is being relayed, so its timestamp is not the start of this publish."""
+
+_PART_OF_ANOTHER_SPAN: Final = frozenset(
+    {
+        types.AGENT_TURN_STARTED,
+        types.AGENT_TURN_COMPLETED,
+        types.AGENT_PHASE_STARTED,
+        types.PROMPT_SIZE,
+    }
+)
+
+
+class Span(Struct, frozen=True, kw_only=True):
+    """A span to export. `error` is its `error.type`. Empty texts in `attributes` are left out."""
+
+    name: str
+    trace: Trace
+    start: datetime
+    end: datetime
+    attributes: Attributes
+    kind: SpanKind = SpanKind.INTERNAL
+    error: str = ""
+    description: str = ""
+    links: tuple[Trace, ...] = ()
+
+
+class TurnEnd(Struct, frozen=True, kw_only=True):
+    """How an attempt ended. `answer` and `reason` are empty unless content is captured."""
+
+    at: datetime
+    outcome: str
+    failed: bool = False
+    spend: Spend | None = None
+    answer: str = ""
+    reason: str = ""
+
+
+def event_spans(topic: str, event: Event, now: datetime) -> Iterator[Span]:
+    """Yield the spans of an event that was stored under `topic` at `now`."""
+    if event.type == types.AGENT_PHASE_COMPLETED:
+        phase = event.read(AgentPhaseCompleted)
+        yield _phase(event, phase.phase, phase, phase.error_kind)
+        yield from _calls(event, phase.rounds, phase.tool_calls)
+    elif event.type == types.AUXILIARY_SPEND:
+        spent = event.read(AuxiliarySpend)
+        yield _phase(event, spent.purpose, spent, "")
+        yield from _calls(event, spent.rounds, ())
+    elif not topic.startswith(topics.EVENTS.removesuffix(">")):
+        yield _send(topic, event, now)
+    elif event.type not in _PART_OF_ANOTHER_SPAN:
+        yield _instant(event)
+
+
+def turn_spans(
+    turn: Turn,
+    agent_id: str,
+    trace: Trace,
+    triggers: Sequence[Event],
+    start: datetime,
+    end: TurnEnd,
+    text: str = "",
+) -> tuple[Span, Span]:
+    """Return the spans of the delivery and of the attempt. `text` is the captured input.
+
+    Both are children of the first trigger's span: an event names one parent, and that of
+    `agent_turn_started` is its trigger (tests/contract.md 202).
+    """
+    handle = turn.seat.handle
+    error = end.outcome if end.failed else ""
+    inbox = topics.inbox_of(handle)
+    delivery = _below(trace, "process")
+    process = Span(
+        name=f"process {_template(inbox.topic)}",
+        kind=SpanKind.CONSUMER,
+        trace=msgspec.structs.replace(delivery, parent_span_id=trace.parent_span_id),
+        start=start,
+        end=end.at,
+        error=error,
+        links=tuple(event.trace for event in triggers[1:]),
+        attributes={
+            **_messaging("process", inbox.topic),
+            "messaging.consumer.group.name": inbox.group,
+            "messaging.batch.message_count": len(triggers),
+            "messaging.message.id": triggers[0].id if len(triggers) == 1 else "",
+        },
+    )
+    invoke = Span(
+        name=f"invoke_agent {handle}",
+        trace=trace,
+        start=start,
+        end=end.at,
+        error=error,
+        description=end.reason[:MAX_CONTENT],
+        attributes={
+            "gen_ai.operation.name": "invoke_agent",
+            "gen_ai.provider.name": "crewlet",
+            "gen_ai.agent.id": agent_id,
+            "gen_ai.agent.name": handle,
+            "gen_ai.conversation.id": turn.conversation.conversation_identity,
+            "gen_ai.input.messages": _messages("user", text),
+            "gen_ai.output.messages": _messages("assistant", end.answer, finish_reason="stop"),
+            "crewlet.turn.id": turn.turn_id,
+            "crewlet.attempt": turn.attempt,
+            "crewlet.outcome": end.outcome,
+            **({} if end.spend is None else _totals(end.spend)),
+        },
+    )
+    return process, invoke
+
+
+def _send(topic: str, event: Event, now: datetime) -> Span:
+    is_fresh = timedelta() <= now - event.timestamp <= LONGEST_SEND
+    return Span(
+        name=f"send {_template(topic)}",
+        kind=SpanKind.PRODUCER,
+        trace=event.trace,
+        start=event.timestamp if is_fresh else now,
+        end=now,
+        attributes={
+            **_messaging("send", topic),
+            "messaging.message.id": event.id,
+            "crewlet.event.type": event.type,
+        },
+    )
+
+
+def _instant(event: Event) -> Span:
+    """A recorded event. Its summary may quote a message, so the span has only names and ids."""
+    is_skip = event.type == types.NOTIFICATION_SKIPPED  # its reasons are fixed phrases
+    return Span(
+        name=event.type,
+        trace=event.trace,
+        start=event.timestamp,
+        end=event.timestamp,
+        attributes={
+            "crewlet.event.id": event.id,
+            "crewlet.event.type": event.type,
+            "crewlet.seat": event.value("agent_role", str, ""),
+            "crewlet.reason": event.value("reason", str, "") if is_skip else "",
+        },
+    )
+
+
+def _phase(event: Event, name: str, body: AgentPhaseCompleted | AuxiliarySpend, error: str) -> Span:
+    return Span(
+        name=f"phase {name}",
+        trace=event.trace,
+        start=body.started_at,
+        end=body.started_at + timedelta(seconds=body.duration_s),
+        error=error,
+        attributes={
+            "crewlet.turn.id": body.turn_id,
+            "crewlet.seat": body.agent_role,
+            "crewlet.phase": name,
+            **_totals(body.spend),
+        },
+    )
+
+
+def _calls(event: Event, rounds: Sequence[Round], tools: Sequence[ToolUse]) -> Iterator[Span]:
+    for number, made in enumerate(rounds):
+        start = made.started_at or event.timestamp
+        yield Span(
+            name=f"chat {made.model}".strip(),
+            kind=SpanKind.CLIENT,
+            trace=_below(event.trace, f"round/{number}"),
+            start=start,
+            end=start + timedelta(milliseconds=made.ms),
+            error=made.error_kind,
+            attributes=_usage(made),
+        )
+    for number, use in enumerate(tools):
+        start = use.started_at or event.timestamp
+        yield Span(
+            name=f"execute_tool {use.name}",
+            trace=_below(event.trace, f"tool/{number}"),
+            start=start,
+            end=start + timedelta(milliseconds=use.ms),
+            error="tool_error" if use.failed else "",
+            attributes={"gen_ai.operation.name": "execute_tool", "gen_ai.tool.name": use.name},
+        )
+
+
+def _usage(made: Round) -> Attributes:
+    attributes: Attributes = {
+        "gen_ai.operation.name": "chat",
+        "gen_ai.provider.name": provider_name(made.provider, made.model),
+        "gen_ai.request.model": made.model,
+        "gen_ai.usage.input_tokens": made.input_tokens,
+        "gen_ai.usage.output_tokens": made.output_tokens,
+        "gen_ai.usage.cache_read.input_tokens": made.cached_tokens,
+        "gen_ai.usage.cache_creation.input_tokens": made.cache_write_tokens,
+        "gen_ai.usage.cache_write.input_tokens": made.cache_write_tokens,  # the newer name
+        "crewlet.model": made.provider_key,
+    }
+    if made.stop_reason:
+        attributes["gen_ai.response.finish_reasons"] = (made.stop_reason,)
+    if made.cost_usd is not None:
+        attributes["crewlet.cost_usd"] = made.cost_usd
+    return attributes
+
+
+def _totals(spend: Spend) -> Attributes:
+    """Totals have names of their own, because backends add up `gen_ai.usage` over all spans."""
+    return {"crewlet.total.tokens": spend.tokens, "crewlet.total.cost_usd": spend.cost_usd}
+
+
+def _messaging(operation: str, topic: str) -> Attributes:
+    return {
+        "messaging.system": "nats",
+        "messaging.operation.name": operation,
+        "messaging.operation.type": operation,
+        "messaging.destination.name": topic,
+        "messaging.destination.template": _template(topic),
+    }
+
+
+def _template(topic: str) -> str:
+    """The topic without its seat, so that the number of span names does not grow with seats."""
+    if topics.handle_of(topic) is None:
+        return topic
+    root, namespace, _, box = topic.split(".")
+    return ".".join((root, namespace, "{handle}", box))
+
+
+def _messages(role: str, text: str, **more: str) -> str:
+    parts = [{"type": "text", "content": text[:MAX_CONTENT].encode(errors="replace").decode()}]
+    return msgspec.json.encode([{"role": role, "parts": parts, **more}]).decode() if text else ""
+
+
+def _below(parent: Trace, name: str) -> Trace:
+    span_id = hashlib.sha256(f"{parent.span_id}/{name}".encode()).hexdigest()[:16]
+    return Trace(parent.trace_id, span_id, parent.span_id, parent.sampled)

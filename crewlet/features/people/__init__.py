@@ -1,0 +1,1 @@
+"""Who is in the company: people with their roles, and the org chart."""

@@ -1,0 +1,131 @@
+"""Answers the API's questions about people from the identity log."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final
+
+from actors.admin import Caller, Refused
+from crewlet.company import Company
+from crewlet.errors import NodeRefused
+from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.verbs import refused
+from crewlet.framework.feature import Host
+from crewlet.framework.people import Lookup, Person, Teammate, Visitor
+from crewlet.storage.statelog.answers import Surface
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import SYSTEM, Author
+from crewlet.storage.statelog.refusals import LogRefusal
+from crewlet.storage.statelog.service import StateLogService
+
+if TYPE_CHECKING:
+    from crewlet.features.people.identity.arguments import HeldSeats
+
+CACHE_S: Final = 1.0
+STREAM: Final = "CREWLET_IAM_LOG"
+
+
+class Directory:
+    """Implements `People`. The domain is imported on first use, as most of its code is rules."""
+
+    def __init__(
+        self, service: StateLogService, company: Callable[[], Company], host: Host | None = None
+    ) -> None:
+        self._host = host
+        self._service = service
+        self._company = company
+        self._cache: dict[tuple[str, str], Person | None] = {}
+        self._period: object = None
+
+    async def find(self, by: Lookup, value: str = "", *, fresh: bool = False) -> Person | None:
+        from crewlet.features.people.identity import arguments, domain, verbs
+
+        cache = self._current_cache()
+        if not fresh and (by, value) in cache:
+            return cache[by, value]
+        question = arguments.Find(by=by, value=value)
+        access = self._access("operator" if fresh else "rest", "identity")
+        with _cannot_tell():
+            found = (await access.read(domain.FIND, question)).value
+            if fresh and not found.adopted:  # the node has only just started
+                await verbs.adopt_seats(access)
+                found = (await access.read(domain.FIND, question)).value
+        cache[by, value] = found.person
+        return found.person
+
+    async def all(self) -> list[Person]:
+        from crewlet.features.people.identity import verbs
+
+        with _cannot_tell():
+            return await verbs.all_people(self._access("rest", "identity"))
+
+    async def held_seats(self, *, fresh: bool) -> HeldSeats:
+        from crewlet.features.people.identity import verbs
+
+        with _cannot_tell():
+            return await verbs.held_seats(self._access("operator" if fresh else "rest", "identity"))
+
+    async def sign_in(self, visitor: Visitor) -> Person:
+        from crewlet.features.people.identity import arguments, domain, rules
+
+        email = rules.folded(visitor.email)
+        subject = visitor.subject
+        by: Lookup = "subject" if subject else "email"
+        person = await self.find(by, subject or email, fresh=bool(subject))
+        if person is None or person.state != "active":
+            person = await self.find(by, subject or email, fresh=True)
+        if person is None and email and (subject or visitor.joins_as):
+            login = self._login_for(email)
+            first = arguments.SignIn(
+                email=email, subject=subject, login=login, role=visitor.joins_as
+            )
+            with _cannot_tell():
+                written = await self._access("operator", "sign-in").write(domain.SIGN_IN, first)
+            if written.outcome == "unknown":
+                raise Refused("no_answer", "the broker did not confirm the sign-in; try again", 1)
+            person = await self.find(by, subject or email, fresh=True)
+        if person is None or person.state != "active":
+            why = f"{email[:100]} has no access" if email else "the account has no verified address"
+            raise Refused("unknown_person", f"{why}; ask an admin of this company")
+        return person
+
+    async def add(self, new: Teammate, caller: Caller) -> list[str]:
+        from crewlet.features.people.identity import teammate
+
+        assert self._host is not None
+        with _cannot_tell():
+            return await teammate.add(self._host, new, caller)
+
+    def _login_for(self, email: str) -> str:
+        """Never a seat's handle, because others would take the person for that seat."""
+        login = re.sub(r"[^a-z0-9._-]+", "-", email.partition("@")[0]).strip("._-")[:48] or "user"
+        return f"{login}.user" if self._company().seat(login) else login
+
+    def _current_cache(self) -> dict[tuple[str, str], Person | None]:
+        """The cache lasts for CACHE_S, or until this node writes to the log."""
+        service = self._service
+        period = (service.clock.monotonic() // CACHE_S, service.floors.of(STREAM))
+        if period != self._period:
+            self._period = period
+            self._cache = {}
+        return self._cache
+
+    def _access(self, surface: Surface, name: str) -> Access:
+        by = Author(name=name, role=SYSTEM)
+        return Access(service=self._service, company=self._company(), by=by, surface=surface)
+
+
+@contextmanager
+def _cannot_tell() -> Iterator[None]:
+    try:
+        yield
+    except LogRefusal as error:
+        cause = refused(error).failure
+        why = f"this node cannot tell who has access: {cause.message}"
+        raise Refused(cause.code, why, 1, cause.details) from None
+    except Rejected as error:
+        raise refused(error) from None
+    except NodeRefused:  # a revision has just turned the log on or off
+        raise Refused("behind", "this node does not run the identity log yet", 1) from None

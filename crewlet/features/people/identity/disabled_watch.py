@@ -1,0 +1,61 @@
+"""Keeps a node's knowledge of the disabled people current."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from actors.admin import Refused
+from actors.tasks import cancel_and_wait
+from crewlet.company import Company
+from crewlet.errors import StoreUnavailable
+from crewlet.features.people.identity.directory import STREAM, Directory
+from crewlet.features.people.identity.leaving import disabled_seats
+from crewlet.framework.feature import Host
+
+if TYPE_CHECKING:
+    from crewlet.storage.statelog.replica import Replica
+
+POLL_S: Final = 5.0
+"""For a node that has no copy of the log, or could not read it."""
+
+
+class DisabledWatch:
+    def __init__(self, host: Host, directory: Directory) -> None:
+        self._host = host
+        self._directory = directory
+        self._changed = asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+        host.state_logs.add_companion(self._listen)
+
+    async def follow(self, company: Company) -> None:
+        disabled = self._host.disabled
+        disabled.read_from(self._read if company.iam else None)
+        if company.iam and self._task is None:
+            await disabled.refresh(exact=False)  # before the first notice
+            self._task = asyncio.create_task(self._run(), name="disabled-people")
+        self._changed.set()
+
+    async def stop(self) -> None:
+        await cancel_and_wait(self._task)
+
+    def _listen(self, replica: Replica) -> None:
+        if replica.domain.stream == STREAM:
+            replica.add_listener(self._changed.set)
+
+    async def _run(self) -> None:
+        while True:
+            self._changed.clear()
+            is_read = await self._host.disabled.refresh(exact=False)
+            hears_of_changes = is_read and self._host.state_logs.has_data
+            with suppress(TimeoutError):
+                async with asyncio.timeout(None if hears_of_changes else POLL_S):
+                    await self._changed.wait()
+
+    async def _read(self, exact: bool) -> frozenset[str]:
+        try:
+            held = await self._directory.held_seats(fresh=exact)
+        except Refused as error:
+            raise StoreUnavailable(error.failure.message) from None
+        return disabled_seats(held, self._host.company())

@@ -1,0 +1,45 @@
+"""Says which seats have lost their rights, and which requests that leaves waiting. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Set
+from typing import TYPE_CHECKING, Final
+
+from crewlet.company import Company
+from crewlet.framework.domains.seats import is_person
+from crewlet.framework.people import Person
+
+if TYPE_CHECKING:
+    from crewlet.features.people.identity.arguments import HeldSeats
+
+NAMED: Final = 5
+
+
+def disabled_seats(held: HeldSeats, company: Company) -> frozenset[str]:
+    """A seat that has had a person has rights only while an active operator or admin has it."""
+    seats = set(held.ever).difference(held.with_rights)
+    return frozenset(seat for seat in seats if is_person(company, seat))
+
+
+def warnings(before: Person, held: HeldSeats, company: Company) -> Iterator[str]:
+    """`held` is as after the change."""
+    disabled = disabled_seats(held, company)
+    if before.seat in disabled:
+        yield from _without_approver(before.seat, disabled, company)
+        if any(one.forge for one in company.workspaces.values()):
+            yield (
+                f"Also take away the right of {before.login} to push on the forge: any account "
+                "that may push directs agents, and its review approves a merge."
+            )
+
+
+def _without_approver(handle: str, disabled: Set[str], company: Company) -> Iterator[str]:
+    approvers = {seat.handle: set(company.approvers_of(seat.handle)) for seat in company.agents()}
+    left = [agent for agent, people in approvers.items() if handle in people and people <= disabled]
+    if left:
+        more = f" and {len(left) - NAMED} more" if len(left) > NAMED else ""
+        yield (
+            f"No approver is left for {', '.join(left[:NAMED])}{more}. Only an admin can answer "
+            "those requests, with `crewlet approve` or in the dashboard. For new requests, name "
+            "another person in `approvers` and run `crewlet apply`."
+        )

@@ -1,0 +1,176 @@
+"""What each record does to the people. No I/O, and no write to the tables.
+
+A writer runs these functions to refuse early. Each applier runs them again at the record's
+position, so of two records that claim one login or seat, the first in the log has it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from itertools import count
+from typing import Any, Final
+
+from msgspec import UNSET, Struct
+from msgspec.structs import replace
+
+from crewlet.common.wording import argument
+from crewlet.features.people.identity import rows
+from crewlet.features.people.identity.arguments import (
+    AddPerson,
+    Adopt,
+    ChangePerson,
+    EndAll,
+    OfPerson,
+    SignIn,
+)
+from crewlet.framework.people import Lookup, Person
+from crewlet.storage.statelog.domain import Rejected, Tables
+
+MAX_PEOPLE: Final = 10_000
+
+_LOGIN: Final = re.compile(r"[a-z0-9_][a-z0-9._-]{0,62}")
+_EMAIL: Final = re.compile(r"[^@\s]+@[^@\s]+")
+_UNIQUE: Final[tuple[Lookup, ...]] = ("login", "seat", "email", "subject")
+
+
+class Effect(Struct, frozen=True):
+    """One entry of the trail. `after` is None for a removal; both are None for all people."""
+
+    act: str
+    before: Person | None
+    after: Person | None
+
+    @property
+    def login(self) -> str:
+        person = self.after or self.before
+        return "" if person is None else person.login
+
+    def changes(self) -> dict[str, Any]:
+        names = ("role", "seat", "email", "subject", "state") if self.after else ()
+        new = {name: getattr(self.after, name) for name in names}
+        old = {"state": "active"} if self.before is None else {}
+        return {k: v for k, v in new.items() if v != getattr(self.before, k, old.get(k, ""))}
+
+
+def folded(email: str) -> str:
+    """Lower the case of ASCII letters only: `str.lower` turns the Kelvin sign into `k`."""
+    return email.strip().encode(errors="replace").lower().decode()
+
+
+def add(tables: Tables, args: AddPerson, op_id: str) -> list[Effect]:
+    return [Effect("add", None, _new(tables, args, op_id))]
+
+
+def change(tables: Tables, args: ChangePerson, op_id: str) -> list[Effect]:
+    before = after = rows.get(tables, args)
+    if args.role is not UNSET:
+        after = replace(after, role=args.role)
+    if args.seat is not UNSET:
+        after = replace(after, seat=args.seat or "")
+    if args.email is not UNSET:
+        after = replace(after, email=_email(args.email or ""))
+    if args.disabled is not UNSET:
+        after = replace(after, state="disabled" if args.disabled else "active")
+    if args.unlink:
+        after = replace(after, subject="")
+    if after == before:
+        return []
+    # Enabling a person must not revive old tokens, nor may a replaced account keep its sessions.
+    if (after.state, before.state) == ("disabled", "active") or after.subject != before.subject:
+        after = replace(after, epoch=after.epoch + 1)
+    _check_unique(tables, after)
+    if not _is_admin(after):
+        _check_not_last_admin(tables, before)
+    return [Effect("set", before, after)]
+
+
+def remove(tables: Tables, args: OfPerson, op_id: str) -> list[Effect]:
+    person = rows.get(tables, args)
+    _check_not_last_admin(tables, person)
+    return [Effect("remove", person, None)]
+
+
+def end_all(tables: Tables, args: EndAll, op_id: str) -> list[Effect]:
+    if args.login is None:
+        return [Effect("end-all", None, None)]
+    person = rows.get(tables, OfPerson(login=args.login))
+    return [Effect("end-all", person, replace(person, epoch=person.epoch + 1))]
+
+
+def adopt(tables: Tables, args: Adopt, op_id: str) -> list[Effect]:
+    """A seat whose login or seat is taken gets no person; a taken or invalid address is dropped."""
+    effects: list[Effect] = []
+    room = MAX_PEOPLE - rows.count(tables)
+    emails = set[str]()
+    for one in () if rows.is_adopted(tables) else args.people:
+        email = folded(one.email)
+        if email in emails or not _is_email(email) or rows.find(tables, "email", email):
+            email = ""
+        taken = rows.find(tables, "login", one.login) or rows.find(tables, "seat", one.seat)
+        if not taken and len(effects) < room:
+            emails.add(email)
+            effects.append(Effect("adopt", None, _person(replace(one, email=email), op_id)))
+    return effects
+
+
+def sign_in(tables: Tables, args: SignIn, op_id: str) -> list[Effect]:
+    """An address never finds a person who has signed in with another account."""
+    if rows.find(tables, "subject", args.subject) is not None:
+        return []
+    person = rows.find(tables, "email", args.email)
+    if person is None and args.role is not None:
+        logins = (f"{args.login}-{number}" if number > 1 else args.login for number in count(1))
+        login = next(one for one in logins if rows.find(tables, "login", one) is None)
+        new = _new(tables, AddPerson(login=login, role=args.role, email=args.email), op_id)
+        return [Effect("join", None, replace(new, subject=args.subject))]
+    if person is None or person.subject or person.state != "active" or not args.subject:
+        return []
+    return [Effect("link", person, replace(person, subject=args.subject))]
+
+
+def _new(tables: Tables, args: AddPerson, op_id: str) -> Person:
+    if _LOGIN.fullmatch(args.login) is None:
+        rule = "use lower-case letters, digits, '.', '-' and '_', at most 63"
+        raise Rejected("invalid", f"{args.login[:64]!r} is not a valid login: {rule}")
+    person = _person(replace(args, email=_email(args.email)), op_id)
+    _check_unique(tables, person)
+    if rows.count(tables) >= MAX_PEOPLE:
+        why = f"a company has at most {MAX_PEOPLE:,} people; `crewlet iam rm` removes one"
+        raise Rejected("too_many", why, limit=MAX_PEOPLE)
+    return person
+
+
+def _person(args: AddPerson, op_id: str) -> Person:
+    id = hashlib.blake2b(f"{op_id}/{args.login}".encode(), digest_size=8).hexdigest()
+    return Person(id=id, login=args.login, role=args.role, seat=args.seat, email=args.email)
+
+
+def _is_email(text: str) -> bool:
+    return _EMAIL.fullmatch(text) is not None and text.isprintable()
+
+
+def _email(text: str) -> str:
+    if (email := folded(text)) and not _is_email(email):
+        raise Rejected("invalid", f"{text[:64]!r} is not an e-mail address")
+    return email
+
+
+def _check_unique(tables: Tables, person: Person) -> None:
+    for name in _UNIQUE:
+        other = rows.find(tables, name, value := getattr(person, name))
+        if other is not None and other.id != person.id:
+            why = f"the {name} {value} belongs to {other.login}"
+            if name == "login":
+                why = f"the person {value} exists; `crewlet iam set {argument(value)}` changes them"
+            raise Rejected("taken", why, field=name, holder=other.login)
+
+
+def _is_admin(person: Person) -> bool:
+    return person.role == "admin" and person.state == "active"
+
+
+def _check_not_last_admin(tables: Tables, person: Person) -> None:
+    if _is_admin(person) and not rows.has_other_admin(tables, person.login):
+        why = f"{person.login} is the last admin; make another person an admin first"
+        raise Rejected("last_admin", why)

@@ -1,0 +1,66 @@
+"""What outsiders add to a node: a turn's mark, the limit of a copied text, and two notices."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from crewlet.agents.insiders import from_insiders
+from crewlet.agents.prompt import Told
+from crewlet.features.people.outsiders.first_time import FirstTimes
+from crewlet.features.work.tracker.lookup import strangers_copy
+from crewlet.framework.feature import Host, Parts
+from crewlet.framework.retrying import Retrying
+from crewlet.sources.native import TRACKER
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.contract.turn import Outcome, Turn, state_of
+from crewlet.turns.hooks import Call, TurnHooks
+from crewlet.turns.outsiders import GUESTS_TOOLS, withheld_in
+
+
+async def setup(host: Host) -> Parts:
+    first_times = FirstTimes(host)
+    retrying = Retrying("tools-withheld", host.closers)
+
+    async def mark(call: Call, turn: Turn) -> Outcome | Stopped:
+        state = state_of(turn)
+        # An answer or the end of a run has the mark if the turn that caused it was an outsider's.
+        state.woken_from_outside = not from_insiders(turn.events, host.company(), origin_was=True)
+        if (item := turn.work_item) is not None and item.backend == TRACKER:
+            state.insiders_limit = _CopyLimit(host, item.id, state.insiders_limit)
+        outcome = await call(turn)
+        if state.withheld:
+            await retrying.run(partial(first_times.note, turn.seat.handle, state.withheld))
+        return outcome
+
+    return Parts(
+        hooks=TurnHooks(wrap=(mark,)),
+        briefing=(_told,),
+        retire=(first_times.forget,),
+    )
+
+
+class _CopyLimit:
+    """Adds to an earlier `insiders_limit`. It reads the item once in a turn."""
+
+    def __init__(
+        self, host: Host, key: str, earlier: Callable[[], Awaitable[tuple[str, ...]]]
+    ) -> None:
+        self._host = host
+        self._key = key
+        self._earlier = earlier
+        self._is_copy: bool | None = None
+
+    async def __call__(self) -> tuple[str, ...]:
+        if self._is_copy is None:
+            self._is_copy = bool(await strangers_copy(self._host.state_logs, self._key))
+        return GUESTS_TOOLS if self._is_copy else await self._earlier()
+
+
+async def _told(turn: Turn) -> Told:
+    if not (text := withheld_in(state_of(turn))):
+        return Told()
+    return Told(
+        f"Some {text}. If the task needs them, say so, and do not guess. "
+        "An operator can open them with these keys of the company file."
+    )

@@ -1,0 +1,192 @@
+"""Makes the change of a form in the text of a company file. `rules` judges the result. No I/O."""
+
+from __future__ import annotations
+
+import copy
+import os
+from collections.abc import Callable, Iterator
+from typing import Annotated, Final, Literal, TypeAlias
+
+from msgspec import Meta, Struct
+
+from actors.admin import Refused
+from crewlet.common.redaction import HIDDEN, redacted
+from crewlet.company.problems import nearest, shown
+from crewlet.features.people.team.levels import NESTED, UNITS, Level, Variables, levels_of, roles_of
+from crewlet.features.people.team.rewrite import rewritten
+from crewlet.features.people.team.rules import EDITABLE, has_references, values_of
+from crewlet.features.people.team.spans import Data, data_of
+
+Scalar: TypeAlias = str | int | float
+Value: TypeAlias = Scalar | Annotated[list[Scalar | dict[str, Scalar]], Meta(max_length=500)] | None
+
+IN_THE_FILE: Final = "change it in the company file, then run `crewlet apply`"
+
+
+class Change(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """One change of the role `seat`, or else of the unit with the path `unit`, or of the company.
+
+    `hire` and `add_unit` add to `unit`. An `edit` with both `seat` and `unit` moves the role there.
+    `set` has values by dotted key, such as `budget.day`; null or an empty value removes the key.
+    A `hire` with `workspace_of` gets a copy of the `workspace` of that seat's role."""
+
+    op: Literal["edit", "hire", "add_unit", "remove"] = "edit"
+    seat: str = ""
+    unit: tuple[str, ...] | None = None
+    set: Annotated[dict[str, Value], Meta(max_length=200)] = {}
+    workspace_of: str = ""
+
+
+def changed(text: str, change: Change, env: Variables = os.environ) -> str:
+    """Raises Refused and NotRewritten."""
+    if change.workspace_of and change.op != "hire":
+        raise Refused("bad_args", "only `hire` takes `workspace_of`", exit=2)
+    for step in _steps(change):
+        data = data_of(text)
+        step(data, change, env)
+        text = rewritten(text, data)
+    return text
+
+
+def _steps(change: Change) -> Iterator[Callable[[dict[str, Data], Change, Variables], None]]:
+    """A move is a step of its own, so that the role's lines can be recognised and carried along."""
+    if change.op == "edit" and change.seat and change.unit is not None:
+        yield _move
+    yield {"edit": _edit, "remove": _remove}.get(change.op, _add)
+
+
+def _find(data: dict[str, Data], env: Variables, seat: str, unit: tuple[str, ...] | None) -> Level:
+    if seat:
+        if (role := (roles := roles_of(data, env)).get(seat)) is None:
+            raise Refused("unknown_seat", f"there is no seat {shown(seat)}{nearest(seat, roles)}")
+        return role
+    for level in levels_of(data, env):
+        if level.kind != "role" and level.path == (unit or ()):
+            return level
+    raise Refused("unknown_unit", f"there is no unit {shown('/'.join(unit or ()))}")
+
+
+def _edit(data: dict[str, Data], change: Change, env: Variables) -> None:
+    level = _find(data, env, change.seat, change.unit)
+    if level.kind == "role" and {"handle", "kind"} & change.set.keys():
+        why = "a seat keeps its handle and its kind, because its messages and notes belong to them"
+        raise Refused("locked", f"{why}; hire a new seat instead", exit=3)
+    handle = level.handle
+    name = level.name
+    _set_all(level, change)
+    if level.kind == "role" and level.data.get("name") and level.name != name:
+        if level.handle != handle:
+            _put(level.data, "handle", handle, after="name")
+        if name not in roles_of(data, env):
+            _repoint(data, env, {name}, handle)
+
+
+def _add(data: dict[str, Data], change: Change, env: Variables) -> None:
+    if change.seat or not change.set.get("name"):
+        raise Refused("bad_args", f"{change.op} needs `name` in `set`, and takes no `seat`", exit=2)
+    outer = _find(data, env, "", change.unit)
+    new = Level(
+        "role" if change.op == "hire" else "unit", {"name": ""}, (*outer.outer, outer), env=env
+    )
+    _set_all(new, change)
+    if change.workspace_of:
+        colleague = _find(data, env, change.workspace_of, None)
+        _put(new.data, "workspace", copy.deepcopy(colleague.data.get("workspace")))
+    key = "roles" if new.kind == "role" else next((k for k in UNITS if k in outer.data), UNITS[0])
+    outer.data[key] = [*(outer.data.get(key) or ()), new.data]
+
+
+def _move(data: dict[str, Data], change: Change, env: Variables) -> None:
+    role = _find(data, env, change.seat, None)
+    unit = _find(data, env, "", change.unit)
+    if role.outer[-1].data is not unit.data:
+        _take_out(role)
+        unit.data["roles"] = [*(unit.data.get("roles") or ()), role.data]
+
+
+def _remove(data: dict[str, Data], change: Change, env: Variables) -> None:
+    level = _find(data, env, change.seat, change.unit)
+    if level.kind == "company" or any(level.data.get(key) for key in NESTED):
+        raise Refused("not_empty", "only a seat or an empty unit can be removed", exit=3)
+    _take_out(level)
+    if level.kind == "role":
+        _repoint(data, env, {level.handle, level.name} - roles_of(data, env).keys(), "")
+
+
+def _take_out(level: Level) -> None:
+    outer = level.outer[-1].data
+    _put(outer, level.key, [one for one in outer[level.key] if one is not level.data])
+
+
+def _repoint(data: dict[str, Data], env: Variables, names: set[str], handle: str) -> None:
+    """Let the reporting lines that use one of the names use the handle; remove them if it is ''."""
+    for level in levels_of(data, env):
+        if level.data.get("lead") in names:
+            _put(level.data, "lead", handle)
+        if names.intersection(manages := level.data.get("manages") or ()):
+            pointed = (handle if one in names else one for one in manages)
+            _put(level.data, "manages", [one for one in pointed if one])
+
+
+def _set_all(level: Level, change: Change) -> None:
+    for key, value in change.set.items():
+        typed = _typed(value)
+        _check(level, key, typed, hires=change.op == "hire")
+        inherits = level.kind == "role" and not level.data.get("handler")
+        inherited = (level.outer[0].data.get("handler") if inherits else None) or {}
+        if key.startswith("handler.") and "agent" in inherited:
+            # A role's handler replaces the company's as a whole.
+            _put(level.data, "handler", copy.deepcopy(inherited))
+        _set(level.data, key.split("."), typed)
+
+
+def _check(level: Level, key: str, value: Data, *, hires: bool) -> None:
+    """Refuse early what `rules` would refuse, before a reference is expanded for any message."""
+    is_switch = level.kind == "role" and key.startswith("tools.") and key.count(".") == 1
+    if is_switch and value not in ("none", None):
+        raise Refused("locked", f"{shown(key)} takes `none` or null; else {IN_THE_FILE}", exit=3)
+    if not (key in EDITABLE[level.kind] or is_switch or (hires and key == "kind")):
+        hint = nearest(key, EDITABLE[level.kind])
+        why = f"{shown(key)} of a {level.kind} cannot be set here; {IN_THE_FILE}{hint}"
+        raise Refused("locked", why, exit=3)
+    if has_references(value):
+        why = f"`{key}` has a ${{NAME}} reference; write $$ for a dollar sign, or {IN_THE_FILE}"
+        raise Refused("locked", why, exit=3, details={"field": key})
+    if HIDDEN in str(value) and redacted(old := str(values_of(level).get(key))) != old:
+        raise Refused(
+            "masked", f"`{key}` holds a secret that is shown as {HIDDEN}; {IN_THE_FILE}", exit=3
+        )
+    if key in ("name", "handle", "lead", "kind") and not isinstance(value, str | None):
+        raise Refused("bad_args", f"`{key}` is a text", exit=2)
+    if key == "manages" and not all(isinstance(one, str) for one in value or ()):
+        raise Refused("bad_args", "`manages` is a list of handles", exit=2)
+
+
+def _typed(value: object) -> Data:
+    if isinstance(value, dict):
+        return {key: text for key, one in value.items() if (text := _typed(one))}
+    if isinstance(value, list):
+        return [text for one in value if (text := _typed(one))]
+    return None if value is None else str(value).replace("\r\n", "\n").strip() or None
+
+
+def _set(table: dict[str, Data], path: list[str], value: Data) -> None:
+    if len(path) > 1:
+        inner = dict(table.get(path[0]) or {})
+        _set(inner, path[1:], value)
+        value = inner
+    if value or table.get(path[0]):
+        _put(table, path[0], value)
+
+
+def _put(table: dict[str, Data], key: str, value: Data, *, after: str = "") -> None:
+    """Set or remove a key. A new one goes behind `after`, or else before the nested levels."""
+    if not value:
+        table.pop(key, None)
+    elif key in table:
+        table[key] = value
+    else:
+        keys = list(table)
+        nested = next((at for at, one in enumerate(keys) if one in NESTED and at), len(keys))
+        at = keys.index(after) + 1 if after else nested
+        table.update({key: value, **{one: table.pop(one) for one in keys[at:]}})

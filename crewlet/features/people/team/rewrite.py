@@ -1,0 +1,301 @@
+"""Changes a YAML text so that it reads as the wanted data, and touches nothing else. No I/O.
+
+The first pass edits each value that differs. If that changes or removes an anchor, its aliases no
+longer read as wanted, and a second pass writes them out. The result is read again before it counts.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import textwrap
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from difflib import SequenceMatcher
+from typing import Final
+
+import yaml
+
+from crewlet.company.problems import FileRefused
+from crewlet.features.people.team import writing
+from crewlet.features.people.team.spans import Data, Span, data_of, line_end, line_start, spans_of
+
+WIDTH: Final = 100
+
+_BREAK: Final = re.compile(r"\r\n|\r|\n")
+_DASH: Final = re.compile(r"(?:\s|#[^\r\n]*|&\S+|(?!))*+-")
+_COMMA: Final = re.compile(r"(?:\s|#[^\r\n]*|(?!))*+,")
+_COLON: Final = re.compile(r"\s*:")
+_SPACES: Final = re.compile(r"[ \t]*")
+_HEADER: Final = re.compile(r"(?:&\S+\s+)?([|>][-+0-9]*)")
+
+Plan = list[tuple[int | None, Data]]
+"""The members of a wanted list or mapping: the index of the old one that each continues, or None.
+A member of a mapping is a pair of key and value."""
+
+
+class NotRewritten(Exception):
+    """The text has a form in which the change cannot be made."""
+
+
+def rewritten(text: str, wanted: Data) -> str:
+    # A block would swallow a deeply indented comment below it. Quotes are right everywhere.
+    for blocks in (True, False):
+        with suppress(yaml.YAMLError, FileRefused, NotRewritten):
+            edited = _Pass(text, blocks=blocks).result(wanted)
+            if "*" in edited:
+                edited = _Pass(edited, blocks=blocks).aliases_written_out(wanted)
+            if data_of(edited) == wanted:
+                return edited
+    raise NotRewritten
+
+
+class _Pass:
+    def __init__(self, text: str, *, blocks: bool) -> None:
+        self._text = text
+        self._blocks = blocks
+        self._root = spans_of(text)
+        self._break = found[0] if (found := _BREAK.search(text)) else "\n"
+        is_json = self._root.flow and all(key.style == '"' for key in self._root.keys)
+        self._quote = '"' if is_json else ""
+        self._edits: list[tuple[int, int, str]] = []
+        self._removed: dict[str, tuple[int, Span]] = {}
+        self._new_items: list[tuple[int, Data, int, bool]] = []
+
+    def result(self, wanted: Data) -> str:
+        self._change(self._root, wanted, None, 0, flow=False)
+        self._write_new_items()
+        return self._joined()
+
+    def aliases_written_out(self, wanted: Data) -> str:
+        def visit(span: Span, data: Data, flow: bool) -> None:
+            if span.data == data:
+                return
+            if span.kind == "alias":
+                self._edit(span.start, span.end, writing.inline(data, flow=flow))
+            elif span.kind != "text" and type(span.data) is type(data):
+                inner = [data.get(key.data) for key in span.keys] if span.keys else data
+                for one, its in zip(span.values, inner, strict=False):
+                    visit(one, its, span.flow)
+
+        visit(self._root, wanted, False)
+        return self._joined()
+
+    def _edit(self, start: int, end: int, new: str = "") -> int:
+        self._edits.append((start, end, new))
+        return len(self._edits) - 1
+
+    def _joined(self) -> str:
+        parts = []
+        done = 0
+        for start, end, new in sorted(self._edits, key=lambda edit: edit[:2]):
+            parts += [self._text[done:start], new]
+            done = max(done, end)
+        return "".join([*parts, self._text[done:]])
+
+    def _change(
+        self, span: Span, wanted: Data, key: Span | None, column: int, *, flow: bool
+    ) -> None:
+        """`column` is that of the value's key or dash."""
+        if span.data == wanted:
+            return None
+        if span.kind in ("table", "items") and type(span.data) is type(wanted) and wanted:
+            plan = _plan(span, wanted)
+            if not span.flow:
+                return self._change_block(span, plan)
+            has_brackets = self._text[span.end - 1] in "]}" and (
+                not span.keys or span.keys[0].start > span.start
+            )
+            if has_brackets and any(old is not None for old, _ in plan):
+                return self._change_flow(span, plan)
+        if span.kind == "text" and isinstance(wanted, str) and span.data is not None and not flow:
+            return self._change_text(span, wanted, column)
+        return self._replace(span, wanted, key, column, flow)
+
+    def _replace(self, span: Span, wanted: Data, key: Span | None, column: int, flow: bool) -> None:
+        quote = span.style if span.style in ("'", '"') else self._quote
+        new = writing.inline(wanted, flow=flow, quote=quote)
+        colon = None if key is None else _COLON.match(self._text, key.end)
+        is_block = span.kind in ("table", "items") and not span.flow
+        is_empty = span.kind != "alias" and span.data in (None, [], {})
+        if key and colon and is_empty and not flow and isinstance(wanted, dict | list):
+            first, *rest = writing.entry_lines("k", wanted, blocks=self._blocks)
+            self._edit(colon.end(), span.end, first.removeprefix("k:"))
+            self._add_lines(span.end, writing.indented(rest, column))
+        elif colon and (is_block or span.start == span.end):
+            self._edit(colon.end(), span.end, f" {new}")
+        else:
+            self._edit(span.start, span.end, f" {new}" if span.start == span.end else new)
+
+    def _change_text(self, span: Span, wanted: str, column: int) -> None:
+        as_block = self._blocks and writing.fits_block(wanted)
+        lines = wanted.split("\n")
+        inner = column + writing.STEP
+        header = _HEADER.match(self._text, span.start) if span.style in ("|", ">") else None
+        if header is None:
+            if as_block and len(lines) > 1:
+                self._edit(span.start, span.end, "|")
+                self._add_lines(span.end, writing.indented(lines, inner))
+            else:
+                self._edit(span.start, span.end, writing.inline(wanted, quote=span.style))
+            return
+        body = line_end(self._text, header.end())
+        mark = header[1].rstrip("0123456789")
+        if old := re.compile(r"[\r\n]( +)\S").search(self._text, body, span.end):
+            inner = len(old[1])
+        if mark[0] == ">" and wanted.split() == wanted.split(" "):
+            wrap = textwrap.TextWrapper(max(WIDTH - inner, 1), break_long_words=False)
+            wrap.break_on_hyphens = False
+            lines = wrap.wrap(wanted)
+        else:
+            mark = mark.replace(">", "|")
+        self._edit(span.start, header.end(), mark if as_block else writing.inline(wanted))
+        self._edit(body, span.end, self._below(writing.indented(lines, inner)) * as_block)
+
+    def _below(self, lines: Sequence[str]) -> str:
+        return "".join(self._break + line for line in lines)
+
+    def _add_lines(self, after: int, lines: Sequence[str]) -> int:
+        at = line_end(self._text, after)
+        return self._edit(at, at, self._below(lines))
+
+    # -- block style ----------------------------------------------------------------------
+
+    def _change_block(self, span: Span, plan: Plan) -> None:
+        starts = [key.start for key in span.keys] or list(self._dashes(span))
+        column = starts[0] - line_start(self._text, starts[0])
+        kept = {old for old, _ in plan}
+        after: int | None = None
+        for old, member in plan:
+            key = span.keys[old] if span.keys and old is not None else None
+            if old is not None:
+                self._change(
+                    span.values[old], member[1] if key else member, key, column, flow=False
+                )
+                after = span.values[old].end
+            elif span.keys:
+                lines = writing.entry_lines(*member, blocks=self._blocks)
+                self._add_lines(after or span.end, writing.indented(lines, column))
+            elif after is None:  # at the first dash, because another dash may stand before it
+                lines = writing.indented(writing.item_lines(member, blocks=self._blocks), column)
+                new = self._break.join([*lines, " " * column])
+                self._edit(starts[0], starts[0], new[column:])
+            else:
+                spaced = len(starts) > 1 and self._has_gap(span.values[-2].end, starts[-1])
+                self._new_items.append((self._add_lines(after, []), member, column, spaced))
+        for old, value in enumerate(span.values):
+            if old not in kept:
+                self._remove_lines(starts[old], value, starts[old + 1] if old + 1 in kept else None)
+
+    def _dashes(self, span: Span) -> Iterator[int]:
+        at = span.start
+        for item in span.values:
+            if (dash := _DASH.match(self._text, at)) is None:
+                raise NotRewritten
+            yield dash.end() - 1
+            at = item.end
+
+    def _has_gap(self, end: int, start: int) -> bool:
+        return any(not line.strip() for line in _BREAK.split(self._text[end:start])[1:-1])
+
+    def _break_before(self, start: int) -> int:
+        return max(0, start - (2 if self._text.endswith("\r\n", 0, start) else 1))
+
+    def _remove_lines(self, start: int, value: Span, following: int | None) -> None:
+        self._remember(start, value)
+        first = line_start(self._text, start)
+        last = line_end(self._text, value.end)
+        if first and not self._text[first:start].strip():
+            self._edit(self._break_before(first), last)
+        elif following is not None and not self._text[last:following].strip():
+            self._edit(start, following)  # the next key takes its place behind the dash
+        else:
+            self._edit(start, last)
+
+    def _remember(self, start: int, value: Span) -> None:
+        """Keep the places of removed items, because the change may put them elsewhere."""
+        if self._text[start] == "-":
+            self._removed[_key(value.data)] = start, value
+        elif value.kind == "items" and not value.flow:
+            for dash, item in zip(self._dashes(value), value.values, strict=True):
+                self._remember(dash, item)
+
+    def _write_new_items(self) -> None:
+        for edit, data, column, spaced in self._new_items:
+            lines = self._moved(data) or writing.item_lines(data, blocks=self._blocks)
+            at = self._edits[edit][0]
+            self._edits[edit] = (
+                at,
+                at,
+                self._below(([""] if spaced else []) + writing.indented(lines, column)),
+            )
+
+    def _moved(self, data: Data) -> list[str]:
+        """Return the lines of an item that was removed elsewhere, with the comments above it."""
+        if not self._blocks or (found := self._removed.pop(_key(data), None)) is None:
+            return []
+        dash, item = found
+        first = own = line_start(self._text, dash)
+        column = dash - first
+        while first and self._text.startswith(
+            " " * column + "#", above := line_start(self._text, self._break_before(first))
+        ):
+            first = above
+        self._edit(self._break_before(first), self._break_before(own))
+        lines = _BREAK.split(self._text[first : line_end(self._text, item.end)])
+        return [line[:column].lstrip() + line[column:] for line in lines]
+
+    # -- flow style -----------------------------------------------------------------------
+
+    def _change_flow(self, span: Span, plan: Plan) -> None:
+        starts = [one.start for one in span.keys or span.values]
+        kept = [old for old, _ in plan if old is not None]
+        before = self._text[line_start(self._text, starts[-1]) : starts[-1]]
+        comma = ", " if before.strip() else f",{self._break}{before}"
+        after: int | None = None
+        for old, member in plan:
+            key = span.keys[old] if span.keys and old is not None else None
+            if old is not None:
+                self._change(span.values[old], member[1] if key else member, key, 0, flow=True)
+                after = span.values[old].end
+                continue
+            if span.keys:
+                new = writing.pair(*member, quote=self._quote)
+            else:
+                new = writing.inline(member, flow=True, quote=self._quote)
+            if after is None:
+                self._edit(starts[kept[0]], starts[kept[0]], new + comma)
+            else:
+                self._edit(after, after, comma + new)
+        for old in sorted(set(range(len(starts))) - set(kept)):
+            self._remove_member(starts[old], span.values[old].end, span.values[kept[-1]].end)
+
+    def _remove_member(self, start: int, end: int, last_kept: int) -> None:
+        own = _COMMA.match(self._text, end)
+        if comma := own or _COMMA.match(self._text, last_kept):
+            spaces = _SPACES.match(self._text, comma.end())
+            assert spaces is not None
+            has_comment = self._text.startswith("#", spaces.end())
+            self._edit(comma.end() - 1, comma.end() if has_comment else spaces.end())
+        first = line_start(self._text, start)
+        last = line_end(self._text, end)
+        if self._text[first:start].strip() or self._text[end:last].strip(", \t"):
+            self._edit(start, end)
+        else:
+            self._edit(self._break_before(first), last)
+
+
+def _key(data: Data) -> str:
+    return json.dumps(data, sort_keys=True)
+
+
+def _plan(span: Span, wanted: Data) -> Plan:
+    if isinstance(wanted, dict):
+        index = {key.data: old for old, key in enumerate(span.keys)}
+        return [(index.get(key), (key, one)) for key, one in wanted.items()]
+    matcher = SequenceMatcher(None, [*map(_key, span.data)], [*map(_key, wanted)], autojunk=False)
+    return [
+        (old + step if old + step < old_end else None, one)
+        for _, old, old_end, new, new_end in matcher.get_opcodes()
+        for step, one in enumerate(wanted[new:new_end])
+    ]

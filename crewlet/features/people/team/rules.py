@@ -1,0 +1,204 @@
+"""What a browser may change in the company file. No I/O.
+
+The rules compare the company before and after, so they hold however the new text came about. A key
+that EDITABLE does not name is locked, and so is any value with a `${NAME}` reference.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from itertools import chain
+from typing import Final
+
+from msgspec import structs
+
+from crewlet.company import Company, Seat
+from crewlet.company.environment import has_reference
+from crewlet.company.sections.handler import KINDS, HandlerSpec
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.people.team.levels import NESTED, Level, Variables, levels_of, roles_of
+from crewlet.features.people.team.spans import Data, data_of
+from crewlet.framework.domains.seats import is_agent_or_program
+
+_BUDGET: Final = ("budget.day", "budget.week", "budget.month")
+_HANDLER: Final = (
+    *(f"handler.agent.{key}" for key in ("models", "system", "rounds", "max_tokens")),
+    "handler.agent.max_cost_usd",
+    "handler.openai.system",
+    "handler.system",
+    "handler.max_cost_usd",
+    "handler.timeout_s",
+)
+EDITABLE: Final = {
+    "company": ("mission", "vision", "policies", "scheduling.timezone", *_BUDGET, *_HANDLER),
+    "unit": ("name", "type", "purpose", "lead", "goals", "schedules", *_BUDGET),
+    "role": (
+        *("name", "handle", "goal", "backstory", "responsibilities", "manages", "schedules"),
+        *_BUDGET,
+        *_HANDLER,
+    ),
+}
+"""The keys of each level, with dots. A role may also switch an inherited tool server off."""
+
+SCHEDULE_KEYS: Final = frozenset(
+    {"name", "cron", "text", "zone", "timezone", "target", "timeout_s", "jitter_s"}
+)
+
+_NOT_INHERITED: Final = ("project", "space")
+
+
+def values_of(level: Level) -> dict[str, Data]:
+    """Return the level's own values by dotted key. Only mappings with editable keys are opened."""
+
+    def opened(key: str, value: Data) -> Iterator[tuple[str, Data]]:
+        has_editable = any(one.startswith(f"{key}.") for one in EDITABLE[level.kind])
+        if (has_editable or key == "tools") and isinstance(value, dict | None):
+            for name, one in (value or {}).items():
+                yield from opened(f"{key}.{name}", one)
+        else:
+            yield key, value
+
+    own = (opened(key, one) for key, one in level.data.items() if key not in NESTED)
+    return dict(chain.from_iterable(own))
+
+
+def is_editable(kind: str, key: str, value: Data) -> bool:
+    if kind == "role" and key.startswith("tools."):
+        return bool(value == "none")
+    if key == "schedules" and not all(one.keys() <= SCHEDULE_KEYS for one in value or ()):
+        return False
+    return key in EDITABLE[kind] and not has_references(value)
+
+
+def has_references(value: Data) -> bool:
+    if isinstance(value, dict | list):
+        return any(map(has_references, value.values() if isinstance(value, dict) else value))
+    return value is not None and has_reference(value)
+
+
+def violations(old: Company, new: Company, env: Variables = os.environ) -> list[str]:
+    """Return each way in which `new` differs from `old` by more than a browser may change."""
+    before = data_of(old.source_text)
+    after = data_of(new.source_text)
+    was = roles_of(before, env)
+    now = roles_of(after, env)
+    if was.keys() != {s.handle for s in old.seats} or now.keys() != {s.handle for s in new.seats}:
+        return ["the roles of the file could not be matched to the seats"]
+    found = list(
+        _changed("the company", _locked(Level("company", before)), Level("company", after))
+    )
+    found += _new_unit_settings(before, after, env)
+    sandboxes = {_sandbox(old, seat) for seat in old.agents()}
+    for seat in new.seats:
+        if (earlier := old.seat(seat.handle)) is None:
+            kind = {"kind": seat.kind} if "kind" in now[seat.handle].data else {}
+            shared = _shared_workspace(new, now[seat.handle], was.values())
+            found += _changed(seat.handle, kind | shared, now[seat.handle])
+            found += _less_confined(new, seat, sandboxes)
+        else:
+            found += _changed(seat.handle, _locked(was[seat.handle]), now[seat.handle])
+            found += _moved(was[seat.handle], now[seat.handle])
+            found += _effects(old, earlier, new, seat)
+    return found
+
+
+def names_repo(role: Level) -> bool:
+    workspace = role.data.get("workspace")
+    return isinstance(workspace, dict) and workspace.get("repo") not in (None, "none")
+
+
+def _shared_workspace(company: Company, hired: Level, roles: Iterable[Level]) -> dict[str, Data]:
+    """A new model may work exactly where a model of the company works, and under the same rules.
+
+    That gives a browser no new access, because it can already instruct that colleague."""
+    stated = hired.data.get("workspace")
+    is_shared = is_agent_or_program(company, hired.handle) and any(
+        is_agent_or_program(company, role.handle)
+        and role.data.get("workspace") == stated
+        and company.workspaces.get(role.handle) == company.workspaces.get(hired.handle)
+        for role in filter(names_repo, roles)
+    )
+    return {"workspace": stated} if is_shared else {}
+
+
+def _locked(level: Level) -> dict[str, Data]:
+    values = values_of(level).items()
+    return {key: one for key, one in values if not is_editable(level.kind, key, one)}
+
+
+def _changed(who: str, before: dict[str, Data], level: Level) -> Iterator[str]:
+    after = _locked(level)
+    for key in sorted(before.keys() | after.keys()):
+        if before.get(key, ...) != after.get(key, ...):
+            refers = has_references([before.get(key), after.get(key)])
+            yield f"`{key}` of {who}{', which has a ${NAME} reference' * refers}"
+
+
+def _settings(units: tuple[Level, ...], *, without: tuple[str, ...] = ()) -> str:
+    """The locked keys of these nested units, without the units that have none."""
+    locked = (_locked(one) for one in units if one.kind == "unit")
+    kept = ({key: one[key] for key in one.keys() - without} for one in locked)
+    return json.dumps([one for one in kept if one], sort_keys=True)
+
+
+def _new_unit_settings(
+    before: dict[str, Data], after: dict[str, Data], env: Variables
+) -> Iterator[str]:
+    """A unit has no id that survives a new name, so it is known by its locked keys."""
+
+    def units(data: dict[str, Data]) -> list[tuple[Level, str]]:
+        found = (one for one in levels_of(data, env) if one.kind == "unit" and _locked(one))
+        return [(one, _settings((*one.outer, one))) for one in found]
+
+    known = Counter(settings for _, settings in units(before))
+    for unit, settings in units(after):
+        known[settings] -= 1
+        if known[settings] < 0:
+            keys = ", ".join(f"`{key}`" for key in _locked(unit))
+            yield f"{keys} of the unit {unit.data['name']}"
+    paths = {one.path for one in levels_of(after, env) if one.kind == "unit"}
+    for unit, settings in units(before):
+        if known[settings] > 0 and unit.path in paths:
+            yield f"the settings of the unit {unit.data['name']}"
+
+
+def _moved(was: Level, now: Level) -> Iterator[str]:
+    if _settings(was.outer, without=_NOT_INHERITED) != _settings(now.outer, without=_NOT_INHERITED):
+        units = (one for one in (*was.outer, *now.outer) if one.kind == "unit")
+        keys = sorted({key for one in units for key in _locked(one)} - set(_NOT_INHERITED))
+        yield f"what {now.handle} inherits from its unit ({', '.join(keys)})"
+
+
+def _effects(old: Company, was: Seat, new: Company, now: Seat) -> Iterator[str]:
+    """Editable keys can have these effects: a handler replaces another, and a manager approves."""
+    if kind_of(old.handler_of(was)) != kind_of(new.handler_of(now)):
+        yield f"the kind of handler of {now.handle}"
+    if now.is_agent:
+        before = set(old.approvers_of(was.handle))
+        after = set(new.approvers_of(now.handle))
+        if any(map(old.seat, after - before)) or (before and not after):
+            yield f"who approves for {now.handle}"
+
+
+def kind_of(handler: HandlerSpec | None) -> str:
+    return next((kind for kind in KINDS if getattr(handler, kind, None)), "")
+
+
+def _sandbox(company: Company, seat: Seat) -> str:
+    plain = WorkspaceSpec()
+    if (spec := company.workspaces.get(seat.handle)) is None:
+        is_program = kind_of(company.handler_of(seat)) == "program"
+        spec = plain if is_program else WorkspaceSpec(sandbox="off")
+    checkout = {key: getattr(plain, key) for key in ("repo", "per", "base", "token", "keep_days")}
+    return repr(structs.replace(spec, **checkout))
+
+
+def _less_confined(company: Company, hired: Seat, sandboxes: set[str]) -> Iterator[str]:
+    """If each role states its own sandbox, a new role would run the same code outside of it."""
+    has_code = hired.tools or hired.handle in company.workspaces
+    runs_code = has_code or kind_of(company.handler_of(hired)) not in ("agent", "")
+    if runs_code and sandboxes and _sandbox(company, hired) not in sandboxes:
+        yield f"the sandbox of {hired.handle}, which would be unlike that of any other agent"

@@ -1,0 +1,1 @@
+"""What seats may spend, and what they have spent."""

@@ -1,0 +1,133 @@
+"""Keeps the budgets and the history in agreement when a node dies.
+
+A request that was under way gets an estimate in both. The requests of a phase that never ended are
+in the budgets already, and are published now.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from actors.ports import BrokerError, Clock
+from crewlet.broker.queue import Publisher
+from crewlet.company.sections.budget import Budget
+from crewlet.events import Event, Trace
+from crewlet.events.bodies import AuxiliarySpend
+from crewlet.events.phases import Round, Spend
+from crewlet.features.spending.budgets.account import Account, Claim, Spender, Unpublished
+from crewlet.features.spending.budgets.store import AccountStore
+from crewlet.turns.contract.phases import Phase
+
+PURPOSE: Final = "interrupted"
+
+
+class Membership(Struct, frozen=True):
+    """This node, and a function that lists those with a lease. Without it, claims only expire."""
+
+    node: str = ""
+    lease_s: float = 20.0
+    alive: Callable[[], Awaitable[Sequence[str]]] | None = None
+
+
+class Interrupted:
+    """`claims` and `phases` are what this process has open. After a sleep they look expired."""
+
+    def __init__(
+        self, accounts: AccountStore, queue: Publisher, clock: Clock, fleet: Membership
+    ) -> None:
+        self.claims: set[str] = set()
+        self.phases: dict[str, tuple[Phase, set[Budget]]] = {}
+        self._accounts = accounts
+        self._queue = queue
+        self._clock = clock
+        self._fleet = fleet
+        self._process = secrets.token_hex(4)
+        self._started_at = clock.now()
+
+    def spender(self, seat: str, turn_id: str) -> Spender:
+        return Spender(self._fleet.node, self._process, seat, turn_id, self._clock.now())
+
+    def watch(self, phase: Phase | None, budget: Budget) -> str:
+        """Return the id under which the account of `budget` keeps the phase's rounds."""
+        if phase is None or not phase.is_open:
+            return ""
+        self.phases.setdefault(phase.trace.span_id, (phase, set()))[1].add(budget)
+        return phase.trace.span_id
+
+    async def book(self, budget: Budget, account: Account) -> bool:
+        """Book what dead nodes have left in an account. False if there is nothing."""
+        claims = [id for id, one in account.claims.items() if await self._is_killed(id, one)]
+        phases = [id for id, one in account.unpublished.items() if self._is_lost(id, one)]
+        if not claims and not phases:
+            return False
+        found: list[tuple[Spender, Sequence[Round]]] = []
+
+        def take(account: Account) -> bool:
+            found.clear()
+            for id in claims:
+                if (claim := account.claims.get(id)) and claim.unfinished and claim.spender:
+                    made = claim.unfinished.after(self._ran_s(claim.spender))
+                    account.lapse(id, made)
+                    if claim.publishes:
+                        found.append((claim.spender, [made]))
+            for id in phases:
+                self.phases.pop(id, None)
+                if lost := account.unpublished.pop(id, None):
+                    found.append((lost.spender, lost.rounds))
+            return True
+
+        # The write comes first, so that of two nodes only one publishes.
+        await self._accounts.change(budget, take)
+        for spender, rounds in found:
+            self._queue.record_soon(_event(spender, rounds))
+        return True
+
+    async def _is_killed(self, id: str, claim: Claim) -> bool:
+        spender = claim.spender
+        if claim.unfinished is None or spender is None or id in self.claims:
+            return False
+        now = self._clock.now()
+        if claim.expires <= now or self._is_predecessor(spender):
+            return True
+        if self._fleet.alive is None or (now - spender.since).total_seconds() < self._fleet.lease_s:
+            return False
+        try:
+            return spender.node not in await self._fleet.alive()
+        except BrokerError:
+            return False
+
+    def _is_lost(self, id: str, phase: Unpublished) -> bool:
+        """A node without a lease may only be cut off, and publish its phase by the deadline."""
+        if id in self.phases and self.phases[id][0].is_open:
+            return False
+        return phase.expires <= self._clock.now() or self._is_predecessor(phase.spender)
+
+    def _is_predecessor(self, spender: Spender) -> bool:
+        is_here = bool(spender.node) and spender.node == self._fleet.node
+        return is_here and spender.process != self._process
+
+    def _ran_s(self, spender: Spender) -> float:
+        """It does not depend on the present time, so that all accounts get the same estimate."""
+        if not self._is_predecessor(spender):
+            return self._fleet.lease_s
+        return min(self._fleet.lease_s, (self._started_at - spender.since).total_seconds())
+
+
+def _event(spender: Spender, rounds: Sequence[Round]) -> Event:
+    spend = Spend.of(rounds)
+    body = AuxiliarySpend(
+        turn_id=spender.turn_id,
+        agent_role=spender.seat,
+        purpose=PURPOSE,
+        started_at=spender.since,
+        duration_s=sum(one.ms for one in rounds) / 1000,
+        rounds=tuple(rounds),
+        spend=spend,
+        summary=f"work that was interrupted on node {spender.node} used {spend}",
+    )
+    # It is dated back to the day in whose budget it counts.
+    return Event.new(body.TYPE, at=spender.since, trace=Trace.root(), body=body)

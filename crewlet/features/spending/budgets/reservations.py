@@ -1,0 +1,470 @@
+"""Reserves the most that a call may cost in every budget of its seat, and corrects it later.
+
+The accounts are claimed one by one, innermost first. If one refuses, the others are released, so a
+waiting turn holds no claim. A call is allowed only after the store has confirmed all claims.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Final, TypeAlias
+
+import structlog
+from msgspec import Struct
+from msgspec.structs import replace
+
+from actors.machines.retry_policy import Backoff
+from actors.ports import Clock
+from actors.tasks import Tasks
+from crewlet.agents.ports import Amount, Quote, Reservation
+from crewlet.broker.coordination.store import Store
+from crewlet.broker.queue import Publisher
+from crewlet.company import Company
+from crewlet.company.sections.budget import MICRO, Budget, Measure, Period
+from crewlet.errors import CrewletError, StoreUnavailable
+from crewlet.events import Event, Trace, types
+from crewlet.events.bodies import BudgetWindowFull
+from crewlet.events.ids import derived_id
+from crewlet.events.phases import Round
+from crewlet.features.spending.budgets import refusals
+from crewlet.features.spending.budgets.account import (
+    Account,
+    Claim,
+    ItemBudget,
+    Usage,
+    amount_of,
+    fits,
+    is_full,
+)
+from crewlet.features.spending.budgets.interrupted import Interrupted, Membership
+from crewlet.features.spending.budgets.store import AccountStore
+from crewlet.features.spending.budgets.windows import TOTAL, Window, windows_at
+from crewlet.turns.contract.turn import Turn
+
+WAIT_S: Final = 30.0
+"""How long a turn waits for other reservations. Then its seat is held, which frees its slot."""
+
+FIRST_PAUSE_S: Final = 0.05
+LONGEST_PAUSE_S: Final = 2.0
+
+STORE_S: Final = 10.0
+"""How long a turn waits for the store."""
+
+GRACE: Final = timedelta(seconds=60)
+"""A reservation lapses this long after its turn's deadline."""
+
+SMALLEST_SHARE: Final = 10
+"""With `at_most`, a call gets at least a tenth of its request: less would be spent for nothing."""
+
+log = structlog.get_logger(__name__)
+
+
+class Remaining(Struct, frozen=True):
+    """What is neither spent nor reserved in the tightest budget. None means no limit."""
+
+    tokens: int | None = None
+    usd: float | None = None
+
+
+ReadItem: TypeAlias = Callable[[], Awaitable[tuple[ItemBudget, ...]]]
+
+
+class _OfItem(Struct):
+    budgets: tuple[ItemBudget, ...]
+    read: ReadItem
+
+
+class Budgets:
+    """The budgets of a company, as one node uses them. It does no I/O for a seat without one."""
+
+    def __init__(
+        self,
+        company: Callable[[], Company],
+        store: Store,
+        queue: Publisher,
+        clock: Clock,
+        fleet: Membership | None = None,
+    ) -> None:
+        self._company = company
+        self._accounts = AccountStore(store)
+        self._queue = queue
+        self._clock = clock
+        self._corrections = Tasks()
+        self._items: dict[str, _OfItem] = {}
+        self._interrupted = Interrupted(self._accounts, queue, clock, fleet or Membership())
+
+    @contextmanager
+    def covering(self, turn: Turn, found: tuple[ItemBudget, ...], read: ReadItem) -> Iterator[None]:
+        """Apply the budgets of the turn's item too. They are read again before each call."""
+        self._items[turn.turn_id] = _OfItem(found, read)
+        try:
+            yield
+        finally:
+            self._items.pop(turn.turn_id, None)
+
+    def applies(self, turn: Turn) -> bool:
+        return bool(self._budgets_of(turn))
+
+    def counts_money(self, turn: Turn | None) -> bool:
+        """Whether a limit in USD covers the turn, or without one the company."""
+        budgets = self._of_company() if turn is None else self._budgets_of(turn)
+        return any(limit.measure == "USD" for one in budgets for limit in one.limits)
+
+    def on_event(self, topic: str, event: Event) -> None:
+        """Once a phase has published its rounds, the accounts need not keep them."""
+        if event.type not in (types.AGENT_PHASE_COMPLETED, types.AUXILIARY_SPEND):
+            return
+        id = event.trace.span_id
+
+        def forget(account: Account) -> bool:
+            return account.unpublished.pop(id, None) is not None
+
+        if (phase := self._interrupted.phases.pop(id, None)) is not None:
+            for budget in phase[1]:
+                self._corrections.start(self._write(budget, forget))
+
+    async def admit(self, turn: Turn) -> None:
+        """Raise BudgetExhausted if nothing is left, for a handler that reserves nothing."""
+        try:
+            usages = await self.usages(self._budgets_of_seat(turn))
+        except (StoreUnavailable, TimeoutError) as error:
+            raise refusals.unknown(error) from error
+        self._refuse_if_full(turn, usages, Amount(1, 1))
+
+    async def reserve(
+        self,
+        turn: Turn,
+        *,
+        tokens: int,
+        usd: float | None,
+        model: str = "",
+        at_most: bool = False,
+        quote: Quote | None = None,
+    ) -> Reservation:
+        """Reserve the most that a call may cost, or raise BudgetExhausted.
+
+        `usd` is None if the price is unknown. `at_most` is for a caller that can limit its own
+        spending: it may be granted less than it asks for. So may one whose `quote` has a `least`.
+        """
+        wanted = amount_of(tokens, usd or 0.0)
+        give_up = self._clock.monotonic() + self._patience_s(turn)
+        waits = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S).waits()
+        while budgets := await self._current_budgets(turn):  # they may change during the wait
+            least = _least(wanted, budgets) if at_most else wanted
+            least = (quote and quote.least) or least
+            ordinary = (quote and quote.ordinary) or least
+            of_program = self._has_program(turn.seat.handle)
+            refusals.check_setup(budgets, ordinary, usd is not None, model, of_program=of_program)
+            refusals.check_message(budgets, least)
+            try:
+                await self._count_earlier_costs(budgets)
+                usages = await self.usages(budgets)
+                self._refuse_if_full(turn, usages, least)
+                amount = _granted(wanted, usages)
+                tight = next((usage for usage in usages if not fits(usage, least)), None)
+                claim = partial(self._claim, turn, self._deadline_of(turn), budgets, amount, quote)
+                if tight is None and (made := await claim()):
+                    return made
+                refusal = refusals.reserved(tight or usages[0])
+                refusal.is_over = partial(self._is_decided, budgets, least)
+            except (StoreUnavailable, TimeoutError) as error:
+                refusal = refusals.unknown(error)
+            if self._clock.monotonic() + (pause_s := next(waits)) >= give_up:
+                raise refusal
+            await asyncio.sleep(pause_s)
+            turn.checkpoint()
+        return Reservation("", wanted)
+
+    async def reserve_for_company(
+        self,
+        *,
+        tokens: int,
+        usd: float | None,
+        model: str,
+        within_s: float,
+        quote: Quote | None = None,
+    ) -> Reservation:
+        """Reserve for a call outside any turn, in the company's own budget. It does not wait.
+
+        Raises BudgetExhausted. The call must end in `within_s` seconds."""
+        wanted = amount_of(tokens, usd or 0.0)
+        if not (budgets := self._of_company()):
+            return Reservation("", wanted)
+        refusals.check_setup(budgets, wanted, usd is not None, model)
+        deadline = self._clock.now() + timedelta(seconds=within_s)
+        try:
+            if made := await self._claim(None, deadline, budgets, wanted, quote):
+                return made
+            usages = await self.usages(budgets)
+        except (StoreUnavailable, TimeoutError) as error:
+            raise refusals.unknown(error) from error
+        if full := [usage for usage in usages if is_full(usage, wanted)]:
+            raise refusals.full(full[-1], wanted, self._company().timezone)
+        raise refusals.reserved(usages[0])
+
+    async def settle(
+        self, reservation: Reservation, *, tokens: int, usd: float | None, made: Round | None = None
+    ) -> None:
+        """Replace a reservation by the real cost. With `usd=None` the reserved money is charged.
+
+        If the store does not answer or the caller is cancelled, this continues in the background.
+        """
+        if not reservation.budgets:
+            return
+        cost = amount_of(tokens, reservation.usd if usd is None else usd)
+        measures = {limit.measure for one in reservation.budgets for limit in one.limits}
+        for measure in sorted(measures):
+            if (excess := cost.of(measure) - reservation.amount.of(measure)) > 0:
+                log.warning("call_cost_more_than_reserved", by=refusals.shown(excess, measure))
+        await asyncio.wait([self._correct(reservation, cost, made)], timeout=STORE_S)
+
+    async def charge(self, turn: Turn, *, tokens: int, usd: float) -> None:
+        """Count spending that was not reserved, also past a limit. It continues like `settle`."""
+        now = self._clock.now()
+        claim = Claim(amount_of(tokens, usd), (), now, turn.seat.handle)
+        tasks = [
+            self._corrections.start(self._charge(one, claim)) for one in self._budgets_of(turn)
+        ]
+        if tasks:
+            await asyncio.wait(tasks, timeout=STORE_S)
+
+    async def _charge(self, budget: Budget, claim: Claim) -> None:
+        """Write a claim and settle it: unlike an addition, both steps are safe to repeat."""
+        claim_id = secrets.token_hex(8)
+        claim = replace(claim, windows=tuple(self._windows(budget, claim.expires).values()))
+
+        def add(account: Account) -> bool:
+            account.prune(self._clock.now())
+            account.claims[claim_id] = claim
+            return True
+
+        await self._write(budget, add)
+        await self._write(budget, lambda account: account.settle(claim_id, claim.amount))
+
+    async def remaining(self, turn: Turn) -> Remaining:
+        """Raises BudgetExhausted if the store does not answer."""
+        try:
+            usages = await self.usages(self._budgets_of(turn))
+        except (StoreUnavailable, TimeoutError) as error:
+            raise refusals.unknown(error) from error
+        micro_usd = _free(usages, "USD")
+        return Remaining(_free(usages, "tokens"), None if micro_usd is None else micro_usd / MICRO)
+
+    async def usages(self, budgets: Sequence[Budget]) -> list[Usage]:
+        """Read the current window of each limit. Raises StoreUnavailable."""
+        found: list[Usage] = []
+        for budget in budgets:
+            account = await self._accounts.read(budget)
+            if await self._interrupted.book(budget, account):
+                account = await self._accounts.read(budget)
+            now = self._clock.now()
+            found += account.usages(budget, self._windows(budget, now), now)
+        return found
+
+    async def close(self) -> None:
+        """Give pending corrections a moment. The reservations of the others will lapse."""
+        await self._corrections.stop(LONGEST_PAUSE_S)
+
+    def _windows(self, budget: Budget, now: datetime) -> dict[Period, Window]:
+        is_item = budget.kind == "item"
+        return {"total": TOTAL} if is_item else windows_at(now, self._company().timezone)
+
+    async def _current_budgets(self, turn: Turn) -> tuple[Budget, ...]:
+        if (item := self._items.get(turn.turn_id)) is not None:
+            with suppress(CrewletError, TimeoutError):  # the last reading stands
+                async with asyncio.timeout(STORE_S):
+                    item.budgets = await item.read()
+        return self._budgets_of(turn)
+
+    async def _count_earlier_costs(self, budgets: Sequence[Budget]) -> None:
+        for one in budgets:
+            if isinstance(one, ItemBudget) and one.recorded.micro_usd:
+                await self._accounts.change(
+                    one, partial(Account.count_at_least, recorded=one.recorded)
+                )
+
+    def _of_company(self) -> tuple[Budget, ...]:
+        return tuple(one for one in self._company().budgets if one.kind == "company")
+
+    def _budgets_of(self, turn: Turn) -> tuple[Budget, ...]:
+        item = self._items.get(turn.turn_id)
+        return (*(() if item is None else item.budgets), *self._budgets_of_seat(turn))
+
+    def _budgets_of_seat(self, turn: Turn) -> tuple[Budget, ...]:
+        company = self._company()
+        seat = company.seat(turn.seat.handle)
+        if seat is None:  # removed by a revision during its turn
+            return self._of_company()
+        return tuple(
+            one for one in reversed(company.budgets) if one.covers(seat.handle, seat.unit_path)
+        )
+
+    def _has_program(self, handle: str) -> bool:
+        seat = self._company().seat(handle)
+        handler = seat and self._company().handler_of(seat)
+        return bool(handler and handler.program)
+
+    def _patience_s(self, turn: Turn) -> float:
+        """Waiting must not run into the turn's timeout, which would cost an attempt."""
+        if (deadline := self._deadline_of(turn)) is None:
+            return WAIT_S
+        return min(WAIT_S, (deadline - self._clock.now()).total_seconds() / 4)
+
+    def _deadline_of(self, turn: Turn) -> datetime | None:
+        """A turn outlives its `deadline` if the machine has slept, which uses none of its time."""
+        now = self._clock.now()
+        if turn.deadline is not None and turn.deadline < now:
+            return now + timedelta(seconds=turn.timeout_s)
+        return turn.deadline
+
+    async def _claim(
+        self,
+        turn: Turn | None,
+        deadline: datetime | None,
+        budgets: tuple[Budget, ...],
+        amount: Amount,
+        quote: Quote | None,
+    ) -> Reservation | None:
+        """Write the claim into all accounts or, if another call was faster, into none."""
+        now = self._clock.now()
+        claim_id = secrets.token_hex(8)
+        expires = max(now, deadline or now) + GRACE
+        seat = turn.seat.handle if turn else ""
+        spender = self._interrupted.spender(seat, turn.turn_id if turn else "")
+        claim = Claim(amount, (), expires, seat, spender, quote.unfinished if quote else None)
+
+        def add(budget: Budget, account: Account) -> bool:
+            account.prune(now)
+            windows = self._windows(budget, now)
+            if not all(fits(usage, amount) for usage in account.usages(budget, windows, now)):
+                return False
+            account.claims[claim_id] = replace(
+                claim, windows=tuple(windows.values()), publishes=budget is budgets[-1]
+            )
+            return True
+
+        touched: list[Budget] = []
+        confirmed = False
+        is_refused = False
+        self._interrupted.claims.add(claim_id)
+        try:
+            async with asyncio.timeout(STORE_S):
+                for budget in budgets:
+                    touched.append(budget)
+                    if not await self._accounts.change(budget, partial(add, budget)):
+                        is_refused = True
+                        return None
+            confirmed = True
+            phase_id = self._interrupted.watch(quote.phase if quote else None, budgets[-1])
+            return Reservation(claim_id, amount, budgets, phase_id)
+        finally:
+            if not confirmed:
+                unwanted = Reservation(claim_id, amount, tuple(touched))
+                self._correct(unwanted, Amount(), may_arrive=not is_refused)
+
+    def _correct(
+        self,
+        reservation: Reservation,
+        cost: Amount,
+        made: Round | None = None,
+        *,
+        may_arrive: bool = False,
+    ) -> asyncio.Task[None]:
+        """`may_arrive`: the claim's write was cancelled or got no reply, so it may be on its way.
+
+        The account is then written even without the claim, and the late write meets a conflict."""
+
+        def settle(account: Account) -> bool:
+            # A delayed write may come after the phase has published the round.
+            if (
+                made is not None
+                and made.tokens
+                and reservation.phase_id in self._interrupted.phases
+            ):
+                account.keep_round(reservation.id, reservation.phase_id, made)
+            return account.settle(reservation.id, cost) or may_arrive
+
+        async def everywhere() -> None:
+            await asyncio.gather(*(self._write(one, settle) for one in reservation.budgets))
+            self._interrupted.claims.discard(reservation.id)
+
+        return self._corrections.start(everywhere())
+
+    async def _write(self, budget: Budget, edit: Callable[[Account], bool]) -> None:
+        for pause_s in Backoff(FIRST_PAUSE_S, STORE_S).waits():
+            try:
+                await self._accounts.change(budget, edit)
+                return
+            except StoreUnavailable as error:
+                if pause_s == FIRST_PAUSE_S:
+                    log.warning("budget_correction_delayed", scope=budget.scope, error=str(error))
+            await asyncio.sleep(pause_s)
+
+    async def _is_decided(self, budgets: Sequence[Budget], amount: Amount) -> bool:
+        """Whether a call no longer depends on open reservations: it fits, or a window is full."""
+        usages = await self.usages(budgets)
+        return all(fits(one, amount) for one in usages) or any(
+            is_full(one, amount) for one in usages
+        )
+
+    async def _has_room(self, budgets: Sequence[Budget], amount: Amount) -> bool:
+        return not any(is_full(one, amount) for one in await self.usages(budgets))
+
+    def _refuse_if_full(self, turn: Turn, usages: Sequence[Usage], amount: Amount) -> None:
+        """Raise BudgetExhausted for the full window that ends last, and publish it."""
+        full = [usage for usage in usages if is_full(usage, amount)]
+        if not full:
+            return
+        usage = max(full, key=lambda one: one.window.ends)
+        company = self._company()
+        if usage.window == TOTAL:
+            raise refusals.ItemFull(usage, amount.micro_usd)
+        refusal = refusals.full(usage, amount, company.timezone)
+        refusal.is_over = partial(self._has_room, self._budgets_of_seat(turn), amount)
+        limit = usage.limit
+        seat = company.seat(turn.seat.handle)
+        body = BudgetWindowFull(
+            turn_id=turn.turn_id,
+            agent_id=seat.agent_id if seat else "",
+            agent_role=turn.seat.handle,
+            scope=usage.scope,
+            period=limit.period,
+            window=usage.window.label,
+            resets_at=usage.window.ends,
+            unit=limit.measure,
+            spend=refusals.number(usage.spent, limit.measure),
+            ceiling=refusals.number(limit.ceiling, limit.measure),
+            reason=str(refusal),
+        )
+        event_id = derived_id(turn.turn_id, types.BUDGET_EXHAUSTED)
+        trace = Trace.joined(turn.traceparent)
+        now = self._clock.now()
+        event = Event.new(types.BUDGET_EXHAUSTED, id=event_id, at=now, trace=trace, body=body)
+        self._queue.record_soon(event)
+        raise refusal
+
+
+def _free(usages: Sequence[Usage], measure: Measure) -> int | None:
+    return min((one.free for one in usages if one.limit.measure == measure), default=None)
+
+
+def _granted(wanted: Amount, usages: Sequence[Usage]) -> Amount:
+    def part(measure: Measure) -> int:
+        free = _free(usages, measure)
+        return wanted.of(measure) if free is None else min(free, wanted.of(measure))
+
+    return Amount(part("tokens"), part("USD"))
+
+
+def _least(wanted: Amount, budgets: Sequence[Budget]) -> Amount:
+    def part(measure: Measure) -> int:
+        limits = [one for budget in budgets for one in budget.limits if one.measure == measure]
+        most = min([wanted.of(measure), *(limit.ceiling for limit in limits)])
+        return -(-most // SMALLEST_SHARE)
+
+    return Amount(part("tokens"), part("USD"))

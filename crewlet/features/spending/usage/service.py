@@ -1,0 +1,103 @@
+"""One node's part in usage: it publishes its own days, and answers from a copy of all."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+from actors.tasks import Tasks
+from crewlet.errors import CrewletError
+from crewlet.features.monitoring.alarms.lasting import Lasting
+from crewlet.features.spending.usage.answers import UsageArgs, UsageReport
+from crewlet.features.spending.usage.days import ONE_DAY, first_kept, zone_of
+from crewlet.features.spending.usage.publisher import UsagePublisher
+from crewlet.features.spending.usage.table import UsageTable
+from crewlet.framework.feature import Host
+from crewlet.framework.operation import agent_of
+from crewlet.storage.statelog.derived import DerivedCopy, DerivedLog
+from crewlet.storage.statelog.refusals import BadParams
+
+FIRST_S: Final = 5.0
+EVERY_S: Final = 60.0
+OWN_S: Final = 2.0
+"""How long a read and a stop wait for the node to publish its own changes."""
+
+READ_S: Final = 5.0
+
+
+class Usage:
+    """The copy starts with the first read, so a node that is not asked keeps none."""
+
+    def __init__(self, host: Host, log: DerivedLog, failure: Lasting) -> None:
+        self._host = host
+        self._log = log
+        self._failure = failure
+        self._publisher = UsagePublisher(
+            log, host.vitals.record, host.node_id, lambda: host.company().timezone
+        )
+        self._table = UsageTable()
+        self._copy = DerivedCopy(log, self._table)
+        self._publishing = Tasks()
+
+    async def run(self) -> None:
+        await asyncio.sleep(FIRST_S)
+        while True:
+            await self._publish_within(EVERY_S)
+            await asyncio.sleep(EVERY_S)
+
+    async def stop(self) -> None:
+        await self._copy.stop()
+        await self._publish_within(OWN_S)
+        await self._publishing.stop()
+
+    async def report(self, args: UsageArgs) -> UsageReport:
+        """Raises BadParams, ReadRefused and Refused."""
+        self._log.check_level(args.read_level)
+        company = self._host.company()
+        today = self._host.clock.now().astimezone(zone_of(company.timezone)).date()
+        first = first_kept(today)
+        until = args.until or today
+        if until < first:
+            raise BadParams(f"usage is kept from {first} on, and {until} is earlier")
+        since = max(first, args.since or until - (args.days - 1) * ONE_DAY)
+        if since > until:
+            raise BadParams(f"the first day, {since}, is after the last, {until}")
+        self._copy.start()
+        await self._publish_within(OWN_S)
+        current = await self._copy.catch_up(READ_S)
+        if args.seat and not self._table.has_seat(args.seat):  # a removed seat keeps its usage
+            agent_of(company, args.seat)
+
+        def unit_of(handle: str) -> str:
+            seat = company.seat(handle)
+            return "" if seat is None else "/".join(seat.unit_path)
+
+        horizon = self._table.horizon()
+        sums = await self._table.sums(args.by, since, until, args.seat, unit_of)
+        return UsageReport(
+            by=args.by,
+            since=since,
+            until=until,
+            timezone=company.timezone,
+            horizon=horizon,
+            current=current,
+            **sums._asdict(),
+        )
+
+    async def _publish_within(self, seconds: float) -> None:
+        """A publication that takes longer goes on. One more may wait behind it, for all callers."""
+        if self._host.settings.retention.mode != "normal":
+            return
+        if len(self._publishing) < 2:
+            self._publishing.start(self._publish(), name="usage")
+        await asyncio.wait(list(self._publishing), timeout=seconds)
+
+    async def _publish(self) -> None:
+        with suppress(CrewletError), self._failure.watching():
+            try:
+                await self._publisher.publish()
+            except CrewletError:
+                # A fleet that stops together loses its majority. The next start publishes the rest.
+                if not self._host.vitals.is_stopping():
+                    raise

@@ -1,0 +1,134 @@
+"""What the board adds to a node. Its other modules need the tracker, and load on first use."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from typing import Final
+
+from actors.consumer.leased_mailbox import is_leased
+from actors.delivery import Defer, FreeDefer
+from actors.ports import BrokerError
+from actors.tasks import cancel_and_wait
+from crewlet.agents.services import agents_of
+from crewlet.agents.workspaces.pull_requests import ITEM_NAME
+from crewlet.agents.workspaces.service import branches_of
+from crewlet.broker.queue.decode import event_of
+from crewlet.company import Company
+from crewlet.errors import CrewletError
+from crewlet.features.supervision.board.answering import Answering
+from crewlet.framework.domains.seats import is_agent_or_program
+from crewlet.framework.feature import Host, Parts
+from crewlet.sources.native import TRACKER
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.build import charge_of
+from crewlet.turns.constituent import whatever_of
+from crewlet.turns.context import conversation_in, node_context
+from crewlet.turns.contract.turn import Outcome, Turn
+from crewlet.turns.hooks import Call, TurnHooks
+from crewlet.turns.pending import PendingTurn
+from crewlet.turns.runs.publication import MERGE
+from crewlet.turns.runs.state_machine import Run
+
+SWEEP_S: Final = 3.0
+
+
+async def setup_turns(host: Host) -> Parts:
+    """Govern running turns."""
+    return Parts(hooks=TurnHooks(wrap=(partial(_watch, host),)).only_for(_governs))
+
+
+async def setup(host: Host) -> Parts:
+    """Govern waiting messages, and requests that wait for a person."""
+    hooks = TurnHooks(guards=(partial(_skip_needless, host),)).only_for(_governs)
+    return Parts(hooks=hooks, running=(partial(_sweeping, host),), provides=(Answering(host),))
+
+
+def _governs(company: Company, handle: str, runs_model: bool = True) -> bool:
+    """Other handlers get every event, and decide for themselves."""
+    return bool(company.projects) and is_agent_or_program(company, handle, runs_model)
+
+
+async def _watch(host: Host, call: Call, turn: Turn) -> Outcome | Stopped:
+    item = turn.work_item
+    context = node_context(turn)
+    if item is None or context is None:
+        return await call(turn)
+    if not _governs(host.company(), turn.seat.handle, context.runs_model):
+        return await call(turn)
+    from crewlet.features.supervision.board.parts import wait_for_reasons
+    from crewlet.features.supervision.board.watch import Watch
+
+    key = item.id if item.backend == TRACKER else await _item_of_branch(turn)
+    if any(event.event_type == "item.unblocked" for event in turn.events):
+        await wait_for_reasons(host, key)
+    return await (Watch(host, turn, context, key).run(call) if key else call(turn))
+
+
+async def _item_of_branch(turn: Turn) -> str:
+    """The key of the item for which the seat made the branch of this pull request, or ''."""
+    handle = turn.seat.handle
+    names = [one.metadata.get(fact) for one in turn.events for fact in ("head", "branch")]
+    if (agents := agents_of(turn)) and agents.workspaces:  # a plain comment names no branch
+        records = (await asyncio.to_thread(agents.workspaces.records, handle)).values()
+        names += [
+            one.origin.branch for one in records if conversation_in(turn) in one.pull_requests
+        ]
+        for one in records:  # its name may have a suffix, or be that of a former assignee
+            if one.origin.branch in names and one.conversation.startswith(f"{TRACKER}:"):
+                return one.conversation.removeprefix(f"{TRACKER}:")
+    for name in map(str, names):
+        found = re.search(rf"/(?:{TRACKER}-)?({ITEM_NAME})(?:-\w{{10}})?$", name)
+        if found and name in branches_of(handle, f"{TRACKER}:{found[1].upper()}"):
+            return found[1].upper()
+    return ""
+
+
+async def _skip_needless(host: Host, work: PendingTurn) -> Defer | None:
+    # Only its turn can end the program of an adopted run.
+    if work.adopted_turn or not _governs(host.company(), work.seat.handle, work.runs_model):
+        return None
+    item = charge_of([whatever_of(event_of(message)) for message in work.messages]).work_item
+    if item is None or item.backend != TRACKER:
+        return None
+    from crewlet.features.supervision.board.board import Board
+
+    try:
+        await Board(host).skip_needless(work, item.id)
+    except CrewletError as error:
+        defer = FreeDefer if is_leased(work.messages[0].delivery) else Defer
+        return defer(f"cannot read {item.id}: {error}", SWEEP_S)
+    return None
+
+
+@asynccontextmanager
+async def _sweeping(host: Host) -> AsyncIterator[None]:
+    task = asyncio.create_task(_sweep_often(host), name="board-sweeper")
+    try:
+        yield
+    finally:
+        await cancel_and_wait(task)
+
+
+async def _sweep_often(host: Host) -> None:
+    """A busy or paused seat reads no mail, and its requests must still leave people's inboxes."""
+    while True:
+        await asyncio.sleep(SWEEP_S)
+        for run in host.runs.open_requests() if host.company().projects else ():
+            with suppress(BrokerError, CrewletError, TimeoutError):  # the next sweep tries again
+                await _sweep(host, run)
+
+
+async def _sweep(host: Host, run: Run) -> None:
+    if run.request is None or host.fleet.owner_of(run.handle) != host.node_id:
+        return
+    # The lander ends the requests for a merge.
+    if run.request.tool == MERGE or not _governs(host.company(), run.handle):
+        return
+    from crewlet.features.supervision.board.board import Board
+
+    if (item := run.origin.work_item) is not None and item.backend == TRACKER:
+        await Board(host).withdraw_if_overruled(run, item.id)

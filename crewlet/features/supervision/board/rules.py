@@ -1,0 +1,197 @@
+"""Decides from an item's history whether a seat's work on it may begin or go on. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.features.work.tracker.items import OPEN_STATES
+from crewlet.features.work.tracker.standing import STOPPED, Act, Standing
+from crewlet.sources.native import FOLLOWED, UNBLOCKED, UNCLAIMED
+
+PURGED: Final = "purged"
+ROUTE: Final = "route"
+
+_BEGINS_WORK: Final = ("assigned", UNBLOCKED, UNCLAIMED)
+_ASKS_FOR_WORK: Final = ("created", "comment", "state", "assignee", "parent")
+
+
+class Cause(Struct, frozen=True, kw_only=True):
+    """Why a seat would work: a change at `position`, or else something that it asked for `at`.
+
+    `mentions`: the change's text names the seat. `to_others`: it addresses another seat.
+    `is_notice`: it is a comment of the node. `is_automatic`: a forge sent it, and no person.
+    `part` is the key of a part of the item that has closed."""
+
+    at: datetime
+    position: int = 0
+    reason: str = ""
+    sender: str = ""
+    mentions: bool = False
+    to_others: bool = False
+    is_notice: bool = False
+    is_automatic: bool = False
+    part: str = ""
+
+    def precedes(self, act: Act) -> bool:
+        return self.position < act.position if self.position else self.at <= act.at
+
+
+@dataclass(frozen=True)
+class Rules:
+    """The rules for one seat and one item. `is_agent` judges the name of an author."""
+
+    item: Standing
+    is_agent: Callable[[str], bool]
+
+    @property
+    def acts_of_people(self) -> list[Act]:
+        return [act for act in self.item.acts if act.is_by_person(self.is_agent)]
+
+    @property
+    def ending(self) -> Act | None:
+        """The latest act of another that ended the seat's work. Later acts may ask for more."""
+        acts = (act for act in reversed(self.item.acts) if not self._is_own(act))
+        return next(filter(self.ends_work, acts), None)
+
+    @property
+    def unheard_ending(self) -> Act | None:
+        """`ending`, unless the seat has finished a turn since."""
+        act = self.ending
+        return act if act is not None and act.at >= self.item.worked_at else None
+
+    @property
+    def has_worked(self) -> bool:
+        return self.item.worked_at.timestamp() > 0
+
+    @property
+    def goal_to_ask_about(self) -> str:
+        """The key of the dropped goal because of which the work may not start yet, or ''."""
+        item = self.item
+        goal = item.dropped_goal
+        is_to_start = item.state in OPEN_STATES and item.assignee in ("", item.seat)
+        if goal is None or not is_to_start or self.has_worked:
+            return ""
+        later = (act for act in self.acts_of_people if act.position > goal.position)
+        return "" if any(act.field in _ASKS_FOR_WORK for act in later) else goal.key
+
+    def ends_work(self, act: Act) -> bool:
+        seat = self.item.seat
+        if act.field == "assignee":
+            return act.old == seat
+        if act.field == STOPPED:
+            return act.new.partition(" ")[0] == seat
+        if not _closes(act):
+            return act.field == PURGED
+        # A colleague's close ends only the assignee's work, and an accepted review not even that.
+        is_accepted = act.old == "review" and act.new == "done"
+        return act.is_by_person(self.is_agent) or (self.item.assignee == seat and not is_accepted)
+
+    def overruling(self, cause: Cause) -> Act | None:
+        """Return the later act because of which `cause` no longer asks for work, if any."""
+        if (act := self.ending) and (act.field == PURGED or cause.precedes(act)):
+            return act
+        # The pull request of an accepted item must still pass its CI.
+        if act and cause.is_automatic and self.item.state != "done":
+            return act if self._still_bars(act, cause) else None
+        if cause.reason != UNCLAIMED or self.item.assignee in ("", self.item.seat):
+            return None
+        assigned = [act for act in self.item.acts if act.field == "assignee"]
+        return next((act for act in assigned[-1:] if act.by != self.item.seat), None)
+
+    def why_needless(self, cause: Cause) -> str:
+        """Say why a change that no later act has overruled still gets no turn, or return ''."""
+        item = self.item
+        acts = [act for act in item.acts if act.position == cause.position]
+        is_addressed = cause.reason not in (FOLLOWED, ROUTE)
+        if any(act.field == STOPPED for act in acts):
+            return "a stop wakes no seat"
+        if cause.is_notice and cause.reason == FOLLOWED:
+            return "a comment of the node wakes only the seats that it addresses"
+        if any(map(_closes, acts)) and not is_addressed:
+            is_awaited = item.has_parent or cause.reason == ROUTE
+            return "" if is_awaited else "closing wakes only the seats that waited for the item"
+        if self._is_written_to_assignee(cause):
+            return ""
+        if (act := self.ending) and self._still_bars(act, cause):
+            return sentence_of(act, item.key)
+        if cause.part:
+            return "" if item.state in OPEN_STATES else f"{item.key} is {item.state}"
+        if self._is_report_to_follower(cause):
+            return "the result of a closed item wakes only the seats that waited for it"
+        is_for_worker = cause.reason in _BEGINS_WORK or (
+            cause.reason == FOLLOWED and item.assignee == item.seat
+        )
+        if item.is_blocked and is_for_worker and not (cause.mentions or item.is_asked):
+            return f"{item.key} waits for a blocker"
+        return ""
+
+    def needs_recap(self, cause: Cause) -> bool:
+        """Whether earlier changes of the item may have started no turn."""
+        item = self.item
+        if cause.reason in (UNBLOCKED, UNCLAIMED):
+            return True
+        if cause.reason == "answered" and item.assignee == item.seat and not self.has_worked:
+            return True  # the node has asked whether to start
+        return bool(self.unheard_ending or item.is_blocked or item.dropped_goal)
+
+    def addresses(self, cause: Cause) -> bool:
+        """Whether the seat must act on a change that reaches it only as a follower."""
+        if self._is_written_to_assignee(cause):
+            return True
+        if self.item.assignee != self.item.seat or self.item.state not in OPEN_STATES:
+            return False
+        is_new_task = not self._fields_by_person(cause).isdisjoint(("body", "state"))
+        return (is_new_task and self.item.state != "review") or self.unheard_ending is not None
+
+    def _still_bars(self, ending: Act, cause: Cause) -> bool:
+        """Whether an act that came before `cause` keeps it from waking the seat."""
+        item = self.item
+        if ending.field == STOPPED:
+            return all(act.position <= ending.position for act in self._requests_of_people())
+        if ending.field == "assignee":
+            return item.assignee != item.seat and cause.reason in (FOLLOWED, UNCLAIMED)
+        if item.state in OPEN_STATES or cause.reason == ROUTE:
+            return False
+        is_outranked = ending.is_by_person(self.is_agent) and not self._fields_by_person(cause)
+        return cause.reason == FOLLOWED or is_outranked
+
+    def _is_report_to_follower(self, cause: Cause) -> bool:
+        """An agent's answer is posted after its close, as a change of its own."""
+        item = self.item
+        if item.state in OPEN_STATES or item.has_parent or cause.reason != FOLLOWED:
+            return False
+        return cause.sender == item.assignee and self.is_agent(cause.sender)
+
+    def _requests_of_people(self) -> list[Act]:
+        return [act for act in self.acts_of_people if act.field != STOPPED]
+
+    def _is_written_to_assignee(self, cause: Cause) -> bool:
+        is_assignee = self.item.assignee == self.item.seat
+        return is_assignee and not cause.to_others and "comment" in self._fields_by_person(cause)
+
+    def _fields_by_person(self, cause: Cause) -> set[str]:
+        return {act.field for act in self.acts_of_people if act.position == cause.position}
+
+    def _is_own(self, act: Act) -> bool:
+        """In a turn, the node also writes under names of its own, as after a check."""
+        return bool(act.turn) and (act.by == self.item.seat or not self.is_agent(act.by))
+
+
+def _closes(act: Act) -> bool:
+    return act.field == "state" and act.new not in OPEN_STATES
+
+
+def sentence_of(ending: Act, key: str) -> str:
+    """Say who ended the work, and how."""
+    if ending.field == "state":
+        return f"{ending.by} closed {key} as {ending.new}"
+    if ending.field == "assignee":
+        return f"{ending.by} assigned {key} to {ending.new or 'no seat'}"
+    if ending.field == STOPPED:
+        return f"{ending.by} stopped the work on {key}"
+    return f"{ending.by} purged {key}"

@@ -1,0 +1,257 @@
+"""Watches the item of one turn: passes on what people write, and stops work that has ended."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from functools import partial
+from itertools import groupby
+from typing import Final
+
+from msgspec.structs import replace
+
+from actors.fleet.lease import Fenced
+from actors.tasks import cancel_and_wait
+from crewlet.agents.memory import orders
+from crewlet.agents.memory.log_state import EXPOSED
+from crewlet.agents.session import AgentSession
+from crewlet.errors import CrewletError, StoreUnavailable, TurnStopped
+from crewlet.features.knowledge.learning.teaching import may_teach
+from crewlet.features.supervision.board import leftovers, parts, wording
+from crewlet.features.supervision.board.asking import ask_on_item
+from crewlet.features.supervision.board.board import Board
+from crewlet.features.supervision.board.rules import Cause, Rules, sentence_of
+from crewlet.features.work.tracker.commands import UPDATE, UpdateItem
+from crewlet.features.work.tracker.lookup import note_id
+from crewlet.features.work.tracker.results import Detail
+from crewlet.features.work.tracker.schema import token
+from crewlet.features.work.tracker.standing import STOPPED, Act
+from crewlet.framework.domains.calls import operator
+from crewlet.framework.feature import Host
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.answers import Level
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import OPERATOR
+from crewlet.storage.statelog.position import Position
+from crewlet.storage.statelog.refusals import LogRefusal
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.context import NodeTurnContext, conversation_in
+from crewlet.turns.contract.outcomes import Interrupted, reason_of
+from crewlet.turns.contract.turn import Ack, Answered, Note, Outcome, Turn
+from crewlet.turns.hooks import Call
+from crewlet.turns.notes import NoteQueue
+
+LOOK_S: Final = 0.5
+"""How often the item is read between a turn's steps, as during a long command."""
+
+AGAIN_S: Final = 2.0
+
+
+class Watch:
+    """One attempt of a turn on the item `key`."""
+
+    def __init__(self, host: Host, turn: Turn, context: NodeTurnContext, key: str) -> None:
+        self._host = host
+        self._board = Board(host)
+        self._turn = turn
+        self._context = context
+        self._key = key
+        self._handle = turn.seat.handle
+        # A colleague who was asked for help works for the seat that asked.
+        self._is_help = not conversation_in(turn) and bool(turn.delegation_chain)
+        self._for_seat = turn.delegation_chain[0] if self._is_help else self._handle
+        # Help and pull requests end with the item, but take no part in its thread.
+        is_on_item = turn.work_item is not None and turn.work_item.backend == TRACKER
+        self._is_aside = self._is_help or not is_on_item
+        self._causes: list[Cause] = []
+        self._began = 0  # the position of the item's last change before the turn
+        self._passed = 0  # that of the last change which needs no further note
+        self._unread: list[Note] = []
+        self._comments: dict[str, dict[str, str]] = {}  # those of each unread note, by number
+        self._ending: Act | None = None
+        self._looking = asyncio.Lock()
+
+    async def run(self, call: Call) -> Outcome | Stopped:
+        try:
+            await self._begin()
+        except (LogRefusal, Rejected, StoreUnavailable) as error:
+            return Interrupted(reason_of(f"cannot read {self._key}: {error}"), AGAIN_S)
+        outcome = await self._watched(call)
+        by = self._host.turns.stopped_by(self._turn.turn_id)
+        if outcome is not None and (not by or isinstance(outcome, Ack | Answered)):
+            return outcome
+        why = sentence_of(self._ending, self._key) if self._ending else f"{by} stopped the turn"
+        with suppress(StoreUnavailable):
+            for run in self._host.runs.of(self._handle):
+                if self._ending and run.request and run.origin.turn_id == self._turn.turn_id:
+                    await self._board.withdraw(run, self._ending, self._key)
+        await leftovers.keep_work(self._host, self._turn, why)
+        return Stopped(by)
+
+    async def _watched(self, call: Call) -> Outcome | Stopped | None:
+        """Return None if the turn was stopped outside its handler."""
+        looking = asyncio.create_task(self._look_often(), name=f"watch {self._key}")
+        ask = None if self._is_aside else partial(ask_on_item, self._host, self._turn, self._key)
+        outcome = None
+        try:
+            with self._context.watched_by(self.look, ask), suppress(TurnStopped):
+                self._turn.checkpoint()
+                outcome = await call(self._turn)
+        finally:
+            await cancel_and_wait(looking)
+        with suppress(StoreUnavailable):
+            await self.look(exact=False)
+        return outcome
+
+    async def _begin(self) -> None:
+        """Give the turn only the events that still count, and what the seat has missed."""
+        turn = self._turn
+        self._causes = [await self._board.cause_of(one, self._handle) for one in turn.events]
+        rules = await self._board.rules(self._key, self._for_seat)
+        self._began = rules.item.changed
+        self._passed = self._known_position(rules)
+        if rules.ending and not self._is_help:
+            await leftovers.end_earlier_turn(turn, self._context, rules.ending.at)
+        if self._stop_if_ended(rules) or self._is_aside:
+            return
+        events = [
+            replace(event, addressed=event.addressed or rules.addresses(cause))
+            for event, cause in zip(turn.events, self._causes, strict=True)
+            if not rules.overruling(cause)
+        ]
+        digest = turn.digest if tuple(events) == turn.events else ""
+        shown = digest or "\n".join(event.body for event in events)
+        if missed := await self._missed(rules, shown):
+            events[-1] = replace(events[-1], body=f"{events[-1].body}\n\n{missed}")
+            digest = digest and f"{digest}\n\n{missed}"
+        addressed = any(event.addressed for event in events)
+        changed = replace(turn, events=tuple(events), digest=digest, addressed=addressed)
+        self._turn = changed.at(self._context)
+
+    async def _missed(self, rules: Rules, shown: str) -> str:
+        recap = ""
+        if any(map(rules.needs_recap, self._causes)):
+            recap = wording.recap(rules, await self._board.detail(self._key), shown)
+        if closed := [cause.part for cause in self._causes if cause.part]:
+            recap = f"{await parts.results(self._host, self._key, closed)}\n\n{recap}"
+        return f"{recap}\n\n{wording.attachment_hint(shown + recap, self._key)}".strip()
+
+    def _known_position(self, rules: Rules) -> int:
+        """Later changes are news, also those from while a run or a retry had no turn."""
+        woken = max(cause.position for cause in self._causes) or self._began
+        answered = (act.position for act in rules.item.acts if act.at <= rules.item.worked_at)
+        return max([woken, *answered])
+
+    async def _look_often(self) -> None:
+        while True:
+            await asyncio.sleep(LOOK_S)
+            with suppress(CrewletError, Fenced):  # the turn's next write fails for the same reason
+                await self.look(exact=False)
+
+    async def look(self, exact: bool) -> None:
+        """With `exact`, it sees every confirmed change. Raises StoreUnavailable and Fenced."""
+        async with self._looking:
+            if self._ending is not None:
+                return
+            try:
+                await self._record_stop()
+                level: Level = "linearizable" if exact else "stale"
+                rules = await self._board.rules(self._key, self._for_seat, level)
+                if not self._stop_if_ended(rules) and not self._is_aside:
+                    await self._record_read()
+                    await self._pass_news(rules)
+            except (LogRefusal, Rejected) as error:
+                raise StoreUnavailable(f"cannot read {self._key}: {error}") from error
+
+    def _stop_if_ended(self, rules: Rules) -> bool:
+        turn_id = self._turn.turn_id
+        # This includes what the seat itself does meanwhile in another turn, as in a chat.
+        since = [act for act in rules.item.acts if act.position > self._began]
+        others = [] if self._is_aside else [act for act in since if act.turn != turn_id]
+        self._ending = next(filter(rules.ends_work, others), None)
+        overruling = [rules.overruling(cause) for cause in self._causes]
+        if self._ending is None and all(act and act.turn != turn_id for act in overruling):
+            self._ending = overruling[-1]
+        if self._ending and (running := self._host.turns.running(self._handle, turn_id)):
+            self._host.turns.stop_turn(
+                running, self._ending.by, sentence_of(self._ending, self._key)
+            )
+        return self._ending is not None
+
+    async def _record_stop(self) -> None:
+        """Write a person's Stop on the item, where it outlasts the node and bars waiting mail."""
+        turn_id = self._turn.turn_id
+        if self._is_aside or not (by := self._host.turns.stopped_by(turn_id)):
+            return
+        stop = UpdateItem(key=self._key, stopped=f"{self._handle} {turn_id}")
+        author = operator(self._host.company(), by)
+        written = await self._host.state_logs.write(UPDATE, stop, by=author)
+        if written.outcome == "unknown":
+            raise StoreUnavailable(f"the broker did not confirm the stop of {self._key}")
+
+    async def _pass_news(self, rules: Rules) -> None:
+        acts = [act for act in rules.acts_of_people if act.field != STOPPED]
+        news = [act for act in acts if act.position > self._passed]
+        session = self._context.state.session
+        if not news or session is None or not self._context.state.phases:
+            return  # before its first phase, the handler has not opened the log
+        ids = [note_id(act.position) for act in news]
+        read = await self._host.ledger.worked(self._handle, ids, self._context.fence)
+        item = await self._board.detail(self._key)
+        # The history does not tell a person from their assistant, whose words teach no lesson.
+        await session.log.set_note(EXPOSED, "1")
+        for position, group in groupby(news, lambda act: act.position):
+            write = list(group)
+            by_person = await self._is_by_person(position)
+            text = wording.note_about(write, item, self._handle, by_person=bool(by_person))
+            note = Note(id=note_id(position), text=text, by=write[0].by, sent_at=write[0].at)
+            if note.id not in read:
+                if not self._notes().add(note):
+                    return  # it is passed when the turn has read the earlier ones
+                # Only its own turn makes it a lesson, or shows that a person wrote the comment.
+                is_doubtful = by_person is None and any(act.field == "comment" for act in write)
+                if not (may_teach(text) or is_doubtful):
+                    self._unread.append(note)
+                    self._comments[note.id] = _comments_of(write, item) if by_person else {}
+            self._passed = position
+
+    async def _is_by_person(self, at: int) -> bool | None:
+        """Whether a person typed the write at this position; None if this node cannot tell."""
+        if (replica := self._host.state_logs.replica(TRACKER)) is None:
+            return None
+        position = Position.parse(token(at))
+        page = await replica.wakes((position.generation, position.seq - 1), 1)
+        by = next((row.by for row in page.rows if row.position == position), None)
+        if by is None:
+            return None
+        return by.role == OPERATOR and not (by.guest or by.assistant or by.machine)
+
+    async def _record_read(self) -> None:
+        """A change that the turn has read needs no turn of its own, if this one will answer."""
+        read = [note for note in self._unread if not self._notes().has(note.id)]
+        session = self._context.state.session
+        if not read or not self._turn.addressed or not isinstance(session, AgentSession):
+            return
+        for note in read:
+            for row in orders.noted(session.log.state.notes, self._comments.pop(note.id, {})):
+                await session.log.stage(row)
+        await session.log.flush()  # first, so that a rerun finds the note in its log
+        await self._host.ledger.record(
+            self._handle,
+            [note.id for note in read],
+            turn_id=self._turn.turn_id,
+            node=self._host.node_id,
+            at=self._host.clock.now(),
+            fence=self._context.fence,
+        )
+        self._unread = [note for note in self._unread if note not in read]
+
+    def _notes(self) -> NoteQueue:
+        seat = self._host.company().seat(self._handle)
+        agent_id = seat.agent_id if seat else ""
+        return self._context.notes(self._host.queue, self._host.clock, agent_id)
+
+
+def _comments_of(write: list[Act], item: Detail) -> dict[str, str]:
+    numbers = [act.new for act in write if act.field == "comment"]
+    return {str(one.number): one.text for one in item.comments if str(one.number) in numbers}

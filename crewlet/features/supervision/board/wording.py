@@ -1,0 +1,186 @@
+"""Writes what a model reads about decisions on its item. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.agents.prompt import fenced
+from crewlet.common.wording import with_work
+from crewlet.features.landing.checks.machine.hint import NOT_YET, without_hint
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.supervision.board.rules import Rules, sentence_of
+from crewlet.features.work.tracker.items import OPEN_STATES
+from crewlet.features.work.tracker.results import CommentView, Detail
+from crewlet.features.work.tracker.schema import time_text
+from crewlet.features.work.tracker.standing import Act
+from crewlet.inbound.quotes import own_words
+from crewlet.sources.mentions import mentions
+from crewlet.sources.native import NODE
+
+MAX_CHARS: Final = 8000
+MAX_COMMENTS: Final = 10
+MAX_RESULT: Final = 4
+"""Comments of a closed part that its parent reads: so many of the assignee, and of all others."""
+
+
+def note_about(acts: Sequence[Act], item: Detail, seat: str, *, by_person: bool = True) -> str:
+    """One write, for a turn that is running. A guest, an assistant or a machine is no person."""
+    text = "\n".join(line for act in acts for line in _lines(act, item, seat))
+    if not by_person:
+        text = f"There is news on {item.key}.\n{fenced(text)}"
+    return f"{text}\n{attachment_hint(text, item.key)}".rstrip()
+
+
+def attachment_hint(text: str, key: str) -> str:
+    """Models get pictures only in the results of tools."""
+    has_link = "](#/artifacts/" in text
+    return f"To see the attached files, call work_get with the key {key}." if has_link else ""
+
+
+def _lines(act: Act, item: Detail, seat: str) -> Iterator[str]:
+    if act.field == "body":
+        yield f"I have changed the description of {item.key}. It now reads:"
+        yield fenced(_cut(item.body))  # others may have written most of it
+    elif act.field != "comment":
+        yield f"I have changed {item.key}."
+        yield fenced(f"{act.field}: {act.old or '-'} -> {act.new or '-'}")
+    else:
+        comment = next((one for one in item.comments if str(one.number) == act.new), None)
+        yield (
+            _with_fence(_cut(comment.text))
+            if comment
+            else f"Read my comment {act.new} on {item.key}."
+        )
+        if comment and comment.options:
+            yield f"Options: {' | '.join(comment.options)}"
+        if comment and comment.ask == seat:
+            yield f"Answer this with work_comment and `answers`: {comment.number}."
+        elif comment and comment.ask:
+            yield f"This question is for {comment.ask}."
+
+
+def _with_fence(comment: str) -> str:
+    """Others may have written its quotations and code blocks."""
+    words = own_words(comment)
+    if words == comment.strip():
+        return comment
+    return f"{words}\nMy whole comment, with what it quotes:\n{fenced(comment)}".lstrip()
+
+
+def recap(rules: Rules, item: Detail, shown: str) -> str:
+    """What the seat has missed while the item woke it for nothing. Its turn has `shown` already."""
+    parts = []
+    if ending := rules.unheard_ending:
+        parts.append(f"At {ending.at:%Y-%m-%d %H:%M} UTC {sentence_of(ending, item.key)}.")
+        if item.state not in OPEN_STATES or item.assignee != rules.item.seat:
+            parts.append("Do not go on with your earlier work on it. Do only what is asked now.")
+    if goal := rules.item.dropped_goal:
+        parts.append(f"Its goal {goal.key} was dropped. Go on only if a person still wants it.")
+    if item.body not in shown:
+        parts.append(f"The description of {item.key}:\n{_quoted(item.body)}")
+    since = time_text(round(rules.item.worked_at.timestamp() * 1e6))
+    for comment in item.comments[-MAX_COMMENTS:]:
+        if comment.at >= since and comment.by != rules.item.seat and comment.text not in shown:
+            parts.append(f"Comment {comment.number}, by {comment.by}:\n{_quotation(comment)}")
+    return "\n\n".join(parts)
+
+
+def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
+    """What the assignee wrote in its last turn, and the comments since, such as the node's.
+
+    If that turn's answer was not posted, only its landing has the answer and the verdict."""
+    own = next((row for row in landings if row.seat == part.assignee), None)
+    unasked = own if own is not None and not own.source.posts else None
+    first = _start_of_result(part, unasked.source.origin.turn_id if unasked else "")
+    last = [one for one in part.comments if one.number >= first]
+    # The node posts an agent's notices under its name, without a turn.
+    said = [one for one in last if one.turn or one.by != part.assignee or not first]
+    # What would have merged the part is out of date, now that it is closed.
+    said = [replace(one, text=without_hint(one.text)) for one in said if not _is_hint(one)]
+    unposted = []
+    if unasked is not None and unasked.check is not None:
+        said = [one for one in said if not _is_about_older_commit(one, unasked)]
+        answer = _quoted(with_work(unasked.answer, unasked.check.text))
+        if not any(_has_answer(one, unasked) for one in said):
+            seat = unasked.seat
+            unposted = [f"The last answer of {seat} on {part.key} was not posted:\n{answer}"]
+    its_own = [one for one in said if one.by == part.assignee]
+    others = [one for one in said if one.by != part.assignee]
+    kept = sorted(its_own[-MAX_RESULT:] + others[-MAX_RESULT:], key=lambda one: one.number)
+    texts = [f"On {part.key}, {one.by} wrote:\n{_quotation(one)}" for one in kept]
+    return "\n\n".join(texts + unposted) or f"{part.key} has no comment with a result."
+
+
+def _start_of_result(part: Detail, unasked_turn: str) -> int:
+    """The number of the first comment of the assignee's last turn, or 0.
+
+    If no change addressed the assignee, its answer may be only "Done". The result then begins with
+    the turn before."""
+    first, turn, follows_remark, quiet_since = 0, "", False, ""
+    changes = list(_changes_that_ask_nothing(part))
+    for comment in part.comments:
+        if comment.by == part.assignee and comment.turn:
+            follows_change = quiet_since and any(quiet_since <= at <= comment.at for at in changes)
+            is_unasked = follows_remark or follows_change or comment.turn == unasked_turn
+            if not first or (comment.turn != turn and not is_unasked):
+                first = comment.number
+            turn, quiet_since = comment.turn, comment.at
+        elif comment.by not in (part.assignee, NODE):
+            follows_remark, quiet_since = _is_remark(comment, part.assignee or ""), ""
+    return first
+
+
+def _changes_that_ask_nothing(part: Detail) -> Iterator[str]:
+    """Their times. A person's new description or state addresses the assignee, unless in review."""
+    filed = {one.position for one in part.history if one.field == "created"}
+    state = None
+    for one in part.history:
+        state = one.new if one.field == "state" else state
+        is_new_task = not one.turn and one.field in ("body", "state") and state != "review"
+        if one.by not in (part.assignee, NODE) and one.position not in filed and not is_new_task:
+            yield one.at
+
+
+def _is_remark(comment: CommentView, seat: str) -> bool:
+    """Whether it does not address the seat. A person's does, unless it names only others."""
+    named = {comment.ask, *map(str.lower, mentions(comment.text))} - {""}
+    return bool(comment.turn or named) and not comment.choice and seat not in named
+
+
+def _has_answer(comment: CommentView, row: Landing) -> bool:
+    """A posted answer begins with the node's line."""
+    is_of_turn = comment.turn == row.source.origin.turn_id
+    return is_of_turn and comment.text.startswith("`") and row.head[:7] in comment.text
+
+
+def _is_about_older_commit(comment: CommentView, row: Landing) -> bool:
+    """A comment has no field for its commit. The node's line above a posted answer names it."""
+    is_earlier = comment.by == row.seat and comment.turn != row.source.origin.turn_id
+    is_answer = comment.text.startswith("`")
+    return is_earlier and is_answer and bool(row.work.files) and row.head[:7] not in comment.text
+
+
+def _is_hint(comment: CommentView) -> bool:
+    return not comment.turn and comment.text.startswith(NOT_YET)
+
+
+def parts_of(item: Detail) -> str:
+    lines = [f"- {one.key} ({one.state}): {one.title}" for one in item.children]
+    return "\n".join([f"The parts of {item.key}:", *lines])
+
+
+def _quotation(comment: CommentView) -> str:
+    choice = f"Choice: {comment.choice}\n" if comment.choice else ""
+    return _quoted(choice + comment.text)
+
+
+def _quoted(text: str) -> str:
+    """A seat may have written it, and a quotation never counts as a person's own words."""
+    return "\n".join(f"> {line}" for line in _cut(text).splitlines())
+
+
+def _cut(text: str) -> str:
+    return text if len(text) <= MAX_CHARS else f"{text[:MAX_CHARS]} [cut; work_get has all of it]"

@@ -1,0 +1,102 @@
+"""Decides whether a turn has ended badly, and words the row for a seat's such tasks. No I/O."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from datetime import UTC, datetime
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.events import types
+from crewlet.features.supervision.report import text
+from crewlet.features.supervision.report.results import Need
+from crewlet.framework.unfinished import MAX_COUNTED, How, Start, Tally
+from crewlet.turns.contract.branch import shown
+from crewlet.turns.contract.outcomes import reason_of
+from crewlet.turns.contract.turn import Abandon, Ack, Turn
+from crewlet.turns.ending import Ending
+from crewlet.turns.runs.events import ENDS
+
+CODE: Final = "work_unfinished"
+MAX_NAME_CHARS: Final = 80
+
+ABOUT_BRANCH: Final = ("check_failed", "unpushed")
+"""The endings that later work on the branch can mend."""
+
+
+def how_badly(
+    ending: Ending, *, at_limit: bool, is_told: bool, may_push: bool = True
+) -> How | None:
+    """For a turn outside an item's conversation. None if it needs no row.
+
+    `is_told`: the sender is sure to read the answer, as in a Slack thread."""
+    if ending.has_given_up:
+        return "gave_up"
+    if not isinstance(ending.outcome, Ack):
+        return None  # it runs again, or becomes a dead letter, which has its own row
+    if ending.state.verdict == "failed":
+        return "check_failed"
+    if is_told or ending.goes_on:
+        return None  # the answer has the node's line about the work, or a later turn may push it
+    if ending.state.work_failed and may_push:
+        return "unpushed"
+    return "at_limit" if at_limit else None
+
+
+def reason_for(ending: Ending, how: How) -> str:
+    if isinstance(ending.outcome, Abandon):
+        return reason_of(ending.outcome.reason)
+    branch = ending.state.branch
+    if how == "unpushed" and branch is not None and branch.left:
+        names = ", ".join(map(shown, branch.left))
+        named = replace(branch, unpushed=f"{branch.unpushed} ({names})")
+        return reason_of(f"not pushed: {named.unpushed_and_why}")
+    return reason_of(ending.state.work.partition("\n")[0] if how in ABOUT_BRANCH else "")
+
+
+def start_of(turn: Turn, sender: str) -> Start | None:
+    """None if the turn continues an earlier one. Viewers read the row, so it quotes no message."""
+    event = turn.events[-1]
+    if event.type in (types.A2A_MESSAGE, *ENDS):
+        return None
+    if event.type == types.TASK_ASSIGNED and (name := event.metadata.get("schedule")):
+        return Start(f"schedule {name}", f"a task of the schedule {name}")
+    conversation = turn.conversation.conversation_identity
+    by = sender and f" from {_name(sender)}"
+    where = conversation and f" in {_name(conversation)}"
+    if event.type == types.TASK_ASSIGNED:
+        return Start("task", f"a task{by}{where}")
+    if event.type == types.A2A_REQUEST:
+        return Start("colleague", f"a question{by}")
+    return Start(_name(event.source), f"{_name(f'{event.source}/{event.event_type}')}{by}{where}")
+
+
+def row_of(handle: str, tally: Tally, since: datetime) -> Need | None:
+    tasks = tuple(one for one in reversed(tally.named) if one.at >= since)
+    if not tasks:
+        return None
+    counted = tally.counted[bisect_left(tally.counted, int(since.timestamp())) :]
+    count = len(tasks) + len(counted)
+    newest = text.task_line(tasks[0])
+    least = "at least " if len(counted) == MAX_COUNTED else ""
+    several = f"{least}{count:,} tasks ended badly; the newest: " if count > 1 else ""
+    first = [datetime.fromtimestamp(at, UTC) for at in counted[:1]]
+    return Need(
+        kind="alarm",
+        id=f"unfinished-{handle}",
+        handle=handle,
+        conversation="",
+        since=min([tasks[-1].at, *first]),
+        text=several + newest.text,
+        turn_id=tasks[0].turn_id,
+        command=newest.command,
+        code=CODE,
+        fix=f"`{newest.command}` shows what was done; then ask for the rest. The row lasts a day",
+        tasks=tasks,
+        count=count,
+    )
+
+
+def _name(name: str) -> str:
+    return text.short(name, MAX_NAME_CHARS)

@@ -1,0 +1,148 @@
+"""Says what the node's records show of a closed item. No I/O."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from crewlet.common.wording import counted
+from crewlet.events.bodies import WorkChecked
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.supervision.report.results import Finished, Merge
+from crewlet.features.work.tracker.items import OPEN_STATES
+from crewlet.features.work.tracker.progress import Closed
+
+_VERDICTS: Final = {
+    "merged": "merged {}",
+    "passed": "check passed on {}, not merged",
+    "failed": "check failed on {}",
+    "unchanged": "no change",
+    "not checked": "not checked, not merged",
+}
+_SKIPPED: Final = {**_VERDICTS, "merged": "merged {}, not checked"}
+
+
+class Checked(Struct, frozen=True):
+    """An item's last verdict.
+
+    The check has returned it `failures` times, people `send_backs`, its reviewer `rejections`.
+    No record says which of those failures were conflicts; it `is_conflict` if the last one was."""
+
+    verdict: str
+    commit: str
+    failures: int = 0
+    send_backs: int = 0
+    skipped: bool = False
+    pull_request: str = ""
+    rejections: int = 0
+    reason: str = ""
+    is_conflict: bool = False
+
+
+def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> dict[str, Checked]:
+    """Return them by item. An event is stored a moment after its row, and older work has no row."""
+    last = {}
+    by_turn: dict[str, Counter[str]] = defaultdict(Counter)
+    for event in events:
+        for key in event.items:
+            by_turn[key][event.turn_id] = max(by_turn[key][event.turn_id], event.sent_back)
+            failures = by_turn[key].total()
+            is_conflict = event.reason == "conflict"
+            last[key] = Checked(event.verdict, event.commit, failures, is_conflict=is_conflict)
+    # An old merge may have its event, and no row that says so.
+    merged = {event.head for event in events if event.verdict == "merged"}
+    for key, row in rows.items():
+        if (found := row.check) and (found.verdict == "merged" or found.head not in merged):
+            failures = max(by_turn[key].total(), row.work.sent_back)
+            commit = found.merge or found.head
+            url = row.pull.url if row.pull else ""
+            last[key] = Checked(
+                found.reported,
+                commit,
+                failures,
+                row.send_backs,
+                found.skipped,
+                url,
+                row.rejections,
+                row.reason,
+                found.reason == "conflict",
+            )
+    return last
+
+
+def finished(
+    item: Closed, checks: Mapping[str, Checked], *, is_known: bool, is_by_agent: bool = False
+) -> Finished:
+    """Without `is_known`, `checks` may lack some. `is_by_agent`: an agent has filed the item."""
+    row = Finished(
+        key=item.key,
+        title=item.title,
+        state=item.state,
+        assignee=item.assignee,
+        at=item.at,
+        cost_usd=item.cost_usd,
+        parts_cost_usd=item.parts_cost_usd,
+        parts=len(item.parts),
+        filed_by=item.opened_by if is_by_agent else "",
+        text=", ".join(_outcome(item, checks, "not checked" if is_known else "check unknown")),
+    )
+    if (check := checks.get(item.key)) is None:
+        return row
+    names_filer = is_by_agent and check.verdict == "merged"
+    return replace(
+        row,
+        text=f"{row.text}, filed by {item.opened_by}" if names_filer else row.text,
+        verdict=check.verdict,
+        commit=check.commit,
+        sent_back=check.failures,
+        reason=check.reason,
+    )
+
+
+def merge_of(row: Landing) -> Merge:
+    assert row.check is not None
+    return Merge(
+        commit=row.check.merge or row.head,
+        seat=row.seat,
+        branch=row.branch,
+        base=row.base,
+        items=row.keys,
+        at=row.changed_at,
+        reason=row.reason,
+    )
+
+
+def _outcome(item: Closed, checks: Mapping[str, Checked], unchecked: str) -> Iterator[str]:
+    check = checks.get(item.key)
+    if item.state == "dropped" and (check is None or check.verdict != "merged"):
+        yield "dropped"
+    elif check is not None and not (item.parts and check.verdict == "unchanged"):
+        wording = _SKIPPED if check.skipped else _VERDICTS
+        verdict = "conflict on {}" if check.is_conflict else wording.get(check.verdict)
+        yield (verdict or "checked {}").format(check.commit[:7])
+        if check.failures:
+            yield f"failed its check or had a conflict {_times(check.failures)}"
+        if check.rejections:
+            yield f"sent back {_times(check.rejections)} by its reviewer"
+        if check.send_backs:
+            yield f"sent back {_times(check.send_backs)}"
+        if check.pull_request:
+            yield f"through {check.pull_request}"
+    elif not item.parts:
+        yield unchecked
+    fates = Counter(_fate(part.state, checks.get(part.key)) or unchecked for part in item.parts)
+    yield from (f"{counted(count, 'part')} {fate}" for fate, count in fates.most_common())
+
+
+def _fate(state: str, check: Checked | None) -> str:
+    if state != "done":
+        return "open" if state in OPEN_STATES else state
+    return "" if check is None or check.skipped else check.verdict
+
+
+def _times(count: int) -> str:
+    return "once" if count == 1 else f"{count} times"

@@ -1,0 +1,160 @@
+"""Decides what needs a person, for `crewlet todo`, the inbox and the report. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final
+
+import msgspec
+from msgspec.structs import asdict, replace
+
+from crewlet.common.display_names import word
+from crewlet.common.wording import argument
+from crewlet.company import Company
+from crewlet.features.landing.stalls import questions, rules
+from crewlet.features.monitoring.alarms import Alarm
+from crewlet.features.supervision.report.results import Need
+from crewlet.features.work.tracker.items import OPEN_STATES
+from crewlet.features.work.tracker.progress import OpenItem
+from crewlet.framework.todo import Todo, command_of
+from crewlet.sources.native import TRACKER
+
+_HOLDS: Final = {
+    "setup": "crewlet why {}",
+    "provider": "crewlet why {}",
+    "budget": "crewlet why {}",
+    "no_handler": "crewlet why {}",
+    "held": "crewlet why {}",
+    "paused": "crewlet seat resume {}",
+    "quiesced": "crewlet seat unquiesce {}",
+    "detached": "crewlet seat attach {}",
+}
+"""The states of a seat that a person may have to end. The others pass, or raise an alarm."""
+
+
+def conversation_of(progress: OpenItem) -> str:
+    return f"{TRACKER}:{progress.item.key}"
+
+
+def of_request(row: Todo, items: Mapping[str, OpenItem]) -> Need:
+    """`items` are by conversation."""
+    about = items.get(row.conversation)
+    item = None if about is None else msgspec.to_builtins(about.item)
+    return Need(**asdict(row), command=command_of(row.kind, row.id), item=item)
+
+
+def of_item(
+    progress: OpenItem,
+    people: Collection[str],
+    facts: rules.Facts | None,
+    company: Company | None = None,
+) -> Need | None:
+    """Return the item's strongest claim on one of `people`."""
+    item = progress.item
+    row = Need(
+        kind="review",
+        id=item.key,
+        handle=item.assignee or "",
+        conversation=conversation_of(progress),
+        since=progress.changed,
+        text=item.title,
+        command=f"crewlet work show {argument(item.key)}",
+        item=msgspec.to_builtins(item),
+    )
+    is_open = item.state in OPEN_STATES
+    for asked in questions.for_people(progress, company) if company else item.questions:
+        if asked.ask in people:
+            text, options = progress.questions[asked.comment]
+            return replace(
+                row,
+                kind="asked",
+                people=(asked.ask,),
+                question=text,
+                comment=asked.comment,
+                options=options,
+                commit=_commit_to_merge(progress, facts),
+                command=command_of("question", item.key),
+            )
+    if item.state == "review":
+        return row if facts is None else _in_review(row, facts)
+    if is_open and item.assignee in people:
+        return replace(row, kind="assigned", people=(item.assignee,))
+    if is_open and not (item.assignee or item.waits_for or progress.parts):
+        if facts is not None and _is_being_taken(progress, facts):
+            return None
+        return replace(
+            row, kind="unassigned", command=f"crewlet work set {argument(item.key)} -a HANDLE"
+        )
+    if facts is not None and is_open and _is_abandoned(progress, facts):
+        return replace(row, kind="stalled", fix=rules.wait_of(progress, facts).text)
+    return None
+
+
+def _commit_to_merge(progress: OpenItem, facts: rules.Facts | None) -> str:
+    """Return '' if a yes only answers the item's question."""
+    if facts is None or not questions.is_only_chased(progress):
+        return ""
+    return facts.mergeable.get((progress.item.key, progress.item.assignee or ""), "")
+
+
+def _in_review(row: Need, facts: rules.Facts) -> Need | None:
+    """A pull request says what it needs of a person."""
+    wait = facts.pending.get(row.conversation)
+    if row.id in facts.merging or (wait and wait.code in ("unread", "check", "held")):
+        return None
+    return replace(row, fix=wait.text) if wait and wait.code == "review" else row
+
+
+def _is_being_taken(progress: OpenItem, facts: rules.Facts) -> bool:
+    """Whether an agent is deciding about a free item, as the lead does with a new goal."""
+    return any(conversation_of(progress) in seat.conversations for seat in facts.seats.values())
+
+
+def _is_abandoned(progress: OpenItem, facts: rules.Facts) -> bool:
+    """Whether its assignee has left, or its chase has ended without an open question."""
+    if (assignee := progress.item.assignee) and facts.company.seat(assignee) is None:
+        return True
+    return rules.is_overdue(progress, facts) and not rules.next_chase(progress, facts.company)
+
+
+def of_seats(facts: rules.Facts) -> Iterator[Need]:
+    for seat in facts.seats.values():
+        if seat.state in _HOLDS:
+            yield Need(
+                kind="held",
+                id=seat.handle,
+                handle=seat.handle,
+                conversation="",
+                since=seat.since or facts.now,
+                text=": ".join(filter(None, (word("cause", seat.state), seat.reason))),
+                command=_HOLDS[seat.state].format(seat.handle),
+                code=seat.state,
+                fix=seat.fix,
+            )
+
+
+def is_passing(alarm: Alarm, facts: rules.Facts) -> bool:
+    """Whether all seats of a hold work again. Its alarm stays until their turns have ended."""
+    seats = [facts.seats.get(handle) for handle in alarm.seats]
+    return bool(seats) and all(seat is not None and seat.state == "working" for seat in seats)
+
+
+def of_alarm(alarm: Alarm, others: Collection[Need]) -> Need | None:
+    """None for an alarm that only sums up other rows."""
+    held = {(f"held_by_{row.code}", row.handle) for row in others if row.kind == "held"}
+    if any((alarm.code, seat) in held for seat in alarm.seats):
+        return None
+    if alarm.code == "dead_letters":
+        return None
+    return Need(
+        kind="alarm",
+        id=alarm.code,
+        handle=alarm.seat,
+        conversation="",
+        since=alarm.since,
+        text=alarm.text,
+        command="crewlet alarms",
+        code=alarm.code,
+        fix=alarm.fix,
+        remedies=alarm.remedies,
+    )

@@ -1,0 +1,344 @@
+"""Reads the parts of a report from the node's records. It asks no model."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Final, TypeVar
+
+from msgspec.structs import asdict, replace
+
+from crewlet.broker.delayed_events import has_lost_since
+from crewlet.common.redaction import redacted
+from crewlet.company import Company
+from crewlet.company.sections.budget import MICRO
+from crewlet.events import Event, decode, types
+from crewlet.events.bodies import BackupRequested, WorkChecked
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.stalls import rules, survey
+from crewlet.features.landing.stalls.seats import ITSELF
+from crewlet.features.maintenance.retention.keepers import NodeRetention
+from crewlet.features.monitoring.alarms import Alarm
+from crewlet.features.monitoring.alarms.feature import NodeAlarms, alarms_of_fleet
+from crewlet.features.people.outsiders.first_time import FirstTimes
+from crewlet.features.supervision.report import answers, endings, needs, removed, text, withheld
+from crewlet.features.supervision.report.branches import unmerged_branches
+from crewlet.features.supervision.report.crashes import crashes_since
+from crewlet.features.supervision.report.finished import finished, last_checks, merge_of
+from crewlet.features.supervision.report.results import CompanyReport, Need, ReportCoverage, Waiting
+from crewlet.features.work.schedule.events import MISSED, count_missed
+from crewlet.features.work.schedule.guard import count_skipped
+from crewlet.features.work.tracker.items import OPEN_STATES
+from crewlet.features.work.tracker.progress import (
+    CLOSED,
+    MAX_CLOSED,
+    Closed,
+    OpenItem,
+    OpenItems,
+    Part,
+    Since,
+)
+from crewlet.framework.domains.seats import is_agent
+from crewlet.framework.feature import Host
+from crewlet.framework.todo import Todo, has_lost_its_seat, open_requests
+from crewlet.framework.unfinished import UnfinishedStore
+from crewlet.storage.history.answers import Coverage
+from crewlet.storage.history.arguments import EventsArgs, SpendArgs
+from crewlet.storage.history.wire import NO_BODY
+from crewlet.storage.record.rows import micros
+from crewlet.turns.runs.publication import MERGE
+
+PART_S: Final = 10.0
+QUESTIONS_S: Final = 1.0
+BACKUP_EVERY: Final = timedelta(days=7)
+MAX_EVENTS: Final = 5000
+MAX_ITEMS: Final = 100
+"""Items of each kind in `needs_you`, and of each code in `stuck` and `working`."""
+
+_ITEM_ORDER: Final = {"asked": 1, "review": 2, "assigned": 3, "unassigned": 4, "stalled": 5}
+"""Items follow requests and alarms, in the order on which scripts that read `todo` rely."""
+
+_FOR_ITEMS: Final = ("blocked", "parts")
+_PASSING: Final = ("ask", "run", "check", "unread", "forge")
+"""The codes of the waits for other items, and of those that end without a person."""
+
+T = TypeVar("T")
+
+
+class Reader:
+    """Fills one report. A part that cannot be read is named in its `coverage`."""
+
+    def __init__(self, host: Host, since: datetime) -> None:
+        company = host.company()
+        limits = (limit for one in company.budgets if one.kind == "company" for limit in one.limits)
+        daily = (
+            one.ceiling / MICRO for one in limits if (one.period, one.measure) == ("day", "USD")
+        )
+        self._host = host
+        self._history = host.vitals.history.uncounted()
+        self._listed: Counter[str] = Counter()
+        self.alarms: list[Alarm] = []
+        self.report = CompanyReport(
+            company=company.name,
+            timezone=company.timezone,
+            since=since,
+            until=host.clock.now(),
+            budget_usd=next(daily, None),
+            coverage=ReportCoverage(),
+        )
+
+    @property
+    def _recent(self) -> datetime:
+        """A row that no answer ends lasts a day, or the report's period if that is longer."""
+        return min(self.report.since, self.report.until - timedelta(days=1))
+
+    async def read(self, *, person: str = "", history: bool = True) -> CompanyReport:
+        """Without `person`, the report has the items of all humans."""
+        past = {"done": self._done, "cost": self._cost, "backup": self._backup}
+        past |= {"crashes": self._crashes, "merges": self._merges, "schedules": self._skipped}
+        past |= {"revision": self._undone, "answers": self._scheduled}
+        parts = (self._part(name, read()) for name, read in past.items() if history)
+        await asyncio.gather(self._present(person), *parts)
+        self.report.answers.sort(key=lambda one: (one.schedule, one.at, one.seat))
+        return self.report
+
+    async def _present(self, person: str) -> None:
+        host = self._host
+        asking = open_requests(host.runs, host.broker, host.vitals.todo(), host.disabled.known)
+        requests, (items, facts), _, notices, branches, gone = await asyncio.gather(
+            self._part("requests", asking),
+            self._work(),
+            self._part("alarms", self._alarms()),
+            self._notices(),
+            self._part("branches", unmerged_branches(host, self._recent)),
+            self._part("removed seats", host.vitals.removed_seats()),
+        )
+        self.alarms = [one for one in self.alarms if not (facts and needs.is_passing(one, facts))]
+        self.report.stuck += [
+            Waiting(seat=one.seat, code=one.code, text=one.text, since=one.since, fix=one.fix)
+            for one in self.alarms
+        ]
+        by_conversation = {needs.conversation_of(one): one for one in items}
+        rows = self.report.needs_you
+        asked = list(_of_requests(requests or (), by_conversation, host.company()))
+        rows += await self._part("merges to approve", self._with_causes(asked)) or asked
+        covered = {row.conversation for row in rows if row.kind != "lesson"}
+        rows += needs.of_seats(facts) if facts else ()
+        rows += [row for alarm in self.alarms if (row := needs.of_alarm(alarm, rows))]
+        rows += notices
+        rows += branches or ()
+        rows += removed.of_seats(gone or (), self.report.until)
+        humans = {seat.handle for seat in host.company().seats if not seat.is_agent}
+        people = {person, *host.disabled.known} if person else humans
+        unmerged = await self._part("items", self._unmerged(items)) or ()
+        for conversation, progress in by_conversation.items():
+            row = needs.of_item(progress, people, facts, host.company())
+            row = row and removed.to_reassign(row, host.company(), unmerged)
+            if row is not None and not (
+                row.kind in ("review", "unassigned") and conversation in covered
+            ):
+                if self._has_room(f"needs {row.kind}"):
+                    rows.append(row)
+            elif facts and conversation not in covered and progress.item.state in OPEN_STATES:
+                self._add_waiting(progress, facts)
+        rows.sort(key=lambda row: _ITEM_ORDER.get(row.kind, 0))
+        self._mark_moving(items)
+
+    async def _with_causes(self, rows: Sequence[Need]) -> list[Need]:
+        """A request to merge has the verdict as one text. Its landing has the parts."""
+        if all(row.tool != MERGE for row in rows):
+            return list(rows)
+        causes = {
+            (one.seat, one.request): f"{one.check.doubt} {one.check.obstacle}".strip()
+            for one in await LandingStore(self._host.store).open()
+            if one.check is not None
+        }
+        return [replace(row, fix=causes.get((row.handle, row.id), row.fix)) for row in rows]
+
+    async def _notices(self) -> list[Need]:
+        """The stored rows that no answer ends."""
+        unfinished, closed = await asyncio.gather(
+            self._part("unfinished tasks", self._unfinished()),
+            self._part("withheld tools", self._withheld()),
+        )
+        return [*(unfinished or ()), *(closed or ())]
+
+    async def _unfinished(self) -> list[Need]:
+        tallies = await UnfinishedStore(self._host.store).by_seat()
+        rows = (endings.row_of(handle, one, self._recent) for handle, one in tallies.items())
+        return list(filter(None, rows))
+
+    async def _withheld(self) -> list[Need]:
+        firsts = await FirstTimes(self._host).since(self._recent)
+        return [withheld.row_of(handle, first) for handle, first in firsts.items()]
+
+    async def _unmerged(self, items: Sequence[OpenItem]) -> set[str]:
+        """Return the keys of the items with a merge to come, if any assignee has left."""
+        if not any(removed.has_left(self._host.company(), one.item.assignee) for one in items):
+            return set()
+        rows = await LandingStore(self._host.store).open()
+        begun = (row for row in rows if row.requests or row.has_pull or row.is_under_way)
+        return {key for row in begun for key in row.keys}
+
+    def _mark_moving(self, items: Sequence[OpenItem]) -> None:
+        """An item is not stuck if all that it waits for goes on by itself."""
+        report = self.report
+        awaited = {one.item.key: {*one.item.waits_for, *one.parts} for one in items}
+        behind = {row.key for row in report.stuck if row.code in _FOR_ITEMS}
+        moving = {row.key for row in report.working}
+        moving |= {row.key for row in report.stuck if row.code in _PASSING}
+        while more := {key for key in behind - moving if awaited[key] <= moving}:
+            moving |= more
+        report.stuck = [replace(row, moves=row.key in moving) for row in report.stuck]
+
+    async def _work(self) -> tuple[Sequence[OpenItem], rules.Facts | None]:
+        found = await self._part("items", survey.open_items(self._host)) or OpenItems([])
+        self.report.coverage.omitted += found.omitted
+        return found.items, await self._part("seats", survey.facts_about(self._host, found.items))
+
+    def _add_waiting(self, progress: OpenItem, facts: rules.Facts) -> None:
+        item = progress.item
+        wait = rules.shown_wait(progress, facts)
+        if self._has_room(wait.code):
+            is_moving = wait.code in ("working", "queued", "forge")
+            rows = self.report.working if is_moving else self.report.stuck
+            row = Waiting(seat=item.assignee or "", **asdict(wait), since=progress.active)
+            rows.append(replace(row, key=item.key, title=item.title))
+
+    def _has_room(self, kind: str) -> bool:
+        self._listed[kind] += 1
+        if self._listed[kind] > MAX_ITEMS:
+            self.report.coverage.omitted += 1
+        return self._listed[kind] <= MAX_ITEMS
+
+    async def _alarms(self) -> None:
+        self.alarms, silent = await alarms_of_fleet(self._host.use(NodeAlarms), ITSELF)
+        if silent:
+            self._miss("alarms", f"no answer from {', '.join(silent)}")
+
+    async def _done(self) -> None:
+        if not survey.has_tracker(self._host):
+            return
+        since = Since(at_us=micros(self.report.since))
+        closed = await survey.read_tracker(self._host, CLOSED, since)
+        self.report.coverage.omitted += closed.omitted
+        if not closed.items:
+            return
+        self.report.answers += answers.of_goals(closed.items)
+        items: list[Closed | Part] = [*closed.items]
+        items += [part for item in closed.items for part in item.parts]
+        # An item may be accepted days after its check.
+        first = min(item.opened for item in items)
+        events = await self._part("checks", self._events("checks", WorkChecked.TYPE, first))
+        rows = await self._part("checks", self._landings({one.key: one.id for one in items}))
+        checks = last_checks([event.read(WorkChecked) for event in events or ()], rows or {})
+        is_known = "checks" not in self.report.coverage.missing
+        company = self._host.company()
+        self.report.done = [
+            finished(item, checks, is_known=is_known, is_by_agent=is_agent(company, item.opened_by))
+            for item in closed.items
+        ]
+
+    async def _scheduled(self) -> None:
+        self.report.answers += await answers.of_schedules(self._host, self.report.since)
+
+    async def _landings(self, ids: Mapping[str, str]) -> dict[str, Landing]:
+        """Return each item's latest row with a verdict, by its key."""
+        store = LandingStore(self._host.store)
+        found = {}
+        for key, id in ids.items():
+            if rows := [row for row in await store.of_item(id) if row.check]:
+                found[key] = rows[0]
+        return found
+
+    async def _merges(self) -> None:
+        report = self.report
+        rows = await LandingStore(self._host.store).merged_since(report.since, report.until)
+        report.merges = [merge_of(row) for row in rows[-MAX_CLOSED:]]
+        report.coverage.omitted += len(rows) - len(report.merges)
+
+    async def _cost(self) -> None:
+        window = SpendArgs(since=self.report.since, until=self.report.until)
+        spend = await self._history.spend(window)
+        self.report.cost_usd = spend.total.cost_usd
+        self.report.unpriced_requests = spend.total.unpriced_rounds
+        self._check("cost", spend.coverage)
+        if await has_lost_since(self._host.store, self.report.since):
+            self._miss("cost", "a full disk has lost events; `crewlet budget ls` has all costs")
+
+    async def _backup(self) -> None:
+        """The logs' own rows also know of a backup whose event is no longer kept."""
+        since = self.report.until - BACKUP_EVERY
+        events = await self._events("", BackupRequested.TYPE, since)
+        backups = [event.read(BackupRequested) for event in events]
+        if finished := [one for one in backups if one.finished]:
+            self.report.backup_overdue = all(one.missing for one in finished)
+            return
+        noted = await self._host.use(NodeRetention).rows.backed_up_at()
+        self.report.backup_overdue = noted is None or noted < since
+
+    async def _skipped(self) -> None:
+        self.report.skipped_fires = await count_skipped(self._history, self.report.since)
+        found = await self._events("", types.SCHEDULED_TASK_FIRED, self.report.since, MISSED)
+        self.report.missed_fires = count_missed(found)
+
+    async def _undone(self) -> None:
+        self.report.undone_revision = await self._host.revisions.undone(self.report.since)
+
+    async def _crashes(self) -> None:
+        events = await self._events("", "org_*", None)
+        if crashes_since(self.report.since, events):  # the acts are many, and seldom matter
+            events += await self._events("", types.OPERATOR_ACTED, None)
+        self.report.crashes = crashes_since(self.report.since, events)
+
+    async def _events(
+        self, part: str, kind: str, since: datetime | None, word: str = ""
+    ) -> list[Event]:
+        """Return the oldest first. A gap in the history makes a named `part` incomplete."""
+        args = EventsArgs(type=kind, since=since, text=word)
+        page = await self._history.details(args, MAX_EVENTS, refill_suffices=True)
+        if part:
+            self._check(part, page.coverage)
+            if page.cursor:
+                self._miss(part, f"only the last {len(page.rows):,} were read")
+        return [decode(bytes(row.event)) for row in reversed(page.rows) if row.event != NO_BODY]
+
+    async def _part(self, name: str, read: Awaitable[T]) -> T | None:
+        try:
+            async with asyncio.timeout(PART_S):
+                return await read
+        except survey.UNREADABLE as error:
+            self._miss(name, str(error) or f"no answer within {PART_S:.0f} s")
+            return None
+
+    def _check(self, part: str, coverage: Coverage) -> None:
+        if not coverage.complete:
+            self._miss(part, "; ".join(f"{n.id}: {n.error}" for n in coverage.nodes if n.error))
+
+    def _miss(self, part: str, reason: str) -> None:
+        self.report.coverage.complete = False
+        self.report.coverage.missing[part] = redacted(reason)
+
+
+def _of_requests(
+    requests: Sequence[Todo], items: Mapping[str, OpenItem], company: Company
+) -> Iterator[Need]:
+    """A removed seat's requests are in its own row, or in those of their items."""
+    return (needs.of_request(row, items) for row in requests if not has_lost_its_seat(row, company))
+
+
+async def questions_on_items(host: Host, handle: str) -> list[Todo]:
+    """Return the questions to people on a seat's items, each with its words as `text`."""
+    try:
+        async with asyncio.timeout(QUESTIONS_S):
+            found = await survey.open_items(host)
+    except survey.UNREADABLE:  # `why` is needed most when a part of the node does not work
+        return []
+    humans = {seat.handle for seat in host.company().seats if not seat.is_agent}
+    own = (one for one in found.items if one.item.assignee == handle)
+    rows = (needs.of_item(one, humans, None, host.company()) for one in own)
+    asked = [row for row in rows if row is not None and row.kind == "asked"]
+    return [replace(row, text=text.short(row.question)) for row in asked[:MAX_ITEMS]]

@@ -1,0 +1,54 @@
+"""Reminds people of the questions on items."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Final, TypeAlias
+
+from crewlet.features.approvals.notify import Notifier
+from crewlet.features.approvals.reminders import wait_after
+from crewlet.features.landing.stalls import questions, survey
+from crewlet.features.work.tracker.progress import OpenItem
+from crewlet.features.work.tracker.results import OpenQuestion
+from crewlet.framework.feature import Host
+from crewlet.framework.todo import command_of
+
+MAX_AT_ONCE: Final = 5
+"""The others follow with the next sweep, so that a slow `notify` delays no alarm for long."""
+
+Reminded: TypeAlias = dict[str, tuple[int, datetime]]
+"""For each open question with a reminder: the count of its notices, and the time of the last."""
+
+
+async def remind(host: Host, before: Reminded) -> Reminded:
+    """Send the reminders that are due. Raises one of `survey.UNREADABLE` before it sends any."""
+    if not (remind_s := host.company().approvals.remind_s):
+        return before
+    now = host.clock.now()
+    after: Reminded = {}
+    due = []
+    for progress in (await survey.open_items(host)).items:
+        for question in questions.for_people(progress, host.company()):
+            key = f"{progress.id} {question.comment}"
+            asked = progress.asking(question.comment)
+            notices, at = before.get(key, (1, asked.at if asked else now))
+            if key in before:
+                after[key] = before[key]
+            if at + wait_after(notices, remind_s) <= now:
+                due.append((key, progress, question, notices))
+    for key, progress, question, notices in due[:MAX_AT_ONCE]:
+        errors = await host.use(Notifier).question(
+            question.by, progress.item.key, [question.ask], _text(progress, question), notices
+        )
+        if not all(errors):
+            after[key] = (notices + 1, now)
+    return after
+
+
+def _text(progress: OpenItem, question: OpenQuestion) -> str:
+    item = progress.item
+    text, options = progress.questions[question.comment]
+    lines = [f"Reminder: {question.by} asks {question.ask} on {item.key}: {item.title}", text]
+    if options:
+        lines.append(f"Options: {' | '.join(options)}")
+    return "\n".join([*lines, f"`{command_of('question', item.key)}`"])

@@ -1,0 +1,144 @@
+"""Sends the report at its time, each lasting alarm once, and reminders of questions on items."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+import msgspec
+import structlog
+from msgspec import Struct
+
+from actors.fleet.lease import SeatLease
+from crewlet.broker.coordination.store import CONFIG
+from crewlet.company import cron
+from crewlet.features.approvals.notify import Notifier
+from crewlet.features.landing.stalls.survey import UNREADABLE
+from crewlet.features.monitoring.alarms.feature import NodeAlarms
+from crewlet.features.supervision.report import text, troubles
+from crewlet.features.supervision.report.reader import Reader
+from crewlet.features.supervision.report.reminders import Reminded, remind
+from crewlet.features.supervision.report.troubles import Told, Trouble
+from crewlet.framework.feature import Host
+
+SWEEP_S: Final = 60.0
+KEY: Final = "report.sent"
+
+INCOMPLETE_WAIT: Final = timedelta(minutes=5)
+"""How long a report waits for a part that cannot be read, because the next does not repeat it."""
+
+WITHOUT_STORE: Final = ("broker_away", "storage_full")
+"""No singleton keeps its lease during these alarms, so each node sends its own."""
+
+log = structlog.get_logger(__name__)
+
+
+class Sent(Struct):
+    """The stored row. `report` is the time that the next report starts from."""
+
+    report: datetime | None = None
+    told: Told = {}
+    reminded: Reminded = {}
+
+
+class Sender:
+    """Runs one of the two loops, until it is cancelled."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._sent = Sent()
+        self._seen: set[str] = set()
+        self._first_try: datetime | None = None
+
+    async def for_fleet(self, lease: SeatLease) -> None:
+        """The row is written after sending, so a crash may repeat a notice but loses none."""
+        host = self._host
+        stored = b""
+        while True:
+            try:
+                if not stored:
+                    entry = await host.store.get(CONFIG, KEY)
+                    stored = msgspec.json.encode(Sent()) if entry is None else entry.value
+                    self._sent = msgspec.json.decode(stored, type=Sent)
+                for step in (self._report, self._alarms, self._remind):
+                    if lease.may_start(host.clock.monotonic()):
+                        await step()
+                    if (row := msgspec.json.encode(self._sent)) != stored:
+                        await host.store.put(CONFIG, KEY, row)
+                        stored = row
+            except UNREADABLE as error:
+                log.warning("notices_postponed", error=str(error))
+            await asyncio.sleep(self._wait_s())
+
+    async def for_node(self) -> None:
+        while True:
+            await asyncio.sleep(self._wait_s())
+            if self._host.company().approvals.alarms_after_s:
+                alarms = self._host.use(NodeAlarms).of_broker()
+                await self._tell([troubles.of_alarm(one) for one in alarms])
+
+    async def _report(self) -> None:
+        now = self._host.clock.now()
+        if not self._host.company().approvals.report:
+            self._sent.report = None
+            self._first_try = None
+        elif self._sent.report is None:
+            self._sent.report = now
+        elif (due := self._next_report()) is not None and due <= now:
+            await self._send_report(self._sent.report)
+
+    async def _send_report(self, since: datetime) -> None:
+        report = await Reader(self._host, since).read()
+        # What has closed meanwhile belongs to the next report.
+        report.done = [row for row in report.done if row.at < report.until]
+        self._first_try = self._first_try or report.until
+        if not report.coverage.complete and report.until - self._first_try < INCOMPLETE_WAIT:
+            log.info("report_postponed", missing=sorted(report.coverage.missing))
+        elif await self._send("report", text.notice(report)):
+            self._sent.report = report.until
+            self._first_try = None
+
+    async def _alarms(self) -> None:
+        if self._host.company().approvals.alarms_after_s:
+            reader = Reader(self._host, self._host.clock.now())
+            report = await reader.read(history=False)
+            # Such a node's other alarms follow from that one, or are sent when it is over.
+            down = {one.node for one in reader.alarms if one.code in WITHOUT_STORE}
+            alarms = (troubles.of_alarm(one) for one in reader.alarms if one.node not in down)
+            await self._tell([*alarms, *filter(None, map(troubles.of_need, report.needs_you))])
+
+    async def _remind(self) -> None:
+        self._sent.reminded = await remind(self._host, self._sent.reminded)
+
+    async def _tell(self, found: Sequence[Trouble]) -> None:
+        now = self._host.clock.now()
+        lasted = timedelta(seconds=self._host.company().approvals.alarms_after_s)
+        due = troubles.due(found, self._sent.told, self._seen, now - lasted)
+        self._seen = {key for one in found for key in one.keys}
+        self._sent.told = troubles.remembered(self._sent.told, self._seen, now)
+        words = "\n\n".join(one.text for one in due)
+        if due and await self._send("alarm", words, codes=[one.code for one in due]):
+            self._sent.told |= {key: None for one in due for key in one.keys}
+
+    async def _send(self, kind: str, words: str, **more: object) -> bool:
+        """One way that works is enough, or a broken one would make the other repeat itself."""
+        errors = await self._host.use(Notifier).report(kind, "", words, more)
+        if any(errors):
+            log.warning("person_not_notified", kind=kind, error="; ".join(filter(None, errors)))
+        return not all(errors)
+
+    def _next_report(self) -> datetime | None:
+        company = self._host.company()
+        if not company.approvals.report or self._sent.report is None:
+            return None
+        times = cron.instants(company.approvals.report, company.timezone, self._sent.report)
+        return next(times, None)
+
+    def _wait_s(self) -> float:
+        now = self._host.clock.now()
+        until_report_s = ((self._next_report() or now) - now).total_seconds()
+        settings = self._host.company().approvals
+        waits = (SWEEP_S, settings.alarms_after_s, settings.remind_s, until_report_s)
+        return max(0.1, min(wait for wait in waits if wait > 0))

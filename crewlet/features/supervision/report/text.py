@@ -1,0 +1,235 @@
+"""Words a report for a terminal, and for a notice. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from typing import Final, NamedTuple
+from zoneinfo import ZoneInfo
+
+from crewlet.common.display_names import word
+from crewlet.common.wording import argument, counted
+from crewlet.features.approvals.wording import MAX_NOTICE_BYTES, fitted
+from crewlet.features.supervision.report.results import (
+    CompanyReport,
+    Finished,
+    LastAnswer,
+    Merge,
+    Need,
+)
+from crewlet.framework.todo import FAILED_SHOWN
+from crewlet.framework.unfinished import UnfinishedTask
+from crewlet.turns.runs.actions import action_of, briefly
+from crewlet.turns.runs.publication import publication_of
+
+MAX_TITLE_CHARS: Final = 50
+MAX_TEXT_CHARS: Final = 200
+MAX_REQUEST_CHARS: Final = 600
+"""A person decides on these words: a call's arguments, or why work was not merged."""
+MAX_ANSWER_BYTES: Final = 300
+MAX_DEAD_LETTERS: Final = 3
+
+
+class Line(NamedTuple):
+    """`key` is that of an item or a seat."""
+
+    key: str
+    text: str
+    command: str = ""
+
+
+def heading(report: CompanyReport) -> str:
+    return f"{report.company} since {_local(report.since, report)} ({report.timezone})"
+
+
+def sections(report: CompanyReport) -> dict[str, list[Line]]:
+    """Return those that have lines. Alarms are shown once, among what needs a person."""
+    waits = [row for row in report.stuck if row.key]
+    listed = {row.commit for row in report.done}
+    merges = [_merge(one) for one in report.merges if one.commit not in listed]
+    found = {
+        "Missing": [Line("", f"{k}: {short(v)}") for k, v in report.coverage.missing.items()],
+        "Needs you": list(_needs(report.needs_you)),
+        "Stuck": [_item(row.key, row.title, row.text) for row in waits if not row.moves],
+        "Waiting": [_item(row.key, row.title, row.text) for row in waits if row.moves],
+        "Working": [_item(row.key, row.title, row.text) for row in report.working],
+        "Done": [_closed(row) for row in report.done if row.state == "done"] + merges,
+        "Dropped": [_closed(row) for row in report.done if row.state != "done"],
+        "Answers": [_answer(one) for one in report.answers],
+        "Cost": [] if report.cost_usd is None else [Line("", _cost(report, report.cost_usd))],
+        "Notes": list(_notes(report)),
+    }
+    if report.coverage.complete:
+        for name in ("Needs you", "Done"):
+            found[name] = found[name] or [Line("", "nothing")]
+    return {name: lines for name, lines in found.items() if lines}
+
+
+def _needs(rows: Sequence[Need]) -> Iterator[Line]:
+    """A seat's many dead letters share a line, or one schedule could fill the whole report."""
+    dead = [row for row in rows if row.kind == "failed" and row.item is None]
+    is_cut = sum(row.kind == "failed" for row in rows) >= FAILED_SHOWN
+    for row in rows:
+        alike = [one for one in dead if one.handle == row.handle] if row in dead else []
+        if len(alike) <= MAX_DEAD_LETTERS:
+            yield from need_lines(row)
+        elif row is alike[0]:
+            count = f"at least {len(alike)}" if is_cut else len(alike)
+            what = f"{count} messages failed; the newest: {row.text}"
+            yield Line(row.handle, short(what), "crewlet dlq list")
+
+
+def need_line(row: Need) -> Line:
+    what = _what_waits(row)
+    if row.item is None:
+        code = publication_of(row.tool, row.arguments)
+        is_merge = code is not None and not code.tree  # only its branch names it
+        branch = f"{short(code.branch)}: " if code and is_merge else ""
+        return Line(row.handle, branch + what, row.command)
+    title = short(row.item["title"], MAX_TITLE_CHARS)
+    options = f" Options: {short(' | '.join(row.options))}" if row.options else ""
+    merge = f" `crewlet approve {argument(row.id)}` merges {row.commit[:7]}." if row.commit else ""
+    return Line(row.item["key"], f"{title}: {what}{options}{merge}", row.command)
+
+
+def _what_waits(row: Need) -> str:
+    if code := publication_of(row.tool, row.arguments):
+        verdict = code.check.replace(row.fix, "").rstrip(". ")
+        facts = ". ".join(filter(None, (code.action, verdict, f"Files: {', '.join(code.files)}")))
+        # Git's words may be long, and the remedy follows them.
+        cause = fitted(" ".join(row.fix.split()), MAX_REQUEST_CHARS, " […] ")
+        return f"{cause} Asked: {short(facts)}" if cause else short(facts)
+    if action := action_of(row.tool, row.arguments):
+        return short(action)
+    if row.kind == "approval" and row.arguments:
+        return short(f"{row.tool} {briefly(row.arguments, MAX_TEXT_CHARS)}", MAX_REQUEST_CHARS)
+    by_kind = {
+        "review": row.fix or "waits for a review",
+        "assigned": f"assigned to {row.handle}",
+        "unassigned": "has no assignee",
+        "asked": row.question.replace("```", ""),
+        "stalled": row.fix,
+        "failed": f"failed: {row.text}",
+    }
+    return short(by_kind.get(row.kind, row.text))
+
+
+def need_lines(row: Need) -> list[Line]:
+    """Below a seat's newest unfinished task comes the newest of each other cause."""
+    newest: dict[str, UnfinishedTask] = {}
+    for task in row.tasks:
+        newest.setdefault(task.cause, task)
+    others = [task_line(task) for task in newest.values()][1:]
+    return [need_line(row), *(Line(row.handle, f"also {one.text}", one.command) for one in others)]
+
+
+def task_line(task: UnfinishedTask) -> Line:
+    what = f"{task.start.text} {word('ending', task.how)}"
+    text = ": ".join(filter(None, (what, task.reason)))
+    return Line("", short(text), f"crewlet turn show {argument(task.turn_id)}")
+
+
+def notice(report: CompanyReport) -> str:
+    """The longest sections are shortened until the text fits, so that each keeps its count.
+
+    Answers are only counted: they may have anything that an agent can read, and a notice leaves
+    the node."""
+    found = sections(report)
+    if report.answers:
+        found["Answers"] = [_count_of_answers(report)]
+    for most in range(100, -1, -1):
+        blocks = ("\n".join(_block(name, lines, most)) for name, lines in found.items())
+        text = "\n\n".join([short(heading(report)), *blocks])
+        if len(text.encode()) <= MAX_NOTICE_BYTES:
+            break
+    return text
+
+
+def short(text: str, most: int = MAX_TEXT_CHARS) -> str:
+    """Return one line, so that a user's text cannot pass for a row of the report."""
+    line = " ".join(text.split())
+    return line if len(line) <= most else f"{line[: most - 1]}…"
+
+
+def _block(name: str, lines: Sequence[Line], most: int) -> Iterator[str]:
+    yield name
+    for line in lines[:most]:
+        command = line.command and f"(`{line.command}`)"
+        yield " ".join(filter(None, ("-", line.key, line.text, command)))
+    if len(lines) > most:
+        yield f"- and {len(lines) - most} more (`crewlet report`)"
+
+
+def _item(key: str, title: str, text: str) -> Line:
+    return Line(key, f"{short(title, MAX_TITLE_CHARS)}: {short(text)}")
+
+
+def _closed(row: Finished) -> Line:
+    cost = _usd(row.cost_usd + row.parts_cost_usd)
+    whole = " with its parts" if row.parts_cost_usd else ""
+    return _item(row.key, row.title, f"{row.text}, {cost}{whole}{_because(row.reason)}")
+
+
+def _merge(merge: Merge) -> Line:
+    text = (
+        f"{short(merge.branch, MAX_TITLE_CHARS)}: merged {merge.commit[:7]}{_because(merge.reason)}"
+    )
+    return Line(merge.items[0] if merge.items else merge.seat, text)
+
+
+def _answer(one: LastAnswer) -> Line:
+    """It stays one line, so that it cannot pass for rows of the report, and ¶ marks its own lines.
+
+    It is cut in its middle, because a warning often comes last."""
+    lines = (" ".join(line.split()) for line in one.text.splitlines() if line.strip())
+    said = f"{one.seat} says: {fitted(' ¶ '.join(lines), MAX_ANSWER_BYTES, ' […] ')}"
+    if one.key:
+        return Line(one.key, said, f"crewlet work show {argument(one.key)}")
+    return Line("", f"{short(one.schedule)}: {said}", f"crewlet turn show {argument(one.turn_id)}")
+
+
+def _count_of_answers(report: CompanyReport) -> Line:
+    since = report.since.astimezone(ZoneInfo(report.timezone)).isoformat(timespec="seconds")
+    command = f"crewlet report --since {argument(since)}"
+    return Line("", counted(len(report.answers), "answer"), command)
+
+
+def _because(reason: str) -> str:
+    return reason and f" ({short(reason)})"
+
+
+def _cost(report: CompanyReport, usd: float) -> str:
+    text = f"at least {_usd(usd)}" if "cost" in report.coverage.missing else _usd(usd)
+    if report.unpriced_requests:
+        text += f", and {counted(report.unpriced_requests, 'request')} without a price"
+    if report.budget_usd is not None:
+        text += f"; the budget is {_usd(report.budget_usd)} a day"
+    return text
+
+
+def _notes(report: CompanyReport) -> Iterator[Line]:
+    if lost := report.undone_revision:
+        what = f"a restart has undone changes of revision {lost}, which the company file lacks"
+        yield Line("", what, f"crewlet revision show {argument(str(lost))} | crewlet apply -")
+    if crashes := report.crashes:
+        last = _local(crashes[-1], report)
+        restarts = counted(len(crashes), "restart")
+        yield Line("", f"{restarts} after a crash or a forced stop, the last on {last}")
+    if skipped := report.skipped_fires:
+        command = "crewlet events --type turn_trigger_skipped --text stale"
+        yield Line("", f"{counted(skipped, 'stale task')} of schedules skipped", command)
+    if missed := report.missed_fires:
+        command = "crewlet events --type scheduled_task_fired --text missed"
+        yield Line("", f"{counted(missed, 'time')} of schedules missed in an outage", command)
+    if report.backup_overdue:
+        yield Line("", "no backup in the last 7 days", "crewlet backup DIR")
+    if omitted := report.coverage.omitted:
+        yield Line("", f"{counted(omitted, 'more item')} not listed", "crewlet work ls")
+
+
+def _usd(amount: float) -> str:
+    return f"${amount:.4f}" if 0 < amount < 0.01 else f"${amount:,.2f}"
+
+
+def _local(at: datetime, report: CompanyReport) -> str:
+    return f"{at.astimezone(ZoneInfo(report.timezone)):%a %d %b %H:%M}"

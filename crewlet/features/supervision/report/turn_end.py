@@ -1,0 +1,133 @@
+"""Stores a turn that has ended badly, so that the report has a row for it.
+
+An item that is left unfinished is chased, and so reaches a person without a row. Work from a chat,
+a schedule or a caller has no chase. endings.py decides how such a turn has ended; this file reads
+the facts and stores the result.
+"""
+
+from __future__ import annotations
+
+from crewlet.agents.memory.history import progress_in
+from crewlet.agents.session import AgentSession
+from crewlet.events import types
+from crewlet.features.outbound.answer_place import answer_place
+from crewlet.features.outbound.place import notifications
+from crewlet.features.supervision.report import endings
+from crewlet.features.work.tracker.lookup import read_item
+from crewlet.framework.feature import Host
+from crewlet.framework.unfinished import How, Start, UnfinishedStore, UnfinishedTask
+from crewlet.sources.native import NODE, TRACKER
+from crewlet.turns.constituent import author_of
+from crewlet.turns.context import conversation_in
+from crewlet.turns.contract.turn import Ack, Turn
+from crewlet.turns.ending import Ending
+from crewlet.turns.running import waker_of
+
+
+async def note_ending(host: Host, ending: Ending) -> None:
+    """An `ended` hook."""
+    if ending.state.safety_stop:
+        from crewlet.features.landing.stalls.safety_stops import (
+            ask_on_item,  # it imports the tracker
+        )
+
+        if not await ask_on_item(host, ending):
+            await _add(host, ending, "gave_up")
+        return
+    item = ending.turn.work_item
+    if item is not None and conversation_in(ending.turn) == f"{TRACKER}:{item.id}":
+        await _note_on_item(host, ending, item.id)
+    else:
+        await _note_without_item(host, ending)
+
+
+async def _note_on_item(host: Host, ending: Ending, key: str) -> None:
+    if ending.has_given_up and not await _chase_follows(host, ending.turn, key):
+        await _add(host, ending, "gave_up")
+
+
+async def _note_without_item(host: Host, ending: Ending) -> None:
+    if how := await _how_badly(host, ending):
+        await _add(host, ending, how)
+    handle = ending.turn.seat.handle
+    state = ending.state
+    store = UnfinishedStore(host.store)
+    if state.branch is not None and not state.branch.unpushed:
+        await store.mend(handle, state.branch.name, "unpushed")
+    # A later turn or check of this task may end badly, and must then name what started it.
+    may_go_on = ending.goes_on or state.verdict in ("passed", "failed")
+    if may_go_on and (start := _own_start(host, ending.turn)):
+        await store.keep_start(handle, ending.events[0].trace, start)
+
+
+async def _how_badly(host: Host, ending: Ending) -> How | None:
+    """Read the facts for the rule."""
+    at_limit = _is_at_limit(ending)
+    is_suspect = at_limit or ending.state.work_failed  # most turns need no further read
+    spec = host.company().workspaces.get(ending.turn.seat.handle)
+    return endings.how_badly(
+        ending,
+        at_limit=at_limit,
+        is_told=is_suspect and await _sender_reads_answer(host, ending),
+        may_push=spec is None or spec.pushes != (),
+    )
+
+
+async def _add(host: Host, ending: Ending, how: How) -> None:
+    branch = ending.state.branch
+    task = UnfinishedTask(
+        turn_id=ending.turn.turn_id,
+        at=host.clock.now(),
+        how=how,
+        start=await _start(host, ending),
+        reason=endings.reason_for(ending, how),
+        branch=branch.name if branch and how in endings.ABOUT_BRANCH else "",
+    )
+    await UnfinishedStore(host.store).add(ending.turn.seat.handle, task)
+
+
+def _own_start(host: Host, turn: Turn) -> Start | None:
+    return endings.start_of(turn, waker_of(turn, host.company()))
+
+
+async def _start(host: Host, ending: Ending) -> Start:
+    turn = ending.turn
+    if start := _own_start(host, turn):
+        return start
+    store = UnfinishedStore(host.store)
+    return await store.start_of(turn.seat.handle, ending.events[0].trace, conversation_in(turn))
+
+
+def _is_at_limit(ending: Ending) -> bool:
+    """The log knows it also in a rerun, which takes the answer from there."""
+    session = ending.state.session
+    if ending.state.guard == "max_iter":
+        return True
+    if not (ending.has_model and isinstance(session, AgentSession)):
+        return False
+    progress = progress_in(session.log.messages[session.log.turn_index :])
+    return progress is not None and progress.last
+
+
+async def _sender_reads_answer(host: Host, ending: Ending) -> bool:
+    """The node cannot know whether a task's sender waits, so only a model and a thread count."""
+    first = ending.turn.events[0]
+    if not (isinstance(ending.outcome, Ack) and ending.outcome.answer):
+        return False
+    if first.type == types.A2A_REQUEST:
+        return host.is_agent_or_program(first.sender)
+    return await answer_place(host, ending.turn) is not None
+
+
+async def _chase_follows(host: Host, turn: Turn, key: str) -> bool:
+    """The chase is for a model's own open item. It misses a mention on a colleague's item."""
+    from crewlet.features.work.tracker.items import OPEN_STATES  # most turns need no tracker
+
+    handle = turn.seat.handle
+    if not (host.company().approvals.stalled_after_s and host.is_agent_or_program(handle)):
+        return False
+    asking = (one for one in notifications(turn.events) if one.addressed)
+    if all(author_of(one.source, one.sender, one.metadata) == NODE for one in asking):
+        return True  # no person or colleague waits for this turn's answer
+    item = await read_item(host.state_logs, key)
+    return item is None or (item.state in OPEN_STATES and item.assignee in (None, handle))

@@ -1,0 +1,25 @@
+"""The row that says, once for each seat, that its outsiders' turns lack tools. No I/O."""
+
+from __future__ import annotations
+
+from crewlet.features.people.outsiders.first_time import FirstTime
+from crewlet.features.supervision.report.results import Need
+
+
+def row_of(handle: str, first: FirstTime) -> Need:
+    keys = ", ".join(f"`{key}`" for key in first.keys)
+    fix = (
+        f"if such turns need them, set {keys} to `insiders` for reading, or to `all`; "
+        "a member of your team is an insider with a `contact`"
+    )
+    return Need(
+        kind="alarm",
+        id=handle,
+        handle=handle,
+        conversation="",
+        since=first.at,
+        text=f"tools were withheld from a turn of {handle} for an outsider: {keys}",
+        command=f"crewlet tools ls {handle}",
+        code="tools_withheld",
+        fix=fix,
+    )

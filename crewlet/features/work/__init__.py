@@ -1,0 +1,1 @@
+"""Where work comes from: the tracker's items with their budgets, and schedules."""

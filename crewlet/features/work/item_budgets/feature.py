@@ -1,0 +1,183 @@
+"""Applies the budgets of a turn's item, and asks a person for more when one is used up.
+
+The question is an approval, so only that item waits, and its turn later goes on from its log.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import math
+from contextlib import suppress
+from typing import Final
+
+from actors.ports import BrokerError
+from actors.tasks import cancel_and_wait
+from crewlet.agents.models.reply import Call as ToolCall
+from crewlet.agents.ports import Approver
+from crewlet.company.sections.budget import MICRO, Limit
+from crewlet.errors import CrewletError, StoreUnavailable
+from crewlet.features.spending.budgets import refusals
+from crewlet.features.spending.budgets.account import ItemBudget, amount_of
+from crewlet.features.spending.budgets.reservations import STORE_S, Budgets
+from crewlet.framework.feature import Host, Parts
+from crewlet.sources.native import NODE, TRACKER
+from crewlet.storage.statelog.answers import Freshness
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import SYSTEM, Author
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.context import fence_of, runs_model
+from crewlet.turns.contract.decision import Approved, Decision, Parked
+from crewlet.turns.contract.outcomes import OverBudget
+from crewlet.turns.contract.turn import Abandon, Outcome, Suspend, Turn
+from crewlet.turns.hooks import Call, TurnHooks
+from crewlet.turns.runs.actions import RAISE
+from crewlet.turns.runs.actions import Raise as Raise
+from crewlet.turns.runs.events import ENDS
+from crewlet.turns.runs.repeats import asking_about, raise_in
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import Run
+
+CENT: Final = MICRO // 100
+LOOK_S: Final = 5.0
+
+
+async def setup(host: Host) -> Parts:
+    assert host.earlier.approver is not None
+    hook = ItemBudgets(host, host.use(Budgets), host.earlier.approver)
+    sweeper = asyncio.create_task(hook.settle_raised(), name="item-budgets")
+    host.closers.push_async_callback(cancel_and_wait, sweeper)
+    return Parts(hooks=TurnHooks(wrap=(hook,)))
+
+
+class ItemBudgets:
+    """A `wrap` hook for the turns of models and programs."""
+
+    def __init__(self, host: Host, budgets: Budgets, approver: Approver) -> None:
+        self._host = host
+        self._budgets = budgets
+        self._approver = approver
+
+    async def __call__(self, call: Call, turn: Turn) -> Outcome | Stopped:
+        item = turn.work_item
+        if item is None or item.backend != TRACKER or not self._reserves(turn):
+            return await call(turn)
+        try:
+            async with asyncio.timeout(STORE_S):
+                ended = await self._take_answer(turn)
+                found = await self._read(item.id)
+            if ended is not None:
+                return ended
+        except (CrewletError, TimeoutError) as error:
+            return _unknown(error)
+        with self._budgets.covering(turn, found, lambda: self._read(item.id)):
+            outcome = await call(turn)
+        if not isinstance(outcome, OverBudget) or not isinstance(outcome.error, refusals.ItemFull):
+            return outcome
+        try:
+            decision = await self._decide(turn, await self._to_ask(outcome.error))
+        except StoreUnavailable as error:
+            return _unknown(error)
+        return Suspend(decision.run_id) if isinstance(decision, Parked) else Abandon(outcome.reason)
+
+    async def _to_ask(self, full: refusals.ItemFull) -> Raise:
+        """While a request about this budget is open, every turn asks for its amount."""
+        wanted = _proposal(full)
+        waiting = (run for run in asking_about(wanted, await self._host.runs.all()) if not run.over)
+        return next(filter(None, map(raise_in, waiting)), wanted)
+
+    async def settle_raised(self) -> None:
+        """Let turns go on whose budget a person has raised or removed on the item itself."""
+        host = self._host
+        while True:
+            await asyncio.sleep(LOOK_S)
+            for run in host.runs.open_requests():
+                if (asked := raise_in(run)) and host.fleet.owner_of(run.handle) == host.node_id:
+                    with suppress(BrokerError, CrewletError, TimeoutError):  # it is tried again
+                        await self._settle_if_raised(run, asked)
+
+    async def _settle_if_raised(self, run: Run, asked: Raise) -> None:
+        if await self._ceiling(asked.item) > round(asked.from_usd * MICRO):
+            verdict = Verdict(answer="no", at=self._host.clock.now(), by=NODE, is_withdrawal=True)
+            await self._host.runs.decide(run, verdict, f"The budget of {asked.item} was raised.")
+
+    async def _ceiling(self, key: str) -> float:
+        own = (one.limits[0].ceiling for one in await self._read(key) if one.path == (key,))
+        return next(own, math.inf)
+
+    def _reserves(self, turn: Turn) -> bool:
+        """Other handlers have no log to go on from. What they cost is counted later."""
+        company = self._host.company()
+        seat = company.seat(turn.seat.handle)
+        spec = None if seat is None else company.handler_of(seat)
+        return runs_model(turn) or (spec is not None and spec.program is not None)
+
+    async def _read(self, key: str) -> tuple[ItemBudget, ...]:
+        from crewlet.features.work.tracker import budgets, queries  # only with a `project`
+
+        logs = self._host.state_logs
+        is_on = any(domain.name == TRACKER for domain in logs.domains())
+        if not is_on:
+            return ()
+        fresh = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
+        try:
+            asked = queries.OneItem(key=key)
+            answer = await logs.read(budgets.LIMITS, asked, surface="rest", freshness=fresh)
+        except Rejected:  # it was purged
+            return ()
+        return tuple(
+            ItemBudget(
+                "item",
+                (one.key,),
+                (Limit("total", "USD", round(one.usd * MICRO)),),
+                one.id,
+                amount_of(0, one.recorded_usd),
+            )
+            for one in answer.value.items
+        )
+
+    async def _take_answer(self, turn: Turn) -> Outcome | None:
+        """Act on the answer that resumes this turn, if any. None lets the turn go on."""
+        for event in (one for one in turn.events if one.type in ENDS):
+            run = await self._host.runs.find(turn.seat.handle, str(event.metadata.get("run_id")))
+            if run is None or run.request is None or run.request.tool != RAISE:
+                continue
+            asked = Raise(**json.loads(run.request.arguments))
+            match await self._decide(turn, asked):
+                case Approved(by=by):
+                    await self._raise(turn, asked, by)
+                case Parked(run_id=run_id):
+                    return Suspend(run_id)
+                case _ if await self._ceiling(asked.item) <= round(asked.from_usd * MICRO):
+                    return Abandon(f"the budget of {asked.item} is used up, and was not raised")
+        return None
+
+    async def _decide(self, turn: Turn, asked: Raise) -> Decision:
+        arguments = {"item": asked.item, "from_usd": asked.from_usd, "to_usd": asked.to_usd}
+        call = ToolCall(turn.turn_id, RAISE, json.dumps(arguments))
+        return await self._approver.decide(turn, call, fence=fence_of(turn))
+
+    async def _raise(self, turn: Turn, asked: Raise, by: str) -> None:
+        """A budget that a person has changed since the question stays as it is."""
+        from crewlet.features.work.tracker import commands
+
+        if await self._ceiling(asked.item) != round(asked.from_usd * MICRO):
+            return
+        change = commands.UpdateItem(key=asked.item, budget_usd=asked.to_usd)
+        # With the seat as its author too, the change does not wake it once more.
+        author = Author(name=by, role=SYSTEM, seat=turn.seat.handle)
+        written = await self._host.state_logs.write(commands.UPDATE, change, by=author)
+        if written.outcome == "unknown":
+            raise StoreUnavailable("the broker did not confirm the item's new budget")
+
+
+def _proposal(full: refusals.ItemFull) -> Raise:
+    """Twice the budget, or more if the next two calls need it."""
+    ceiling = full.usage.limit.ceiling
+    cents = math.ceil(max(2 * ceiling, full.usage.spent + 2 * full.needed) / CENT)
+    return Raise(full.usage.scope.removeprefix("item "), ceiling / MICRO, cents / 100)
+
+
+def _unknown(error: Exception) -> OverBudget:
+    refusal = refusals.unknown(error)
+    return OverBudget(str(refusal), error=refusal)

@@ -1,0 +1,115 @@
+"""Claims that make each fire happen once in the fleet. The node that creates one must publish.
+
+A claim is `done` once its task and its event are stored. If a node dies before that, the next
+scheduler finishes the claim with the same ids, so nothing is duplicated.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import datetime
+from typing import Final
+
+import msgspec
+from msgspec import Struct, structs
+
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Entry, Store
+from crewlet.errors import StoreUnavailable
+from crewlet.features.work.schedule.fires import Fire
+
+FIRE_CLAIMS: Final = Bucket("fired", log=OWNERSHIP)
+"""A claim has no age until the saved state has passed it, because its fire may be any time late."""
+
+_PASSED: Final = structs.replace(FIRE_CLAIMS, age_s=2 * 24 * 3600.0)
+"""A passed claim still stops a scheduler whose clock is behind or was set back."""
+
+_NOT_IN_KEYS: Final = re.compile(r"[^A-Za-z0-9_-]")
+
+
+class Claim(Struct, frozen=True, kw_only=True):
+    """The claim on one fire for one seat.
+
+    `at` is the claim time, which every publish for it uses. `kept` says, once the claim is done,
+    whether the seat had an inbox. `due` is the time of the fire, with its jitter.
+    """
+
+    key: str
+    label: str
+    target: str
+    at: datetime
+    due: datetime
+    node: str
+    done: bool = False
+    kept: bool = True
+    passed: bool = False
+    revision: int = 0
+
+
+class Claims:
+    """One scheduler's access to the claims. Each method raises StoreUnavailable."""
+
+    def __init__(self, store: Store, node_id: str) -> None:
+        self._store = store
+        self._node_id = node_id
+        self._ageless: dict[str, Claim] = {}
+
+    async def load(self) -> None:
+        """Find the claims that an earlier scheduler has left without an age."""
+        claims = map(_decoded, await self._store.list(FIRE_CLAIMS))
+        self._ageless = {claim.key: claim for claim in claims if not claim.passed}
+
+    async def take(self, fire: Fire, target: str, now: datetime) -> Claim:
+        """Create the claim, or return the existing one.
+
+        After StoreUnavailable do not publish. If the row was written, the next tick finds it.
+        """
+        key = key_of(fire, target)
+        node = self._node_id
+        claim = Claim(key=key, label=fire.label, target=target, at=now, due=fire.due, node=node)
+        try:
+            revision = await self._store.create(FIRE_CLAIMS, key, msgspec.json.encode(claim))
+        except Conflict:
+            entry = await self._store.get(FIRE_CLAIMS, key)
+            if entry is None:  # expired between the two calls
+                raise StoreUnavailable(f"the claim {key} expired while it was read") from None
+            return _decoded(entry)
+        return structs.replace(claim, revision=revision)
+
+    async def finish(self, claim: Claim, *, kept: bool) -> None:
+        """Mark the claim as done. A conflict means that another node has done so."""
+        done = structs.replace(claim, done=True, kept=kept)
+        with suppress(Conflict):
+            value = msgspec.json.encode(done)
+            revision = await self._store.update(FIRE_CLAIMS, claim.key, value, claim.revision)
+            self._ageless[claim.key] = structs.replace(done, revision=revision)
+
+    async def let_expire(self, looked: datetime) -> None:
+        """Give an age to the claims up to `looked`, which no later check covers again."""
+        for claim in [one for one in self._ageless.values() if one.due <= looked]:
+            value = msgspec.json.encode(structs.replace(claim, passed=True))
+            with suppress(Conflict):
+                await self._store.update(_PASSED, claim.key, value, claim.revision)
+            del self._ageless[claim.key]
+
+    async def of(self, id: str) -> Sequence[Claim]:
+        """All claims for the schedule with this id."""
+        return [_decoded(row) for row in await self._store.list(FIRE_CLAIMS, f"{id}.")]
+
+
+def key_of(fire: Fire, target: str) -> str:
+    """The store key: schedule id, label with its UTC offset, and seat."""
+    return key_for(fire.entry.id, fire.label, target)
+
+
+def key_for(id: str, label: str, target: str) -> str:
+    return f"{id}.{_NOT_IN_KEYS.sub('_', label)}.{target}"
+
+
+def _decoded(entry: Entry) -> Claim:
+    try:
+        claim = msgspec.json.decode(entry.value, type=Claim)
+    except msgspec.MsgspecError as error:
+        raise StoreUnavailable(f"the claim {entry.key} cannot be read: {error}") from None
+    return structs.replace(claim, key=entry.key, revision=entry.revision)

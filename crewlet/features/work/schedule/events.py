@@ -1,0 +1,158 @@
+"""Builds the events of a fire. Ids, trace and time derive from its claim, so retries match."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Sequence
+from datetime import datetime
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.common.wording import counted
+from crewlet.company.schedule_entry import Schedule
+from crewlet.events import Event, Trace, types
+from crewlet.events.bodies import (
+    FIRED,
+    NO_MAILBOX,
+    SKIPPED_CATCHUP,
+    ScheduledTask,
+    ScheduledTaskFired,
+)
+from crewlet.events.ids import derived_id
+from crewlet.events.trace import is_sampled
+from crewlet.features.work.schedule.claims import Claim, key_for
+from crewlet.features.work.schedule.fires import Fire
+from crewlet.turns.contract.turn import TurnEvent
+
+SENDER: Final = "scheduler"
+
+MISSED: Final = "missed"
+"""In the summary of each event for missed fires, so that a search of the history finds them."""
+
+REGULAR: Final = "regular"
+"""In a task's payload: true for a time of the rule, and false after `schedule run`."""
+
+
+class SentTask(Struct, frozen=True):
+    """What finds a task's turns in the history."""
+
+    id: str
+    trace_id: str
+    label: str
+
+
+def is_task(event: Event | TurnEvent) -> bool:
+    return event.source == SENDER and event.type == types.TASK_ASSIGNED
+
+
+def time_of(label: str) -> datetime:
+    """Raises ValueError for a text that is no label."""
+    return datetime.strptime(label, "%Y-%m-%dT%H:%M%z")
+
+
+def task_of_fire(entry: Schedule, label: str, target: str) -> SentTask:
+    """The task that the scheduler sends to the seat for this time."""
+    key = key_for(entry.id, label, target)
+    return SentTask(derived_id("task", key), _trace(key).trace_id, label)
+
+
+def task(fire: Fire, claim: Claim, *, regular: bool = True) -> Event:
+    """The task for the inbox of the claim's seat."""
+    entry = fire.entry
+    body = ScheduledTask(
+        handle=claim.target,
+        text=entry.text,
+        sender=SENDER,
+        subject=entry.name,
+        schedule=entry.name,
+        scope=entry.scope,
+        label=fire.label,
+        timeout_s=entry.timeout_s,
+    )
+    return Event.new(
+        types.TASK_ASSIGNED,
+        id=task_id(claim),
+        at=claim.at,
+        trace=_trace(claim.key, "task"),
+        source=SENDER,
+        payload={"recipient_handle": claim.target, REGULAR: regular},
+        body=body,
+    )
+
+
+def fired(fire: Fire, claim: Claim, *, kept: bool) -> Event:
+    """The log event of a fire, in the task's trace. `kept` is whether the seat had an inbox."""
+    entry = fire.entry
+    summary = f"{entry.name} ({fire.label}) fired for {claim.target}"
+    body = ScheduledTaskFired(
+        schedule=entry.name,
+        scope_type=entry.scope_type,
+        scope=entry.scope,
+        label=fire.label,
+        outcome=FIRED if kept else NO_MAILBOX,
+        summary=summary if kept else f"{summary}, who has no mailbox",
+        agent_role=claim.target,
+        task_id=task_id(claim) if kept else "",
+        late_s=max(0.0, (claim.at - fire.due).total_seconds()),
+    )
+    return Event.new(
+        types.SCHEDULED_TASK_FIRED,
+        id=derived_id("fired", claim.key),
+        at=claim.at,
+        trace=_trace(claim.key),
+        source=SENDER,
+        body=body,
+    )
+
+
+def skipped(entry: Schedule, fires: Sequence[Fire], at: datetime, *, more: bool) -> Event:
+    """The log event for missed fires, which a newer one replaces."""
+    first = fires[0].label
+    last = fires[-1].label
+    count = f"{'over ' if more else ''}{counted(len(fires), 'time')}"
+    body = ScheduledTaskFired(
+        schedule=entry.name,
+        scope_type=entry.scope_type,
+        scope=entry.scope,
+        label=last,
+        outcome=SKIPPED_CATCHUP,
+        summary=f"{entry.name}: {MISSED} {count} from {first} on; only the newest is sent",
+        agent_role=entry.targets[0] if len(entry.targets) == 1 else "",
+        missed=len(fires),
+        first=first,
+        more=more,
+    )
+    key = f"{entry.id}.{first}.{last}"
+    return Event.new(
+        types.SCHEDULED_TASK_FIRED,
+        id=derived_id("skipped", key),
+        at=at,
+        trace=_trace(key),
+        source=SENDER,
+        body=body,
+    )
+
+
+def count_missed(events: Iterable[Event]) -> int:
+    """Count the missed fires in these `scheduled_task_fired` events, which come oldest first.
+
+    A check that failed is repeated from the same time, so its later event replaces the earlier."""
+    bodies = (event.read(ScheduledTaskFired) for event in events)
+    return sum({(one.scope, one.schedule, one.first): one.missed for one in bodies}.values())
+
+
+def task_id(claim: Claim) -> str:
+    return derived_id("task", claim.key)
+
+
+def _trace(key: str, child: str = "") -> Trace:
+    """Derive a trace from the fire's key, so that every node builds the same one."""
+    trace_id = _digits(key, 32)
+    span_id = _digits(f"{key}/", 16)
+    parent = span_id if child else ""
+    return Trace(trace_id, _digits(f"{key}/{child}", 16), parent, is_sampled(trace_id))
+
+
+def _digits(text: str, count: int) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:count]

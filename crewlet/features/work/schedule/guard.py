@@ -1,0 +1,160 @@
+"""Skips a model's task if its schedule was removed, or if a later one of the same day waits.
+
+Behind a long queue a later task always waits, so none would ever run. Hence a row of skips goes
+only as far as the tasks that were waiting at its first skip: one pass through the queue.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import aclosing, suppress
+from datetime import datetime
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from actors.admin import Refused
+from actors.delivery import Delivery, ReceivedMessage
+from actors.ports import BrokerError
+from crewlet.agents.rows import Begun, Output, Row, Said
+from crewlet.agents.transcripts.service import logs_of
+from crewlet.broker.peeking import waiting_behind
+from crewlet.broker.port import Waiting
+from crewlet.broker.queue.decode import event_of
+from crewlet.errors import CorruptEvent, StoreUnavailable
+from crewlet.events import decode, types
+from crewlet.features.work.schedule import skipped_times
+from crewlet.features.work.schedule.events import REGULAR, SENDER, is_task
+from crewlet.features.work.schedule.fires import ActiveEntry
+from crewlet.features.work.schedule.stale import (
+    WaitingFire,
+    follows,
+    is_same_day,
+    pass_start,
+    waiting_fire,
+)
+from crewlet.features.work.schedule.state import ScheduleState, ScheduleStateStore
+from crewlet.framework.feature import Host
+from crewlet.framework.skipping import skip_message
+from crewlet.storage.history.arguments import EventsArgs, SeriesArgs
+from crewlet.storage.history.reader import FleetHistory
+from crewlet.turns.context import log_of_event
+from crewlet.turns.pending import PendingTurn
+
+SEARCHED: Final = 10_000
+"""How many messages behind a task are searched for the next one of its schedule."""
+
+log = structlog.get_logger(__name__)
+
+
+async def skip_stale(host: Host, work: PendingTurn) -> None:
+    """In doubt the task runs."""
+    message = work.messages[0]  # a schedule's task is never merged with other messages
+    if not work.has_model or work.adopted_turn or not is_task(event_of(message)):
+        return
+    try:
+        await _skip_if_stale(host, work, message)
+    except (BrokerError, StoreUnavailable, Refused) as error:
+        log.warning("stale_fire_not_checked", seat=work.seat.handle, error=str(error))
+
+
+async def count_skipped(history: FleetHistory, since: datetime) -> int:
+    """Count the stale tasks that the nodes have skipped."""
+    skips = SeriesArgs(type=types.TURN_TRIGGER_SKIPPED, source=SENDER, since=since)
+    series = await history.series(skips)
+    count = sum(bar.count for bar in series.bars)
+    if count and series.bars[0].count:  # the first bar begins before `since`
+        early = await history.series(replace(skips, until=since, step_s=series.step_s))
+        count -= sum(bar.count for bar in early.bars)
+    return count
+
+
+async def _skip_if_stale(host: Host, work: PendingTurn, message: ReceivedMessage) -> None:
+    revision = host.revisions.number
+    active = await _active(host)
+    fire = _fire_in(message.delivery, active)
+    if fire is None or not await _is_regular(host, fire):
+        return
+    if any(map(_is_work, await _logged(host, fire))):
+        return
+    if not fire.schedules:
+        if not await _is_latest(host, revision):
+            return
+        why = "the schedule was removed"
+    elif later := await _replacement(host, fire, message.delivery, active):
+        outage = host.vitals.outages.known(work.seat.handle)
+        first_skip = await skipped_times.first_skip(host.store, fire)
+        began = pass_start(later, first_skip, host.clock.now(), outage)
+        if began is None:
+            return
+        await skipped_times.pass_on(host.store, fire, later, began)
+        why = f"the one for {later.task.label} waits"
+    else:
+        return
+    reason = f"the task of {fire.task.schedule} for {fire.task.label} is stale: {why}"
+    await skip_message(host, work, message, reason, source=SENDER)
+
+
+async def _active(host: Host) -> list[ActiveEntry]:
+    entries = host.company().schedules
+    now = host.clock.now()
+    state = await ScheduleStateStore(host.store).read() or ScheduleState(looked=now)
+    return state.taken_up(entries, now).standing(entries)
+
+
+async def _is_latest(host: Host, revision: int) -> bool:
+    """A node that is behind the scheduler would take a new schedule for a removed one."""
+    kept = await host.revisions.kept()
+    return not kept or kept[-1].number == revision
+
+
+def _fire_in(message: Delivery | Waiting, active: Sequence[ActiveEntry]) -> WaitingFire | None:
+    """None also for the replay of a dead letter, which has a message id of its own."""
+    with suppress(CorruptEvent, ValueError):
+        event = decode(message.body)
+        if is_task(event) and message.message_id == event.id:
+            return waiting_fire(event, active)
+    return None
+
+
+async def _is_regular(host: Host, fire: WaitingFire) -> bool:
+    """False after `schedule run`. An old task does not say, but only a regular one has an
+    id that derives from its schedule, and a `scheduled_task_fired`."""
+    if fire.is_exact or REGULAR in fire.event.payload:
+        return fire.event.extra(REGULAR, bool, True)
+    fired = EventsArgs(trace=fire.event.trace.trace_id, type=types.SCHEDULED_TASK_FIRED, limit=1)
+    return bool((await host.vitals.history.uncounted().events(fired)).rows)
+
+
+async def _replacement(
+    host: Host, fire: WaitingFire, delivery: Delivery, active: Sequence[ActiveEntry]
+) -> WaitingFire | None:
+    """Find the next task of that day. One that was tried could not be told of the skipped time."""
+    async with aclosing(waiting_behind(host.broker, delivery, SEARCHED)) as messages:
+        async for message in messages:
+            later = _fire_in(message, active)
+            if later is None or not follows(later, fire):
+                continue
+            if not is_same_day(later, fire):
+                break
+            if await _is_regular(host, later) and not await _logged(host, later):
+                return later
+    return None
+
+
+async def _logged(host: Host, fire: WaitingFire) -> list[Row]:
+    """The rows that the earlier attempts of the task have left."""
+    agents = host.agents()
+    assert agents is not None, "the seats run"
+    reader = await logs_of(agents).reader(fire.task.handle, log_of_event(fire.event.id))
+    return [row for _, row in await reader.read()]
+
+
+def _is_work(row: Row) -> bool:
+    """A budget or an outage may have cut a turn after half of its writes.
+
+    A program's text does not count, because Claude Code reports a provider's error as one."""
+    if isinstance(row, Said):
+        return row.message.get("role") == "assistant"
+    return isinstance(row, Begun) or (isinstance(row, Output) and row.kind == "call")

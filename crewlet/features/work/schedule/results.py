@@ -1,0 +1,155 @@
+"""Reads from the history what each seat last made of a schedule's task.
+
+The history has no index of schedules. So the row `HANDLE.scheduled.DIGEST` names the last two tasks
+that got a turn; the newer one may still run.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime
+from typing import Final
+
+import msgspec
+from msgspec import UNSET, Struct
+
+from actors.admin import Refused
+from actors.ports import BrokerError
+from crewlet.agents.log_store import digest_of
+from crewlet.agents.memory.log_state import shortened
+from crewlet.broker.coordination.store import CONVERSATIONS, Store
+from crewlet.company.schedule_entry import Schedule
+from crewlet.errors import CorruptEvent, StoreUnavailable
+from crewlet.events import Event, Trace, decode, types
+from crewlet.events.bodies import AgentTurnCompleted
+from crewlet.features.work.schedule.events import SentTask, task_of_fire, time_of
+from crewlet.features.work.schedule.state import SKEW, EntryState
+from crewlet.framework.feature import Host
+from crewlet.storage.history.arguments import MAX_PAGE, EventsArgs
+from crewlet.turns.contract.turn import Turn
+
+ANSWER_CHARS: Final = 2000
+READ_S: Final = 5.0
+MOST_READ: Final = 200
+"""One listing reads the results of this many pairs of a schedule and a seat."""
+AT_ONCE: Final = 8
+
+
+class ScheduleResult(Struct, frozen=True, kw_only=True):
+    """How a seat's turn for the time `label` ended. See `agent_turn_completed` for the fields."""
+
+    seat: str
+    label: str
+    turn_id: str
+    ended_at: datetime
+    outcome: str
+    answer: str
+    reason: str
+    work: str
+    work_failed: bool
+
+
+async def note_turn(store: Store, turn: Turn) -> None:
+    """Note that a schedule's task gets a turn. The turn does not depend on it."""
+    event = turn.events[0]
+    key = _key(turn.seat.handle, str(event.metadata.get("scope")), event.subject)
+    task = SentTask(
+        event.id, Trace.joined(turn.traceparent).trace_id, str(event.metadata.get("label"))
+    )
+    with suppress(StoreUnavailable):
+        if task not in (noted := await _noted(store, key)):
+            await store.put(CONVERSATIONS, key, msgspec.json.encode([task, *noted[:1]]))
+
+
+class LastResults:
+    """The results for one listing."""
+
+    def __init__(self, host: Host, states: Mapping[str, EntryState]) -> None:
+        self._store = host.store
+        self._history = host.vitals.history.uncounted()
+        self._states = states
+        self._slots = asyncio.Semaphore(AT_ONCE)
+        self._found: dict[tuple[str, str], ScheduleResult] = {}
+        self._certain: set[tuple[str, str]] = set()
+
+    async def read(self, entries: Sequence[Schedule]) -> None:
+        """Schedules with few seats come first, so that a large unit does not crowd them out."""
+        ordered = sorted(entries, key=lambda entry: len(entry.targets))
+        pairs = [(entry, seat) for entry in ordered for seat in entry.targets]
+        with suppress(TimeoutError):
+            async with asyncio.timeout(READ_S):
+                await asyncio.gather(*(self._try(*pair) for pair in pairs[:MOST_READ]))
+
+    def of(self, entry: Schedule) -> tuple[ScheduleResult, ...]:
+        return tuple(filter(None, (self._found.get((entry.id, seat)) for seat in entry.targets)))
+
+    def is_complete(self, entry: Schedule) -> bool:
+        return all((entry.id, seat) in self._certain for seat in entry.targets)
+
+    async def _try(self, entry: Schedule, seat: str) -> None:
+        async with self._slots:
+            with suppress(BrokerError, StoreUnavailable, CorruptEvent, Refused, ValueError):
+                await self._read(entry, seat)
+
+    async def _read(self, entry: Schedule, seat: str) -> None:
+        is_certain = True
+        for task in await self._tasks(entry, seat):
+            ends = EventsArgs(
+                trace=task.trace_id,
+                seat=seat,
+                type=types.AGENT_TURN_COMPLETED,
+                since=time_of(task.label) - SKEW,
+                limit=MAX_PAGE,
+            )
+            page = await self._history.details(ends, refill_suffices=True)
+            is_certain &= page.coverage.complete
+            results = (result_in(decode(bytes(one.event)), task) for one in page.rows)
+            if result := max(filter(None, results), key=_recency, default=None):
+                self._found[entry.id, seat] = result
+                break
+        if is_certain:
+            self._certain.add((entry.id, seat))
+
+    async def _tasks(self, entry: Schedule, seat: str) -> list[SentTask]:
+        """The newest first. The row may lack the last fire, as after a renaming."""
+        tasks = await _noted(self._store, _key(seat, entry.scope, entry.name))
+        if (state := self._states.get(entry.id)) and state.last:
+            tasks.append(task_of_fire(entry, state.last, seat))
+        return sorted(dict.fromkeys(tasks), key=lambda task: time_of(task.label), reverse=True)
+
+
+def result_in(event: Event, task: SentTask) -> ScheduleResult | None:
+    """None for a turn on other work in the task's trace, such as an item that it has filed."""
+    turn = event.read(AgentTurnCompleted)
+    inquiry = next((one for one in turn.inquiries or () if task.id in one.callers), None)
+    if inquiry is None and task.id not in (*turn.triggers, *(turn.continues or ())):
+        return None
+    end = inquiry or turn
+    answer = turn.answer if end.answer is UNSET else end.answer
+    return ScheduleResult(
+        seat=turn.agent_role,
+        label=task.label,
+        turn_id=turn.turn_id,
+        ended_at=event.timestamp,
+        outcome=end.outcome,
+        answer=shortened(answer or "", ANSWER_CHARS),
+        reason=end.reason,
+        work=end.work or "",
+        work_failed=bool(turn.work_failed) or end.verdict == "failed",
+    )
+
+
+def _recency(result: ScheduleResult) -> tuple[datetime, bool]:
+    """The history does not order events of one instant. A wait comes before its end."""
+    return result.ended_at, result.outcome != "suspend"
+
+
+async def _noted(store: Store, key: str) -> list[SentTask]:
+    entry = await store.get(CONVERSATIONS, key)
+    return [] if entry is None else msgspec.json.decode(entry.value, type=list[SentTask])
+
+
+def _key(handle: str, scope: str, name: str) -> str:
+    return f"{handle}.scheduled.{digest_of(msgspec.json.encode([scope, name]))}"

@@ -1,0 +1,219 @@
+"""The scheduler singleton: every 10 s it claims due fires and publishes their tasks.
+
+Each check starts where the last fully successful one ended, on whichever node. So no fire is lost,
+and claims prevent duplicates (docs/internals/adr/0015).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from datetime import datetime
+from typing import Final
+
+import structlog
+from msgspec import Struct
+
+from actors.failpoints import reached
+from actors.fleet.lease import SeatLease
+from actors.ports import BrokerError, Clock, NoMailbox
+from crewlet import topics
+from crewlet.broker.coordination.store import Conflict, Store
+from crewlet.broker.queue import Publisher
+from crewlet.company import Company
+from crewlet.errors import CrewletError
+from crewlet.events import Event
+from crewlet.features.work.schedule import events as fire_events
+from crewlet.features.work.schedule.claims import Claim, Claims
+from crewlet.features.work.schedule.fires import Fire, Missed, agenda
+from crewlet.features.work.schedule.state import EntryState, ScheduleState, ScheduleStateStore
+
+TICK_S: Final = 10.0
+"""Seconds between checks, and so the usual limit on how late a fire is."""
+
+PEEK_S: Final = 1.0
+"""How often the scheduler polls for a new revision. New entries are active from then on."""
+
+PUBLISH_S: Final = 10.0
+"""The timeout of one publish. The next check repeats an unconfirmed one with the same id."""
+
+log = structlog.get_logger(__name__)
+
+
+class Lapsed(CrewletError):
+    """This node may no longer be the scheduler, so it must stop the current check."""
+
+    code = "lapsed"
+    blame = "node"
+
+
+class _LastCheck(Struct, frozen=True):
+    """The input and result of the last check. Nothing is due before `coming`."""
+
+    company: Company
+    state: ScheduleState
+    coming: datetime | None
+
+    def nothing_since(self, company: Company, now: datetime) -> bool:
+        """Whether another check would find nothing. False if the clock went back."""
+        quiet = self.coming is None or now < self.coming
+        return quiet and company is self.company and now >= self.state.looked
+
+
+class _Fired(Struct, frozen=True):
+    """The result of a fire: the seats without an inbox, and the last error if any."""
+
+    without: tuple[str, ...]
+    failed: Exception | None
+
+
+class Scheduler:
+    """Fires schedules. It calls `company` at each check, because the revision may change."""
+
+    def __init__(
+        self,
+        company: Callable[[], Company],
+        queue: Publisher,
+        store: Store,
+        clock: Clock,
+        node_id: str,
+        *,
+        peek_s: float = PEEK_S,
+    ) -> None:
+        self._company = company
+        self._peek_s = peek_s
+        self._queue = queue
+        self._clock = clock
+        self._states = ScheduleStateStore(store)
+        self._claims = Claims(store, node_id)
+        self._last: _LastCheck | None = None
+
+    async def run(self, lease: SeatLease) -> None:
+        """Run until cancelled. State cached under an earlier lease is dropped first."""
+        self._last = None
+        while True:
+            company = self._company()
+            await self.tick(lease)
+            await self._wait(company)
+
+    async def _wait(self, company: Company) -> None:
+        for _ in range(round(TICK_S / self._peek_s)):
+            await asyncio.sleep(self._peek_s)
+            if self._company() is not company:
+                return
+
+    async def tick(self, lease: SeatLease) -> bool:
+        """Check once. False if something failed: the next check then covers the same period."""
+        company = self._company()
+        now = self._clock.now()
+        if self._last is not None and self._last.nothing_since(company, now):
+            return True
+        try:
+            self._last = await self._check(company, now, lease)
+        except (CrewletError, BrokerError) as error:
+            self._last = None  # another node may have written newer state
+            log.warning("schedule_check_failed", error=str(error))
+            return False
+        return True
+
+    async def _check(self, company: Company, now: datetime, lease: SeatLease) -> _LastCheck:
+        self._require_lease(lease)
+        entries = company.schedules
+        if self._last is None:
+            await self._claims.load()
+        known = self._last.state if self._last else await self._states.read()
+        state = (known or ScheduleState(looked=now)).taken_up(entries, now)
+        if state.entries != _entries(known):
+            await self._save(state, lease)
+        found = agenda(state.standing(entries), state.looked, now)
+        failures = [await self._missed(missed, lease) for missed in found.missed]
+        fired = {fire.entry.id: await self._fire(fire, lease) for fire in found.due}
+        for failure in (*failures, *(each.failed for each in fired.values())):
+            if failure is not None:
+                raise failure
+        state = state.after(found, now, {id: each.without for id, each in fired.items()})
+        if found:
+            await self._save(state, lease)
+        await self._claims.let_expire(state.looked)
+        return _LastCheck(company, state, found.coming)
+
+    async def _save(self, state: ScheduleState, lease: SeatLease) -> None:
+        self._require_lease(lease)
+        try:
+            await self._states.write(state)
+        except Conflict as conflict:
+            raise Lapsed("another node runs the scheduler") from conflict
+
+    # -- due fires ---------------------------------------------------------------------
+
+    async def _fire(self, fire: Fire, lease: SeatLease) -> _Fired:
+        """Fire for every target. A failure for one target does not block the others."""
+        failed: Exception | None = None
+        without: list[str] = []
+        for target in fire.entry.targets:
+            try:
+                if not await self._fire_for(fire, target, lease):
+                    without.append(target)
+            except Lapsed:
+                raise
+            except (CrewletError, BrokerError) as error:
+                log.warning("schedule_not_fired", name=fire.entry.name, error=str(error))
+                failed = error
+        return _Fired(tuple(without), failed)
+
+    async def _fire_for(self, fire: Fire, target: str, lease: SeatLease) -> bool:
+        """Fire for one target, unless that is done. Returns whether it had an inbox."""
+        self._require_lease(lease)
+        claim = await self._claims.take(fire, target, self._clock.now())
+        if claim.done:
+            return claim.kept
+        reached("after_fire_claimed")
+        self._require_lease(lease)
+        kept = await self._put(fire, claim)
+        reached("after_fire_published")
+        await self._record(fire_events.fired(fire, claim, kept=kept))
+        await self._claims.finish(claim, kept=kept)
+        return kept
+
+    async def _put(self, fire: Fire, claim: Claim) -> bool:
+        """Publish the task. False if the seat has no inbox."""
+        try:
+            await self._queue.publish(
+                topics.inbox(claim.target), fire_events.task(fire, claim), within_s=PUBLISH_S
+            )
+        except NoMailbox as error:
+            log.error("schedule_undeliverable", name=fire.entry.name, error=str(error))
+            return False
+        return True
+
+    # -- missed fires ------------------------------------------------------------------
+
+    async def _missed(self, missed: Missed, lease: SeatLease) -> Exception | None:
+        """Finish the missed fires that were claimed, and record the others as skipped."""
+        self._require_lease(lease)
+        claims = await self._claims.of(missed.entry.id)
+        claimed = {claim.label for claim in claims}
+        done = {(claim.label, claim.target) for claim in claims if claim.done}
+        failed: Exception | None = None
+        for fire in missed.fires:
+            wanted = {(fire.label, target) for target in missed.entry.targets}
+            if fire.label in claimed and not wanted <= done:
+                failed = (await self._fire(fire, lease)).failed or failed
+        lost = [fire for fire in missed.fires if fire.label not in claimed]
+        if lost and failed is None:
+            self._require_lease(lease)
+            at = self._clock.now()
+            await self._record(fire_events.skipped(missed.entry, lost, at, more=missed.more))
+        return failed
+
+    async def _record(self, event: Event) -> None:
+        """Publish to the event log and raise on failure: a fire is not done without its event."""
+        await self._queue.publish(topics.event(event.type), event, within_s=PUBLISH_S)
+
+    def _require_lease(self, lease: SeatLease) -> None:
+        if not lease.may_start(self._clock.monotonic()):
+            raise Lapsed("the scheduler's lease is unconfirmed")
+
+
+def _entries(state: ScheduleState | None) -> Mapping[str, EntryState]:
+    return {} if state is None else state.entries

@@ -1,0 +1,69 @@
+"""Tells a model which times its task replaces, so that "sum up the last hour" loses no hour.
+
+A skipped task passes its time, and those that it got, to the next: `HANDLE.skipped.DIGEST`.
+The time of the first of these skips has a row of its own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from crewlet.agents.log_store import digest_of
+from crewlet.broker.coordination.store import CONVERSATIONS, Store
+from crewlet.features.work.schedule.events import time_of
+from crewlet.features.work.schedule.stale import WaitingFire
+from crewlet.turns.contract.turn import Turn
+
+LISTED: Final = 24
+"""Of more times, a model reads the first and the last."""
+
+
+async def pass_on(store: Store, fire: WaitingFire, later: WaitingFire, began: datetime) -> None:
+    """`began` is the time of the first skip. Raises StoreUnavailable. It is safe to repeat."""
+    own = _key(fire.task.handle, fire.event.id)
+    following = _key(later.task.handle, later.event.id)
+    labels = {fire.task.label, *await _read(store, own), *await _read(store, following)}
+    first, *rest = sorted(labels, key=time_of)
+    began = min(began, await first_skip(store, later) or began)
+    await store.put(CONVERSATIONS, _first_skip_key(later), msgspec.json.encode(began))
+    await store.put(CONVERSATIONS, following, msgspec.json.encode([first, *rest[-LISTED:]]))
+
+
+async def first_skip(store: Store, fire: WaitingFire) -> datetime | None:
+    """None if the task replaces no other. Raises StoreUnavailable."""
+    entry = await store.get(CONVERSATIONS, _first_skip_key(fire))
+    return None if entry is None else msgspec.json.decode(entry.value, type=datetime)
+
+
+async def with_skipped_times(store: Store, turn: Turn) -> Turn:
+    """Add the times to the task's text. Raises StoreUnavailable."""
+    task, *rest = turn.events
+    if not (labels := await _read(store, _key(turn.seat.handle, task.id))):
+        return turn
+    return replace(turn, events=(replace(task, body=f"{task.body}\n\n{_notice(labels)}"), *rest))
+
+
+def _notice(labels: Sequence[str]) -> str:
+    times = ", ".join(labels) if len(labels) <= LISTED else f"from {labels[0]} to {labels[-1]}"
+    return (
+        f"[These earlier times of this schedule were skipped: {times}. "
+        "If the task is about a period, cover theirs too.]"
+    )
+
+
+async def _read(store: Store, key: str) -> list[str]:
+    entry = await store.get(CONVERSATIONS, key)
+    return [] if entry is None else msgspec.json.decode(entry.value, type=list[str])
+
+
+def _first_skip_key(fire: WaitingFire) -> str:
+    return _key(fire.task.handle, f"first skip {fire.event.id}")
+
+
+def _key(handle: str, task_id: str) -> str:
+    return f"{handle}.skipped.{digest_of(task_id.encode())}"

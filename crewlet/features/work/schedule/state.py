@@ -1,0 +1,111 @@
+"""The scheduler's shared state: since when each entry is active, and the time of the last check.
+
+It is one row of the coordination store, written when an entry is added or removed or a check finds
+something. An empty check is not saved, because repeating it is harmless.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+import msgspec
+from msgspec import Struct, field, structs
+
+from crewlet.broker.coordination.store import SCHEDULES, Store
+from crewlet.company.schedule_entry import Schedule
+from crewlet.errors import StoreUnavailable
+from crewlet.events.bodies import FIRED, NO_MAILBOX
+from crewlet.features.work.schedule.fires import ActiveEntry, Agenda
+
+SKEW: Final = timedelta(minutes=2)
+"""The allowed clock difference between nodes. A stored time further in the future came from a clock
+that has since been set back."""
+
+KEY: Final = "scheduler"
+
+NOBODY: Final[Mapping[str, tuple[str, ...]]] = {}
+
+
+class EntryState(Struct, frozen=True, kw_only=True):
+    """Since when an entry is unchanged, and the result of its last instant.
+
+    `without` lists the target seats that had no mailbox then.
+    """
+
+    since: datetime
+    last: str = ""
+    outcome: str = ""
+    without: tuple[str, ...] = ()
+
+
+class ScheduleState(Struct, frozen=True, kw_only=True):
+    """All fires up to `looked` are handled. `entries` is keyed by schedule id."""
+
+    looked: datetime
+    entries: Mapping[str, EntryState] = field(default_factory=dict)
+
+    def taken_up(self, entries: Sequence[Schedule], now: datetime) -> ScheduleState:
+        """Update the state to these entries. New and changed entries are active from `now`."""
+        return ScheduleState(
+            looked=_clamped(self.looked, now),
+            entries={entry.id: _known(self.entries.get(entry.id), now) for entry in entries},
+        )
+
+    def standing(self, entries: Sequence[Schedule]) -> list[ActiveEntry]:
+        return [ActiveEntry(entry, self.entries[entry.id].since) for entry in entries]
+
+    def after(
+        self, found: Agenda, now: datetime, without: Mapping[str, tuple[str, ...]] = NOBODY
+    ) -> ScheduleState:
+        """The state after `found` is handled. `without` lists seats without an inbox, by entry."""
+        entries = dict(self.entries)
+        for fire in found.due:
+            id = fire.entry.id
+            whose = without.get(fire.entry.id, ())
+            entries[id] = EntryState(
+                since=entries[id].since,
+                last=fire.label,
+                outcome=NO_MAILBOX if whose else FIRED,
+                without=whose,
+            )
+        return ScheduleState(looked=max(self.looked, now), entries=entries)
+
+
+class ScheduleStateStore:
+    """Reads and conditionally writes the state row for one node."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._revision: int | None = None
+
+    async def read(self) -> ScheduleState | None:
+        """The state, or None before the first check. After StoreUnavailable nothing may fire."""
+        entry = await self._store.get(SCHEDULES, KEY)
+        self._revision = None if entry is None else entry.revision
+        if entry is None:
+            return None
+        try:
+            return msgspec.json.decode(entry.value, type=ScheduleState)
+        except msgspec.MsgspecError as error:
+            raise StoreUnavailable(f"the scheduler's state cannot be read: {error}") from None
+
+    async def write(self, state: ScheduleState) -> None:
+        """Replace the row last read or written. Conflict means another node is the scheduler."""
+        value = msgspec.json.encode(state)
+        if self._revision is None:
+            self._revision = await self._store.create(SCHEDULES, KEY, value)
+        else:
+            self._revision = await self._store.update(SCHEDULES, KEY, value, self._revision)
+
+
+def _known(known: EntryState | None, now: datetime) -> EntryState:
+    if known is None:
+        return EntryState(since=now)
+    return structs.replace(known, since=_clamped(known.since, now))
+
+
+def _clamped(at: datetime, now: datetime) -> datetime:
+    """Replace a time that is more than SKEW in the future by `now`."""
+    return now if at - now > SKEW else at

@@ -1,0 +1,37 @@
+"""Moves the claims of fires out of the bucket `fires`, where 0.9.1 kept them for two days."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+import structlog
+
+from crewlet.broker.coordination.store import FIRES, Conflict, Entry
+from crewlet.broker.upgrade import Step, Upgrade
+from crewlet.features.work.schedule.claims import FIRE_CLAIMS, Claim
+
+_NOTICES: Final = "notice."
+
+log = structlog.get_logger(__name__)
+
+
+async def _copy_claims(upgrade: Upgrade) -> None:
+    """The old rows expire by themselves."""
+
+    async def copy(entry: Entry) -> None:
+        try:
+            old = msgspec.json.decode(entry.value, type=dict[str, object])
+            claim = msgspec.convert({"due": old.get("at"), **old}, Claim)
+        except msgspec.MsgspecError as error:
+            log.warning("claim_skipped", key=entry.key, error=str(error))
+            return
+        with suppress(Conflict):
+            await upgrade.store.create(FIRE_CLAIMS, entry.key, msgspec.json.encode(claim))
+
+    entries = await upgrade.store.list(FIRES)
+    await upgrade.each([one for one in entries if not one.key.startswith(_NOTICES)], copy)
+
+
+COPY_CLAIMS: Final = Step("claims of fires", _copy_claims)

@@ -1,0 +1,180 @@
+"""Posts a seat's answers and notices as comments on items of the tracker."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Final
+
+from crewlet.common.redaction import redacted_for_storage
+from crewlet.company import Company
+from crewlet.errors import CrewletError, StoreUnavailable
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.framework.domains.seats import is_agent, is_agent_or_program
+from crewlet.sources import native
+from crewlet.storage.statelog.envelope import SEAT, SYSTEM, Author
+from crewlet.storage.statelog.operation_id import derived_op_id, renewed
+from crewlet.storage.statelog.refusals import LogRefusal
+from crewlet.storage.statelog.service import StateLogService
+
+if TYPE_CHECKING:
+    from crewlet.features.work.tracker.results import CommentView, Detail
+
+NODE: Final = Author(name=native.NODE, role=SYSTEM)
+
+MAX_SKEW: Final = timedelta(seconds=2)
+"""A comment's time is the broker's, cut to the second."""
+
+
+class ItemComments:
+    """Implements `crewlet.features.outbound.poster.Items`. The tracker is imported on first use."""
+
+    def __init__(self, service: StateLogService, company: Callable[[], Company]) -> None:
+        self._service = service
+        self._company = company
+        self.ending: Callable[[str, Detail], Awaitable[str]] | None = None
+        """Returns the node's sentence below a seat's answer on an item, or ''."""
+        self.has_other_claim: Callable[[str, Detail], Awaitable[bool]] | None = None
+        """Whether another seat's work waits on the item, as it does after a hand-over."""
+
+    async def answer(
+        self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
+    ) -> bool:
+        from crewlet.features.work.tracker import colleagues, queries, questions, reviews
+        from crewlet.features.work.tracker.comments import option_in
+
+        with _as_post_failure():
+            shown = await self._service.read(questions.SHOW, queries.Show(key=key), surface="seat")
+            ending = await self.ending(handle, shown.value) if self.ending else ""
+        parts = _parts(f"{text}\n\n{ending}" if ending else text)
+        comments = shown.value.comments
+        own = _written_in(turns, since, comments)
+        asked = [
+            one
+            for one in comments
+            if one.ask == handle and not one.answered_in and datetime.fromisoformat(one.at) <= since
+        ]
+        is_posted = all(part in own for part in parts)
+        is_said = is_posted or any(one.split() == text.split() for one in own)
+        is_said = is_said or (not asked and reviews.only_gave_verdict(turns, comments))
+        lacks_choice = asked and asked[-1].options and not option_in(text, asked[-1].options)
+        if not is_said:
+            by = Author(name=handle, role=SEAT, seat=handle, turn=turns[0])
+            answers = asked[-1].number if asked and not lacks_choice else None
+            for index, part in enumerate(parts):
+                await self._add(
+                    by,
+                    self._op_id(since, marker, f"answer{index or ''}"),
+                    key,
+                    part,
+                    answers=answers if index == len(parts) - 1 else None,
+                    mentions=colleagues.mentioned(self._company(), (part,)),
+                )
+        if lacks_choice and is_agent_or_program(self._company(), handle):
+            again = _asking_again(asked[-1])
+            if all(one.text != again for one in comments):
+                op_id = self._op_id(since, marker, "again")
+                await self._add(NODE, op_id, key, again, mentions=(handle,))
+        return is_posted or not is_said
+
+    async def result(
+        self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
+    ) -> bool:
+        from crewlet.features.work.tracker import queries, questions
+        from crewlet.features.work.tracker.items import OPEN_STATES
+
+        with _as_post_failure():
+            shown = await self._service.read(questions.SHOW, queries.Show(key=key), surface="seat")
+            is_claimed = self.has_other_claim and await self.has_other_claim(handle, shown.value)
+        assignee = shown.value.assignee or handle
+        is_colleagues = assignee != handle and is_agent(self._company(), assignee)
+        if (is_colleagues or is_claimed) and shown.value.state in OPEN_STATES:
+            return False  # it would hold that agent's merge as news which no turn reads
+        own = _written_in(turns, since, shown.value.comments)
+        if any(one.split() == text.split() for one in own):
+            return False
+        by = Author(name=native.UNASKED_RESULT, role=SEAT, seat=handle, turn=turns[0])
+        for index, part in enumerate(_parts(text)):
+            op_id = self._op_id(since, marker, f"answer{index or ''}")
+            await self._add(by, op_id, key, part)
+        return True
+
+    async def notice(self, handle: str, key: str, text: str, marker: str) -> None:
+        # The mentions in the text address no seat: the notifier tells those people itself.
+        today = self._service.clock.now().replace(hour=0, minute=0, second=0, microsecond=0)
+        by = Author(name=handle, role=SEAT, seat=handle)
+        for index, part in enumerate(_parts(text)):
+            await self._add(
+                by, derived_op_id(today, marker, step=f"notice{index or ''}"), key, part
+            )
+
+    def _op_id(self, since: datetime, marker: str, step: str) -> str:
+        """An interrupted turn can go on for longer than the tracker accepts an id of its start."""
+        return derived_op_id(renewed(since, self._service.clock.now()), marker, step=step)
+
+    async def _add(
+        self,
+        by: Author,
+        op_id: str,
+        key: str,
+        text: str,
+        answers: int | None = None,
+        mentions: tuple[str, ...] = (),
+    ) -> None:
+        from crewlet.features.work.tracker import commands
+
+        try:
+            with _as_post_failure():
+                args = commands.AddComment(key=key, text=text, answers=answers, mentions=mentions)
+                written = await self._service.write(commands.ADD_COMMENT, args, by=by, op_id=op_id)
+        except PostFailed as failure:
+            cause = failure.__cause__
+            if isinstance(cause, LogRefusal) and cause.code == "op_reused":
+                return  # an earlier try posted it, when the item or the company was different
+            if failure.kind != "permanent" or answers is None:
+                raise
+            # Another seat may have answered the question since the read.
+            await self._add(by, f"{op_id}-plain", key, text, mentions=mentions)
+            return
+        if written.outcome == "unknown":
+            raise PostFailed("outage", "the broker did not confirm the comment", unknown=True)
+
+
+def _written_in(
+    turns: Sequence[str], since: datetime, comments: Sequence[CommentView]
+) -> list[str]:
+    own = (one for one in comments if one.turn in turns)
+    return [one.text for one in own if datetime.fromisoformat(one.at) >= since - MAX_SKEW]
+
+
+def _asking_again(question: CommentView) -> str:
+    return (
+        f"@{question.ask} the question in comment {question.number} is still open. "
+        f"Answer with one of its options and nothing else: {' | '.join(question.options)}"
+    )
+
+
+@contextmanager
+def _as_post_failure() -> Iterator[None]:
+    try:
+        yield
+    except LogRefusal as refused:
+        if refused.code == "deleted":
+            raise PostFailed("permanent", str(refused)) from refused
+        wait_s = refused.retry_after_s or 0.0
+        raise PostFailed("outage", str(refused), retry_after_s=wait_s) from refused
+    except StoreUnavailable as error:
+        raise PostFailed("outage", str(error)) from error
+    except (CrewletError, ValueError) as error:
+        raise PostFailed("permanent", str(error)) from error
+
+
+def _parts(text: str) -> list[str]:
+    """Return the text without secrets, as the comments that it needs."""
+    from crewlet.features.outbound.text import split_markdown
+    from crewlet.features.work.tracker.fields import MAX_TEXT_BYTES
+
+    text = redacted_for_storage(text)
+    parts = split_markdown(text, MAX_TEXT_BYTES, lambda part: len(part.encode()))
+    return list(filter(None, (part.strip("\n").rstrip() for part in parts)))

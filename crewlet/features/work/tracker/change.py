@@ -1,0 +1,64 @@
+"""What one record did to one item: the source of its history rows and of its wake."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from crewlet.features.work.tracker.items import Item, save
+from crewlet.features.work.tracker.records import CommentRecord
+from crewlet.features.work.tracker.schema import packed
+from crewlet.storage.statelog.domain import Stored, Tables
+from crewlet.storage.statelog.envelope import SYSTEM, Author
+
+
+def name_of(author: Author) -> str:
+    """The name under which an author appears: the seat's handle if there is one."""
+    return author.name if author.role == SYSTEM else author.seat or author.name
+
+
+@dataclass
+class Change:
+    """`fields` maps a field to its old and new text; for a list, to what left and what joined.
+
+    `asker` is the seat whose question the comment answers. `unblocked` has the other items that no
+    longer wait; `freed` says that this item no longer does."""
+
+    item: Item
+    stored: Stored
+    created: bool = False
+    fields: dict[str, tuple[str, str]] = field(default_factory=dict)
+    mentions: tuple[str, ...] = ()
+    comment: CommentRecord | None = None
+    number: int = 0
+    asker: str = ""
+    unblocked: list[Item] = field(default_factory=list)
+    freed: bool = False
+
+    @property
+    def by(self) -> Author:
+        return self.stored.record.by
+
+    def note(self, name: str, old: str, new: str) -> None:
+        if old != new:
+            self.fields[name] = (old, new)
+
+    def touch(self, tables: Tables) -> None:
+        """Save the item as changed by this record."""
+        self.item.changed = packed(self.stored.position)
+        self.item.changed_us = self.stored.at_us
+        self.item.changed_by = name_of(self.by)
+        save(tables, self.item)
+
+    def write_history(self, tables: Tables) -> None:
+        item = self.item
+        stored = self.stored
+        rows = [(name, old, new) for name, (old, new) in self.fields.items()]
+        if self.created:
+            later = (row for row in rows if row[0] not in ("title", "body", "key"))
+            rows = [("created", "", item.title), *later]
+        if self.comment is not None:
+            rows.append(("comment", "", str(self.number)))
+        about = (item.id, item.key, item.project, name_of(self.by), self.by.turn, stored.at_us)
+        for n, row in enumerate(rows):
+            values = (packed(stored.position), n, *about, *row)
+            tables.execute("INSERT INTO history VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", values)

@@ -1,0 +1,26 @@
+"""The tracker as a domain of the state log."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from crewlet.features.work.tracker.apply import apply
+from crewlet.features.work.tracker.attachments import UNSHARED
+from crewlet.features.work.tracker.commands import COMMANDS
+from crewlet.features.work.tracker.progress import CLOSED, OPEN, OPEN_AMONG
+from crewlet.features.work.tracker.questions import QUESTIONS
+from crewlet.features.work.tracker.schema import CORPUS, NAME, SCHEMA, STREAM
+from crewlet.features.work.tracker.surroundings import SURROUNDINGS
+from crewlet.storage.statelog.domain import Domain
+
+TRACKER: Final = Domain(
+    name=NAME,
+    stream=STREAM,
+    version=1,
+    max_record_bytes=1024 * 1024,
+    schema=SCHEMA,
+    apply=apply,
+    commands=COMMANDS,
+    questions=(*QUESTIONS, OPEN, OPEN_AMONG, CLOSED, SURROUNDINGS, UNSHARED),
+    corpus=CORPUS,
+)

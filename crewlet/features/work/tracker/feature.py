@@ -1,0 +1,94 @@
+"""What the tracker adds to a node: its log, answers as comments, and the costs of items."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from actors.delivery import ReceivedMessage
+from crewlet.agents.prompt import Told
+from crewlet.errors import CrewletError, StoreUnavailable
+from crewlet.features.work.tracker.answers import ItemComments
+from crewlet.features.work.tracker.briefing import item_told
+from crewlet.features.work.tracker.costs import ItemCosts
+from crewlet.features.work.tracker.earlier_comments import earlier_comments
+from crewlet.features.work.tracker.lookup import item_of, read_surroundings
+from crewlet.features.work.tracker.lost_costs import LostCosts
+from crewlet.features.work.tracker.requesters import people_to_ask
+from crewlet.features.work.wakes.singleton import WakeSingleton
+from crewlet.framework.domains.parts import DomainParts
+from crewlet.framework.domains.register import StateLog, log_spec
+from crewlet.framework.feature import Host, Parts, with_log
+from crewlet.sources.native import TRACKER, Delivery
+from crewlet.turns.contract.turn import Turn
+from crewlet.turns.hooks import TurnHooks
+
+if TYPE_CHECKING:
+    from crewlet.storage.statelog.domain import Tables
+    from crewlet.storage.statelog.schema import StoredWakes
+
+
+def _parts() -> DomainParts:
+    from crewlet.features.work.tracker.verbs import PARTS  # only with a `project`
+
+    return PARTS
+
+
+LOG: Final = StateLog(
+    spec=log_spec("tracker", "CREWLET_TRACKER_LOG"),
+    parts=_parts,
+    word="work",
+    path="/work",
+    areas=lambda company: company.projects,
+    example="project: ENG",
+    tools_key="work_tools",
+    tool_settings=lambda company: company.work_tools,
+)
+
+
+@with_log(LOG)
+async def setup(host: Host) -> Parts:
+    costs = ItemCosts(host.state_logs)
+    host.closers.push_async_callback(costs.stop)
+    host.use(WakeSingleton).tasks.append(LostCosts(costs, host.broker, host.clock).run)
+
+    def amend(delivery: Delivery, row: StoredWakes, tables: Tables) -> Delivery:
+        from crewlet.features.work.tracker.delivery import amended  # only with a `project`
+
+        return amended(delivery, row, tables, host.company(), host.has_model, host.disabled.known)
+
+    host.use(WakeSingleton).amend_with(TRACKER, amend)
+
+    async def head_starts(waiting: Sequence[ReceivedMessage]) -> dict[str, float]:
+        if not costs.is_on():
+            return {}
+        from crewlet.features.work.tracker import priorities  # only with a `project`
+
+        return await priorities.head_starts(host.state_logs, waiting)
+
+    async def told(turn: Turn) -> Told:
+        people: tuple[str, ...] = ()
+        around = None
+        if key := item_of(turn):
+            with suppress(CrewletError):  # the approvers are asked then
+                people = await people_to_ask(host, turn.seat.handle, key)
+            try:
+                around = await read_surroundings(host.state_logs, key)
+            except StoreUnavailable:
+                if host.is_agent_or_program(turn.seat.handle):  # it may correct the task
+                    raise
+        return item_told(host.company(), turn, people, around)
+
+    hooks = TurnHooks(head_starts=(head_starts,), prepare=(costs.prepare,))
+    return Parts(
+        hooks=hooks,
+        threads=(partial(earlier_comments, host.state_logs, company=host.company),),
+        briefing=(told,),
+        listeners=(costs.on_event,),
+        provides=(
+            ItemComments(host.state_logs, host.company),
+            costs,
+        ),
+    )

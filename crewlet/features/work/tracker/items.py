@@ -1,0 +1,155 @@
+"""The row of an item, its lookup, and the scope paths that cover it.
+
+A record's scope must cover all that `apply` reads or writes for it. Three kinds of path do that:
+
+- `HOME/ID` covers an item's rows and its links. HOME is the project in which the item was filed, so
+  the path survives a move. A moved item also has `PROJECT/ID`, which lists of that project meet.
+- `PROJECT/keys` covers the project's counter and keys.
+- PARENTS and BLOCKERS cover the shape of the two graphs, which the checks for circles walk.
+"""
+
+# ruff: noqa: S608 - statements are built from constants; all values are bound
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec import Struct, structs
+
+from crewlet.features.work.tracker.schema import time_text
+from crewlet.storage.statelog.domain import Rejected, Tables
+
+STATES: Final = ("todo", "doing", "review", "done", "dropped")
+OPEN_STATES: Final = STATES[:3]
+PRIORITIES: Final = ("urgent", "high", "normal", "low")
+TAG_KINDS: Final = ("labels", "followers", "references")
+
+PARENTS: Final = "_links/parents"
+BLOCKERS: Final = "_links/blockers"
+
+PARTS: Final = (
+    "WITH RECURSIVE part (id) AS (SELECT id FROM item WHERE parent = ? AND parent != '' UNION"
+    " SELECT item.id FROM part JOIN item ON parent = part.id AND parent != '')"
+)
+"""Begins a statement about the parts of an item, at any depth."""
+
+
+class Item(Struct):
+    """A row of the table `item`. `rank` is an index into PRIORITIES."""
+
+    id: str
+    key: str = ""
+    home: str = ""
+    project: str = ""
+    parent: str = ""
+    title: str = ""
+    state: str = "todo"
+    open: int = 1
+    assignee: str = ""
+    assigned_us: int = 0
+    rank: int = PRIORITIES.index("normal")
+    due: str = ""
+    version: int = 0
+    opened: int = 0
+    opened_us: int = 0
+    opened_by: str = ""
+    changed: int = 0
+    changed_us: int = 0
+    changed_by: str = ""
+
+    @property
+    def priority(self) -> str:
+        return PRIORITIES[self.rank]
+
+    @property
+    def path(self) -> str:
+        """The path that never changes; bases use it."""
+        return f"{self.home}/{self.id}"
+
+    @property
+    def paths(self) -> tuple[str, ...]:
+        if self.home == self.project:
+            return (self.path,)
+        return (self.path, f"{self.project}/{self.id}")
+
+
+def keys_path(project: str) -> str:
+    return f"{project}/keys"
+
+
+def paths_of(items: Iterable[Item]) -> tuple[str, ...]:
+    return tuple(path for item in items for path in item.paths)
+
+
+def paths_of_key(tables: Tables, key: str) -> tuple[str, ...]:
+    """Return the paths of the item, or else those of the records that could create it."""
+    item = find(tables, key)
+    return (keys_path(key.rpartition("-")[0]),) if item is None else item.paths
+
+
+def find(tables: Tables, key: str) -> Item | None:
+    """Find an item by its current or an earlier key."""
+    row = tables.one(
+        "SELECT item.* FROM item_key JOIN item ON item.id = item_key.item WHERE item_key.key = ?",
+        (key,),
+    )
+    return None if row is None else Item(*row)
+
+
+def by_key(tables: Tables, key: str) -> Item:
+    """Like `find`, but raises Rejected."""
+    if (item := find(tables, key)) is not None:
+        return item
+    if tables.one("SELECT 1 FROM item_key WHERE key = ?", (key,)):
+        raise Rejected("not_found", f"{key} was purged", key=key, purged=True)
+    raise Rejected("not_found", f"there is no item {key}", key=key)
+
+
+def by_id(tables: Tables, item_id: str) -> Item:
+    """Return an item that a record names. Raises Rejected if a purge came first."""
+    row = tables.one("SELECT * FROM item WHERE id = ?", (item_id,))
+    if row is None:
+        raise Rejected("not_found", "an item that this change names was purged", purged=True)
+    return Item(*row)
+
+
+def save(tables: Tables, item: Item) -> None:
+    """Write only the columns that differ, because each index of a written column costs a page."""
+    values = structs.astuple(item)
+    if (old := tables.one("SELECT * FROM item WHERE id = ?", (item.id,))) is None:
+        tables.execute(f"INSERT INTO item VALUES ({marks(len(values))})", values)
+        return
+    columns = zip(Item.__struct_fields__, values, old, strict=True)
+    if changed := {name: value for name, value, before in columns if value != before}:
+        names = " = ?, ".join(changed)
+        tables.execute(f"UPDATE item SET {names} = ? WHERE id = ?", (*changed.values(), item.id))
+
+
+def marks(count: int) -> str:
+    return ", ".join("?" * count)
+
+
+def body_of(tables: Tables, item: Item) -> str:
+    row = tables.one("SELECT text FROM body WHERE item = ?", (item.id,))
+    return "" if row is None else str(row[0])
+
+
+def tags_of(tables: Tables, item: Item, kind: str) -> frozenset[str]:
+    rows = tables.all("SELECT value FROM tag WHERE item = ? AND kind = ?", (item.id, kind))
+    return frozenset(value for (value,) in rows)
+
+
+def check_version(item: Item, if_match: int | None) -> None:
+    if if_match is not None and if_match != item.version:
+        raise Rejected(
+            "version_mismatch",
+            f"{item.key} is at version {item.version}, not {if_match}: read it again",
+            version=item.version,
+        )
+
+
+def taken(item: Item) -> Rejected:
+    since = time_text(item.assigned_us)
+    message = f"{item.key} is taken: {item.assignee} has had it since {since}"
+    return Rejected("taken", message, by=item.assignee, since=since)

@@ -1,0 +1,57 @@
+"""What passes from one item to others: an outsider's mark, and the drop of a goal."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import deque
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.features.work.tracker.arguments import CreateByPerson
+from crewlet.features.work.tracker.items import OPEN_STATES
+from crewlet.features.work.tracker.lookup import read_item
+from crewlet.features.work.tracker.standing import STANDING, OfSeat
+from crewlet.framework.domains.parts import Access
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.turns.contract.branch import listed
+from crewlet.turns.contract.turn import Turn
+
+MAX_READS: Final = 200
+NAMED_PARTS: Final = 20
+
+
+async def for_new_item(access: Access, new: CreateByPerson) -> Access:
+    """Return the access whose author marks a new item with the origin of its text."""
+    if (turn := access.turn) is None:
+        by = replace(access.by, outsider=True, guest=True) if new.outsider else access.by
+        return dataclasses.replace(access, by=replace(by, machine=by.machine or new.by_machine))
+    outsider = access.by.outsider or await _is_on_marked_item(access, turn)
+    return dataclasses.replace(access, by=replace(access.by, outsider=outsider))
+
+
+async def _is_on_marked_item(access: Access, turn: Turn) -> bool:
+    if turn.work_item is None or turn.work_item.backend != TRACKER:
+        return False
+    try:
+        item = await access.read(STANDING, OfSeat(key=turn.work_item.id, seat=turn.seat.handle))
+    except Rejected:  # it was purged
+        return False
+    return item.value.is_for_outsider
+
+
+async def about_open_parts(access: Access, key: str) -> str:
+    """Return what a person who has dropped the item must know, or ''. Raises LogRefusal."""
+    unread = deque([key])
+    parts: list[str] = []
+    for _ in range(MAX_READS):
+        if unread and (item := await read_item(access.service, unread.popleft(), stale=True)):
+            unread += (one.key for one in item.children)
+            parts += (one.key for one in item.children if one.state in OPEN_STATES)
+    if not parts:
+        return ""
+    return (
+        f"These parts stay open: {listed(parts, NAMED_PARTS)}. "
+        "The node asks before it starts or merges one. To call one off, drop it too."
+    )

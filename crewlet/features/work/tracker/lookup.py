@@ -1,0 +1,91 @@
+"""Finds an item for another feature. The rest of the tracker is imported on first use."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from crewlet.agents.workspaces.service import conversation_of
+from crewlet.errors import StoreUnavailable
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.answers import Freshness
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.refusals import LogRefusal
+from crewlet.storage.statelog.service import StateLogService
+from crewlet.turns.contract.turn import Turn
+
+if TYPE_CHECKING:
+    from crewlet.features.work.tracker.results import Detail
+    from crewlet.features.work.tracker.surroundings import Surroundings
+
+
+def item_of(turn: Turn) -> str:
+    """Return the key of the item on whose branch the turn works, or ''."""
+    kind, _, key = conversation_of(turn).partition(":")
+    return key if kind == TRACKER else ""
+
+
+def note_id(position: int) -> str:
+    """The id of the note about a change. It is in the ledger once a turn has read that note."""
+    return f"change-{position}"
+
+
+async def read_item(logs: StateLogService, key: str, *, stale: bool = False) -> Detail | None:
+    """The read includes every confirmed write, or with `stale` those that this node knows of.
+
+    Raises LogRefusal."""
+    from crewlet.features.work.tracker import queries, questions
+
+    if all(domain.name != TRACKER for domain in logs.domains()):
+        return None
+    try:
+        asked = queries.Show(key=key, comments=1)
+        if not stale:
+            return (await logs.read(questions.SHOW, asked, surface="seat")).value
+        known = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
+        return (await logs.read(questions.SHOW, asked, surface="rest", freshness=known)).value
+    except (Rejected, ValueError):
+        return None
+
+
+async def strangers_copy(logs: StateLogService, key: str) -> str:
+    """Return the key of the item or of its goal, if that is a copy of a stranger's text; or ''.
+
+    Raises StoreUnavailable."""
+    from crewlet.features.work.tracker.queries import OneItem
+    from crewlet.features.work.tracker.standing import STRANGERS_COPY
+
+    if all(domain.name != TRACKER for domain in logs.domains()):
+        return ""
+    known = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
+    try:
+        asked = OneItem(key=key)
+        with suppress(Rejected):  # this node may not have the item yet
+            return (await logs.read(STRANGERS_COPY, asked, surface="rest", freshness=known)).value
+        return (await logs.read(STRANGERS_COPY, asked, surface="seat")).value
+    except (Rejected, ValueError):  # it was purged, or the key is malformed
+        return ""
+    except LogRefusal as error:
+        raise StoreUnavailable(f"cannot read {key}: {error}") from error
+
+
+async def read_surroundings(logs: StateLogService, key: str) -> Surroundings | None:
+    """For a part, the read includes every confirmed write: its merge counts them as told.
+
+    Raises StoreUnavailable."""
+    from crewlet.features.work.tracker.queries import OneItem
+    from crewlet.features.work.tracker.surroundings import SURROUNDINGS
+
+    if all(domain.name != TRACKER for domain in logs.domains()):
+        return None
+    known = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
+    try:
+        asked = OneItem(key=key)
+        found = (await logs.read(SURROUNDINGS, asked, surface="rest", freshness=known)).value
+        if not found.is_part:
+            return found
+        return (await logs.read(SURROUNDINGS, asked, surface="seat")).value
+    except (Rejected, ValueError):  # it was purged, or the key is malformed
+        return None
+    except LogRefusal as error:
+        raise StoreUnavailable(f"cannot read {key}: {error}") from error

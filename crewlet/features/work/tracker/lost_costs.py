@@ -1,0 +1,98 @@
+"""Records the costs that a node could not append before it died, from the broker's events.
+
+The node and this sweep derive the same operation id from a turn's event, so a cost that is on the
+log already is answered from the ledger and appends nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Final
+
+import msgspec
+import structlog
+
+from actors.fleet.lease import SeatLease
+from actors.ports import BrokerError, Clock
+from crewlet import topics
+from crewlet.broker.coordination.store import CONFIG
+from crewlet.broker.port import CompanyBroker
+from crewlet.broker.retained import Retaining
+from crewlet.errors import CorruptEvent, CrewletError, StoreUnavailable
+from crewlet.events import Event, types
+from crewlet.events.envelope import decode
+from crewlet.features.work.tracker.costs import ItemCosts, chargeable
+from crewlet.features.work.tracker.killed_attempts import (
+    INTERRUPTED,
+    SIGNS,
+    TYPES,
+    is_sign,
+    uncounted,
+)
+
+SWEEP_S: Final = 60.0
+GRACE: Final = timedelta(seconds=30)
+"""A younger turn is left to its own node. It also covers an event that reaches the broker late."""
+FIRST_WINDOW: Final = timedelta(days=1)
+KEY: Final = "wakes.costs"
+"""The row with the time up to which all turns are swept. An earlier time only repeats work."""
+
+log = structlog.get_logger(__name__)
+
+
+class LostCosts:
+    def __init__(self, costs: ItemCosts, broker: CompanyBroker, clock: Clock) -> None:
+        self._costs = costs
+        self._broker = broker
+        self._clock = clock
+
+    async def run(self, lease: SeatLease) -> None:
+        """Sweep once a minute until cancelled."""
+        while isinstance(self._broker, Retaining):
+            await asyncio.sleep(SWEEP_S)
+            if self._costs.is_on() and lease.may_start(self._clock.monotonic()):
+                try:
+                    await self._sweep(self._broker)
+                except (BrokerError, CrewletError) as error:
+                    log.warning("costs_postponed", error=str(error))
+
+    async def _sweep(self, broker: Retaining) -> None:
+        until = self._clock.now() - GRACE
+        found = False
+        since = await self._swept() or until - FIRST_WINDOW
+        ended: set[str] = set()
+        async for event in _events(broker, since, types.AGENT_TURN_COMPLETED):
+            ended.add(event.value("turn_id", str, ""))
+            if since <= event.timestamp < until:
+                found = True
+                with suppress(CorruptEvent):
+                    if chargeable(event) and (error := await self._costs.append(event)):
+                        raise StoreUnavailable(error)
+        # A whole day is read only after a sign of a crash.
+        if any([is_sign(one, ended) async for one in _events(broker, since, *SIGNS)]):
+            found = True
+            day = [one async for one in _events(broker, since - FIRST_WINDOW, *TYPES)]
+            for key, event in uncounted(day):
+                if error := await self._costs.charge(key, event, INTERRUPTED):
+                    raise StoreUnavailable(error)
+        if found:  # an idle company writes nothing
+            await self._broker.store.put(CONFIG, KEY, msgspec.json.encode(until))
+
+    async def _swept(self) -> datetime | None:
+        entry = await self._broker.store.get(CONFIG, KEY)
+        try:
+            return None if entry is None else msgspec.json.decode(entry.value, type=datetime)
+        except msgspec.MsgspecError:
+            return None
+
+
+async def _events(broker: Retaining, since: datetime, *kinds: str) -> AsyncIterator[Event]:
+    # Starts are read before ends, so that an attempt which ends meanwhile does not look killed.
+    for kind in reversed(kinds):
+        async for page in broker.retained(topics.event(kind), since):
+            for body in page:
+                with suppress(CorruptEvent):
+                    yield decode(body)

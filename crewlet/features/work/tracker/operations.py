@@ -1,0 +1,358 @@
+"""What the tracker's verbs and tools do: check names against the company, then read or write."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from msgspec import UNSET
+from msgspec.structs import asdict, replace
+
+from crewlet.errors import StoreUnavailable
+from crewlet.events.bodies import WorkItem
+from crewlet.features.work.tracker.arguments import (
+    Arguments,
+    Comment,
+    Create,
+    ListEdit,
+    Purge,
+    Update,
+)
+from crewlet.features.work.tracker.attachments import attachments_of
+from crewlet.features.work.tracker.colleagues import (
+    check_project,
+    default_project,
+    mentioned,
+    no_project,
+)
+from crewlet.features.work.tracker.commands import (
+    ADD_COMMENT,
+    CREATE,
+    PURGE_ITEM,
+    UPDATE,
+    AddComment,
+    CreateItem,
+    UpdateItem,
+)
+from crewlet.features.work.tracker.gate import UNFINISHED, StateGate
+from crewlet.features.work.tracker.lineage import about_open_parts, for_new_item
+from crewlet.features.work.tracker.lookup import read_item
+from crewlet.features.work.tracker.queries import (
+    Changes,
+    Filter,
+    ItemHistory,
+    ListItems,
+    LoadOf,
+    Show,
+)
+from crewlet.features.work.tracker.questions import (
+    CHANGES,
+    HISTORY,
+    LIST,
+    LOAD,
+    PROJECTS,
+    SEARCH,
+    SHOW,
+)
+from crewlet.features.work.tracker.results import (
+    Detail,
+    History,
+    Listing,
+    Load,
+    Projects,
+    ProjectSummary,
+    ProjectView,
+)
+from crewlet.features.work.tracker.reviews import is_review
+from crewlet.features.work.tracker.schema import STREAM
+from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.seats import (
+    handle_of,
+    is_agent_or_program,
+    is_person,
+    known_handle,
+    own_seat,
+)
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.answers import Answer, Freshness, Written
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import OPERATOR, SEAT
+from crewlet.storage.statelog.refusals import BadParams, LogRefusal
+from crewlet.turns.context import runs_model
+from crewlet.turns.contract.turn import state_of
+
+STARTS_NO_TURN: Final = (
+    "An item that you file for yourself does not wake you. Do it in this turn, or file its parts "
+    "now: each wakes you on the item when it closes."
+)
+CLOSES_UNHEARD: Final = (
+    "Its steps may wake you, but its closing will not, unless it is a part or a blocker of an item "
+    "of yours. Promise no word of its end; people see that on the item."
+)
+
+
+async def list_items(access: Access, args: ListItems) -> Answer[Listing]:
+    """A seat that has left the company can be named for as long as it has items."""
+    company = access.company
+    by = access.by
+    given = asdict(args)
+    for flag, name in (("mine", "assignee"), ("asked_of_me", "asked_of")):
+        if given.pop(flag):
+            given[name] = own_seat(by)
+        elif given[name]:
+            given[name] = known_handle(company, given[name], by) or given[name]
+    wanted = Filter(**given)
+    answer = await access.read(SEARCH if wanted.text else LIST, wanted)
+    if not answer.value.items and not wanted.after:
+        for name in filter(None, (wanted.assignee, wanted.asked_of)):
+            handle_of(company, name, by)
+        if wanted.project:
+            await _check_readable(access, wanted.project)
+    return answer
+
+
+async def show(access: Access, args: Show) -> Answer[Detail]:
+    return await access.read(SHOW, args)
+
+
+async def history(access: Access, args: ItemHistory) -> Answer[History]:
+    return await access.read(HISTORY, args)
+
+
+async def changes(access: Access, args: Changes) -> Answer[History]:
+    answer = await access.read(CHANGES, args)
+    if args.project and not answer.value.changes and not args.since:
+        await _check_readable(access, args.project)
+    return answer
+
+
+async def load(access: Access, args: LoadOf) -> Answer[Load]:
+    answer = await access.read(LOAD, args)
+    if args.project and not answer.value.seats:
+        await _check_readable(access, args.project)
+    areas = access.company.projects.values()
+    projects = [ProjectView(area.key, area.unit or None, area.lead or None) for area in areas]
+    return replace(answer, value=replace(answer.value, projects=projects))
+
+
+async def list_projects(access: Access, args: Arguments) -> Answer[Projects]:
+    """Return the projects of the company file, and those that have left it and had items."""
+    answer = await access.read(PROJECTS, args)
+    found = {one.key: one for one in answer.value.projects}
+    for key, area in access.company.projects.items():
+        counts = (found[key].open, found[key].closed) if key in found else (0, 0)
+        found[key] = ProjectSummary(key, area.unit or None, area.lead or None, *counts)
+    return replace(answer, value=Projects([found[key] for key in sorted(found)]))
+
+
+async def create(access: Access, args: Create) -> Written:
+    company = access.company
+    by = access.by
+    checked = CreateItem(**asdict(args))
+    if args.project:
+        check_project(company, args.project)
+    elif not args.parent:
+        checked.project = default_project(company, by)
+        if not checked.project:
+            raise no_project(company)
+    checked.assignee = args.assignee and handle_of(company, args.assignee, by)
+    checked.ask = args.ask and _asked(access, args.ask)
+    checked.followers = tuple(handle_of(company, name, by) for name in args.followers)
+    checked.mentions = mentioned(company, (args.body, args.question))
+    if checked.budget_usd is not None:
+        await _check_may_budget(access)
+    if gate := _gate_of(access):
+        gate.check_new(checked.assignee or by.seat, checked.state)
+    written = await (await for_new_item(access, checked)).write(CREATE, checked)
+    await _take_if_free(access, args.parent)
+    if _is_model(access) and checked.state in UNFINISHED:
+        written = _with_note(written, _about_wakes(checked, by.seat))
+    return _noted(access, written)
+
+
+def _about_wakes(item: CreateItem, author: str) -> str:
+    """Name a wake that the author may expect, and will not get."""
+    if item.assignee == author:
+        return "" if item.blocked_by else STARTS_NO_TURN
+    return "" if item.parent else CLOSES_UNHEARD
+
+
+async def update(access: Access, args: Update) -> Written:
+    company = access.company
+    by = access.by
+    checked = UpdateItem(**asdict(args))
+    if args.project is not UNSET:
+        check_project(company, args.project)
+    if args.assignee:
+        checked.assignee = handle_of(company, args.assignee, by)
+    if edit := args.followers:
+        checked.followers = ListEdit(
+            add=tuple(handle_of(company, name, by) for name in edit.add),
+            remove=tuple(known_handle(company, name, by) or name for name in edit.remove),
+            set=edit.set and tuple(handle_of(company, name, by) for name in edit.set),
+        )
+    checked.mentions = mentioned(company, (args.body or "", args.comment))
+    if checked.budget_usd is not UNSET:
+        await _check_may_budget(access)
+    written = await _write_or_claim(access, checked)
+    await _take_if_free(access, args.parent or None)
+    if args.state == "done" and access.turn is None:
+        for gate in (one for one in access.provided if isinstance(one, StateGate)):
+            with suppress(LogRefusal, StoreUnavailable):  # the change is made
+                written = _with_note(written, await gate.closed(args.key))
+    if args.state == "dropped" and access.turn is None:
+        with suppress(LogRefusal, StoreUnavailable):
+            written = _with_note(written, await about_open_parts(access, args.key))
+    return _noted(access, written)
+
+
+async def _take_if_free(access: Access, parent: str | None) -> None:
+    """A model that splits a free item takes it, so that the end of its parts wakes a seat."""
+    if parent and _is_model(access):
+        # If this fails, the report lists the parent as unassigned once its parts have closed.
+        with suppress(Rejected, BadParams, LogRefusal):
+            take = UpdateItem(key=parent, take=True, by_model=True)
+            await access.service.write(UPDATE, take, by=access.by)
+
+
+def _is_model(access: Access) -> bool:
+    if (turn := access.turn) is None:
+        return False
+    return is_agent_or_program(access.company, turn.seat.handle, runs_model(turn))
+
+
+def _gate_of(access: Access) -> StateGate | None:
+    """People are never refused."""
+    gates = (one for one in access.provided if isinstance(one, StateGate))
+    return None if access.turn is None else next(gates, None)
+
+
+async def _write_or_claim(access: Access, args: UpdateItem) -> Written:
+    if (gate := _gate_of(access)) is None or access.turn is None or args.state is UNSET:
+        return await _write_update(access, args)
+    claimed = args.state if await gate.is_claim(access.turn, args.key, args.state) else None
+    if claimed:  # its comment would report a result that no check has seen
+        mentions = mentioned(access.company, (args.body or "",))
+        args = replace(args, state=UNSET, comment="", mentions=mentions)
+    written = await _write_update(access, args)
+    key = written.result.get("key", args.key)
+    if args.state in UNFINISHED:
+        await gate.moved_back(access.turn, key)
+    note = await gate.claim(access.turn, key, claimed)
+    return _with_note(written, note)
+
+
+async def _write_update(access: Access, args: UpdateItem) -> Written:
+    if _is_model(access):
+        return await access.write(UPDATE, replace(args, by_model=True))
+    return await access.write(UPDATE, args)
+
+
+async def comment(access: Access, args: Comment) -> Written:
+    checked = AddComment(**asdict(args), mentions=mentioned(access.company, (args.text,)))
+    checked.ask = args.ask and _asked(access, args.ask)
+    if await _is_reply(access, checked):
+        return await access.write(ADD_COMMENT, replace(checked, replies=True))
+    await _check_not_asked(access, checked)
+    if person := await _person_in_whose_place(access, checked):
+        plain = await access.write(ADD_COMMENT, replace(checked, answers=None, choice=""))
+        note = f"added as a comment; the question stays open until {person} answers it"
+        return _with_note(_noted(access, plain), note)
+    written = _noted(access, await access.write(ADD_COMMENT, checked))
+    if args.answers and not args.choice and (options := await _open_options(access, args)):
+        note = f"the question stays open until `choice` is one of: {', '.join(options)}"
+        return _with_note(written, note)
+    return written
+
+
+def _with_note(written: Written, note: str) -> Written:
+    return replace(written, result={**written.result, "note": note}) if note else written
+
+
+async def _check_not_asked(access: Access, args: AddComment) -> None:
+    if args.ask and _is_model(access):
+        item = await _as_known(access, Show(key=args.key))
+        if item and item.has_open_question(access.by.seat, args.ask, args.text):
+            why = f"you have asked {args.ask} this already; the answer will wake you"
+            raise Rejected("invalid", why)
+
+
+async def _person_in_whose_place(access: Access, args: AddComment) -> str:
+    """Return the person or reviewer whose open question a seat is about to answer, or ''."""
+    if not args.answers or access.by.role != SEAT:
+        return ""
+    show = Show(key=args.key, comments=1, comments_before=args.answers + 1)
+    for one in (await access.read(SHOW, show)).value.comments:
+        if one.number == args.answers and not one.answered_in:
+            is_anothers_review = is_review(one) and one.ask != access.by.seat
+            return one.ask if is_anothers_review or is_person(access.company, one.ask) else ""
+    return ""
+
+
+async def _is_reply(access: Access, args: AddComment) -> bool:
+    """A person's plain comment to an agent answers its question, as a reply does elsewhere."""
+    by = access.by
+    if by.role != OPERATOR or not by.seat or by.assistant or args.ask or args.answers:
+        return False
+    item = await _as_known(access, Show(key=args.key, comments=1))
+    assignee = item.assignee if item and item.assignee else ""
+    return is_agent_or_program(access.company, assignee) and set(args.mentions) <= {assignee}
+
+
+async def _open_options(access: Access, args: Comment) -> tuple[str, ...]:
+    after = (args.answers or 0) + 1
+    item = await _as_known(access, Show(key=args.key, comments=1, comments_before=after))
+    questions = [one for one in item.comments if not one.answered_in] if item else []
+    return questions[0].options if questions else ()
+
+
+async def _as_known(access: Access, args: Show) -> Detail | None:
+    """A cheap read beside a write, which must not fail because of it."""
+    known = Freshness(level="stale", min_position=access.service.floors.of(STREAM))
+    try:
+        return (await access.service.read(SHOW, args, surface="rest", freshness=known)).value
+    except (LogRefusal, Rejected):
+        return None
+
+
+async def purge(access: Access, args: Purge) -> Written:
+    """The attachments go first, so that an interrupted purge can be repeated."""
+    if attachments := attachments_of(access):
+        with suppress(Rejected):  # the write says why
+            await attachments.purge(access, args)
+    item = await read_item(access.service, args.key)
+    written = await access.write(PURGE_ITEM, args)
+    for gate in (one for one in access.provided if isinstance(one, StateGate)):
+        if item is not None and written.outcome != "unknown":
+            await gate.purged(item.id)
+    return written
+
+
+def _noted(access: Access, written: Written) -> Written:
+    """A turn that no item woke is charged to the item that it wrote to, if there is only one."""
+    if access.turn is not None and written.outcome == "applied":
+        key = written.result["key"]
+        item = WorkItem(backend=TRACKER, id=key, key=key, project=key.rpartition("-")[0])
+        state_of(access.turn).written_to.add(item)
+    return written
+
+
+async def _check_may_budget(access: Access) -> None:
+    if access.by.role == SEAT:
+        raise Rejected("people_only", "only a person sets the budget of an item")
+
+
+async def _check_readable(access: Access, key: str) -> None:
+    """A project that has left the company file can still be read."""
+    if key not in access.company.projects:
+        recorded = (await access.read(PROJECTS, Arguments())).value.projects
+        if all(one.key != key for one in recorded):
+            check_project(access.company, key)
+
+
+def _asked(access: Access, name: str) -> str:
+    handle = handle_of(access.company, name, access.by)
+    # A script or an assistant acts in a person's name, and may have a question for that person.
+    if handle == access.by.seat and access.by.role != OPERATOR:
+        raise Rejected("invalid", f"{handle} is your own seat: ask a colleague")
+    return handle

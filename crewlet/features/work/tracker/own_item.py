@@ -1,0 +1,62 @@
+"""Keeps the tools of a turn to the item with a stranger's words, and to its parts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from crewlet.features.work.tracker.arguments import Create, ListEdit, Update
+from crewlet.features.work.tracker.lookup import read_item, strangers_copy
+from crewlet.features.work.tracker.queries import ListItems
+from crewlet.framework.domains.parts import Access, Run
+from crewlet.storage.statelog.answers import Answer, Written
+from crewlet.storage.statelog.domain import Rejected
+
+
+def confined(run: Run) -> Run:
+    """The refusal is the same for an item that does not exist, so it tells nothing of others."""
+
+    async def checked(access: Access, args: Any) -> Answer[Any] | Written:
+        if not access.only_item:
+            return await run(access, args)
+        own = await strangers_copy(access.service, access.only_item) or access.only_item
+        if isinstance(args, ListItems):
+            args = replace(args, parent=args.parent or own)
+        for key in _named(args):
+            if not (key and await _is_within(access, key, own)):
+                raise Rejected(
+                    "own_item_only",
+                    f"{own} has a stranger's words, so this turn reaches only it and its parts; "
+                    f'file a new item with parent "{own}". An operator can open all items with '
+                    "`work_tools`",
+                )
+        return await run(access, args)
+
+    return checked
+
+
+def _named(args: Any) -> Iterator[str | None]:
+    """Yield each key that a call names, and None if an item would end up outside."""
+    if isinstance(args, ListItems | Create):
+        yield args.parent
+    else:
+        yield args.key
+    if isinstance(args, Create):
+        yield from args.blocked_by
+    if isinstance(args, Update):
+        if args.parent is not UNSET:
+            yield args.parent
+        if isinstance(edit := args.blocked_by, ListEdit):
+            yield from (*edit.add, *edit.remove, *(edit.set or ()))
+
+
+async def _is_within(access: Access, key: str, goal: str) -> bool:
+    """Ids are compared, because an item that was moved has several keys."""
+    own = await read_item(access.service, goal, stale=True)
+    item = await read_item(access.service, key)
+    while own and item and item.id != own.id and item.parent:
+        item = await read_item(access.service, item.parent.key)
+    return own is not None and item is not None and item.id == own.id

@@ -1,0 +1,47 @@
+"""Finds what an item asked for before a turn rewrote it. A reviewer judges by that too."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from crewlet.agents.tools.limits import cut
+from crewlet.features.work.tracker.lookup import read_item
+from crewlet.features.work.tracker.queries import ItemHistory
+from crewlet.features.work.tracker.questions import HISTORY
+from crewlet.features.work.tracker.results import Detail, Entry
+from crewlet.storage.statelog.service import StateLogService
+
+MAX_CHARS: Final = 16_000
+PAGE: Final = 20
+"""Changes in one read. Each may have two whole descriptions."""
+
+
+async def replaced_texts(logs: StateLogService, key: str) -> list[str]:
+    """Return a paragraph for each such text of the item and of its goals. Raises LogRefusal."""
+    texts: list[str] = []
+    while key and (item := await read_item(logs, key, stale=True)) is not None:
+        texts += _replaced(item, await _edits(logs, key))
+        key = item.parent.key if item.parent else ""
+    return [cut(text, MAX_CHARS // len(texts)) for text in texts]
+
+
+def _replaced(item: Detail, edits: Sequence[Entry]) -> Iterator[str]:
+    """A person's later edit accepts what turns had made of the text."""
+    for field, name, now in (("title", "title", item.title), ("body", "description", item.body)):
+        first = None
+        for edit in (one for one in edits if one.field == field):
+            first = (first or edit) if edit.turn else None
+        if first is not None and first.old and first.old not in now:
+            yield f"The {name} of {item.key}, before {first.by} changed it:\n{first.old}\n"
+
+
+async def _edits(logs: StateLogService, key: str) -> list[Entry]:
+    edits: list[Entry] = []
+    asked = ItemHistory(key=key, limit=PAGE, whole=True)
+    while True:
+        page = (await logs.read(HISTORY, asked, surface="rest")).value
+        edits += (one for one in page.changes if one.field in ("title", "body"))
+        if not page.more:
+            return edits
+        asked = ItemHistory(key=key, since=page.next or "", limit=PAGE, whole=True)

@@ -1,0 +1,196 @@
+"""What decides whether a seat may work on an item now: its state, and who has changed it."""
+
+# ruff: noqa: S608 - statements are built from constants; all values are bound
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import datetime
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.features.work.tracker.items import Item, by_id, by_key, paths_of_key, tags_of
+from crewlet.features.work.tracker.links import is_blocked
+from crewlet.features.work.tracker.queries import OneItem
+from crewlet.features.work.tracker.schema import NAME
+from crewlet.sources.native import NODE
+from crewlet.storage.statelog.broker_time import moment
+from crewlet.storage.statelog.domain import Question, Rejected, Tables
+
+STOPPED: Final = "stopped"
+"""The kind of tag, and so the field of the history, that records a stop as `HANDLE TURN_ID`.
+
+It is a tag because nodes of every release apply that alike."""
+
+FILED_FOR: Final = "filed for"
+"""The kind of tag that marks an item whose text goes back to an outsider."""
+
+MAX_ACTS: Final = 200
+
+_DECIDING: Final = f"field IN ('state', 'assignee', '{STOPPED}')"
+_OUTSIDE_TURNS: Final = "turn = '' AND field NOT IN ('followers', 'budget')"
+
+
+class OfSeat(OneItem, kw_only=True):
+    seat: str
+
+
+class Act(Struct, frozen=True):
+    """A row of the item's history. `position` is packed, and a body's texts are cut."""
+
+    at: datetime
+    position: int
+    by: str
+    turn: str
+    field: str
+    old: str
+    new: str
+
+    def is_by_person(self, is_agent: Callable[[str], bool]) -> bool:
+        """`is_agent` says whether a name is the handle of an agent."""
+        # The node posts an agent's notices under its name and without a turn, but nothing else. So
+        # any other such act is that of an operator whose login equals the agent's handle.
+        is_notice = self.field == "comment" and (self.by == NODE or is_agent(self.by))
+        return not self.turn and not is_notice
+
+
+class DroppedGoal(Struct, frozen=True):
+    """An item further up that was dropped at `position`.
+
+    `answer` is a person's latest answer to a question that the node has asked on the part since."""
+
+    key: str
+    position: int
+    answer: str
+
+
+class Standing(Struct, frozen=True, kw_only=True):
+    """An item as it concerns `seat`.
+
+    - `is_asked`: a question to the seat is open.
+    - `has_parent`: the item is a part of an open item of the seat.
+    - `worked_at`: when the seat's last turn on it ended with an answer or a question.
+    - `acts`: the latest changes of state and assignee, and those outside turns; the oldest first.
+    """
+
+    key: str
+    seat: str
+    state: str
+    assignee: str = ""
+    changed: int = 0
+    is_blocked: bool = False
+    is_asked: bool = False
+    has_parent: bool = False
+    worked_at: datetime = moment(0)
+    acts: tuple[Act, ...] = ()
+    dropped_goal: DroppedGoal | None = None
+    is_for_outsider: bool = False
+
+
+def _standing(tables: Tables, args: OfSeat) -> Standing:
+    item = by_key(tables, args.key)
+    parent = by_id(tables, item.parent) if item.parent else None
+    both = (item.id, args.seat)
+    asked = tables.one("SELECT 1 FROM comment WHERE item = ? AND ask = ? AND answered_in = 0", both)
+    [(worked_us,)] = tables.all(
+        "SELECT max(at_us) FROM cost WHERE item = ? AND seat = ? AND outcome IN ('ack', 'suspend')",
+        both,
+    )
+    # Two lists, so that no number of comments pushes a decision out.
+    acts = dict.fromkeys([*_acts(tables, item, _DECIDING), *_acts(tables, item, _OUTSIDE_TURNS)])
+    return Standing(
+        key=item.key,
+        seat=args.seat,
+        state=item.state,
+        assignee=item.assignee,
+        changed=item.changed,
+        is_blocked=is_blocked(tables, item),
+        is_asked=asked is not None,
+        has_parent=parent is not None and bool(parent.open) and parent.assignee == args.seat,
+        worked_at=moment(worked_us or 0),
+        acts=tuple(sorted(acts, key=lambda act: act.position)),
+        dropped_goal=_dropped_goal(tables, item, parent),
+        is_for_outsider=bool(tags_of(tables, item, FILED_FOR)),
+    )
+
+
+def _dropped_goal(tables: Tables, part: Item, goal: Item | None) -> DroppedGoal | None:
+    while goal is not None and goal.state != "dropped":
+        goal = by_id(tables, goal.parent) if goal.parent else None
+    if goal is None:
+        return None
+    [(position, at_us)] = tables.all(
+        "SELECT max(position), at_us FROM history WHERE item = ? AND field = 'state'", (goal.id,)
+    )
+    answer = tables.one(
+        "SELECT substr(answer.text, 1, 500) FROM comment AS question JOIN comment AS answer"
+        " ON answer.item = question.item AND answer.number = question.answered_in"
+        " WHERE question.item = ?1 AND question.author = ?2 AND question.at_us >= ?3"
+        " AND answer.turn = '' AND answer.author != ?2 ORDER BY answer.number DESC LIMIT 1",
+        (part.id, NODE, at_us),
+    )
+    return DroppedGoal(goal.key, position, answer[0] if answer else "")
+
+
+def _acts(tables: Tables, item: Item, where: str) -> list[Act]:
+    rows = tables.all(
+        "SELECT at_us, position, author, turn, field, substr(old, 1, 500), substr(new, 1, 500)"
+        f" FROM history WHERE item = ? AND {where} ORDER BY position DESC, n DESC LIMIT {MAX_ACTS}",
+        (item.id,),
+    )
+    return [Act(moment(at_us), *rest) for at_us, *rest in reversed(rows)]
+
+
+def last_acts(tables: Tables, item: Item) -> tuple[Act, ...]:
+    """Return each author's last comment and last change outside a turn, without their texts."""
+    rows = tables.all(
+        "SELECT max(at_us), position, author, turn, field, '', '' FROM history"
+        f" WHERE item = ? AND {_OUTSIDE_TURNS} GROUP BY author, field = 'comment'",
+        (item.id,),
+    )
+    return tuple(Act(moment(at_us), *rest) for at_us, *rest in rows)
+
+
+def since_questions(tables: Tables, item: Item) -> tuple[Act, ...]:
+    """Return the open questions, and the later changes of state and assignee."""
+    numbers = "SELECT '' || number FROM comment WHERE item = ?1 AND ask != '' AND answered_in = 0"
+    if not (asked := _acts(tables, item, f"field = 'comment' AND new IN ({numbers})")):
+        return ()
+    return (*asked, *_acts(tables, item, f"{_DECIDING} AND position > {asked[0].position}"))
+
+
+def check_not_overruled(tables: Tables, item: Item, seat: str) -> None:
+    """Raise Rejected if a new state or assignee from `seat` would undo a person's decision."""
+    latest = {act.field: act for act in _acts(tables, item, _DECIDING)}
+    closed = latest.get("state")
+    if closed and not closed.turn and not item.open:
+        why = f"{closed.by} has closed {item.key} as {item.state}; only a person can change that"
+        raise Rejected("people_only", why)
+    moved = latest.get("assignee")
+    # Any colleague may judge work that is in review.
+    if moved and not moved.turn and moved.old == seat and item.state != "review":
+        why = f"{moved.by} has taken {item.key} from you; leave its state and its assignee"
+        raise Rejected("people_only", why)
+
+
+def _strangers_copy(tables: Tables, args: OneItem) -> str:
+    """Return the key of the item, or of its nearest goal, that a person filed with a stranger's
+    text; or ''. A part's turn reads its goals. Agents file their items in turns."""
+    by_person = "SELECT 1 FROM history WHERE item = ? AND field = 'created' AND turn = ''"
+    item: Item | None = by_key(tables, args.key)
+    while item is not None:
+        if tags_of(tables, item, FILED_FOR) and tables.one(by_person, (item.id,)):
+            return item.key
+        item = by_id(tables, item.parent) if item.parent else None
+    return ""
+
+
+def _scope(tables: Tables, args: OneItem) -> tuple[str, ...]:
+    return paths_of_key(tables, args.key)
+
+
+STANDING: Final = Question(NAME, "standing", OfSeat, Standing, _scope, _standing, point=True)
+STRANGERS_COPY: Final = Question(
+    NAME, "strangers_copy", OneItem, str, _scope, _strangers_copy, point=True
+)

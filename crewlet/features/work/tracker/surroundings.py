@@ -1,0 +1,208 @@
+"""What other items mean for the work on one: its blockers, and people's additions to its goals.
+
+A change there wakes no turn of the item. So each turn is told (briefing.py), and `merge: auto` asks
+(checks/people/changed_task.py).
+"""
+
+# ruff: noqa: S608 - statements are built from constants; all values are bound
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.features.work.tracker.items import Item, by_id, by_key, find, paths_of_key
+from crewlet.features.work.tracker.links import blockers_of
+from crewlet.features.work.tracker.queries import OneItem
+from crewlet.features.work.tracker.schema import NAME
+from crewlet.features.work.tracker.standing import Act
+from crewlet.sources.native import NODE
+from crewlet.storage.statelog.broker_time import moment
+from crewlet.storage.statelog.domain import Question, Tables
+
+MAX_COMMENTS: Final = 100
+"""Of each goal; the latest are read."""
+
+MAX_CHARS: Final = 4000
+QUESTION_CHARS: Final = 500
+
+GOAL_STEP: Final = "goal-step"
+GOAL_YES: Final = "goal-yes-"
+"""The `turn` of the node's comments on a goal. The position of the yes follows the second."""
+
+
+class Addition(Struct, frozen=True, kw_only=True):
+    """A comment on a goal or an edit of its title or description, made outside any turn.
+
+    `before` is the question that a comment `is_answer` to, or else the comment before it.
+    `is_yes`: the node has taken it as an approver's yes to the goal's parts."""
+
+    goal: str
+    assignee: str
+    act: Act
+    text: str
+    before: str = ""
+    is_answer: bool = False
+    is_yes: bool = False
+
+
+class Blocker(Struct, frozen=True):
+    key: str
+    title: str
+
+
+class Drop(Struct, frozen=True, kw_only=True):
+    """A blocker was dropped, in a `turn` unless a person did it. `reason` may be empty."""
+
+    key: str
+    title: str
+    by: str
+    turn: str
+    at: datetime
+    reason: str
+
+
+class Surroundings(Struct, frozen=True, kw_only=True):
+    """`additions` are those since the item was filed, the oldest first.
+
+    `part_seats` are the assignees of its open parts, at any depth."""
+
+    is_part: bool = False
+    has_open_parts: bool = False
+    waits_for: tuple[Blocker, ...] = ()
+    drops: tuple[Drop, ...] = ()
+    additions: tuple[Addition, ...] = ()
+    part_seats: tuple[str, ...] = ()
+
+
+_PART_SEATS: Final = """WITH RECURSIVE part(id, assignee, open) AS (
+        SELECT id, assignee, open FROM item WHERE parent = ? AND parent != ''
+        UNION SELECT item.id, item.assignee, item.open FROM part
+            JOIN item ON item.parent = part.id AND item.parent != ''
+    ) SELECT DISTINCT assignee FROM part WHERE open AND assignee != '' ORDER BY assignee"""
+
+
+def _surroundings(tables: Tables, args: OneItem) -> Surroundings:
+    item = by_key(tables, args.key)
+    blockers = blockers_of(tables, item)
+    dropped = [one for one in blockers if one.state == "dropped"]
+    dropped += [one for one in _unlinked_after_drop(tables, item) if one not in blockers]
+    additions: list[Addition] = []
+    goal = item
+    while goal.parent:
+        goal = by_id(tables, goal.parent)
+        dropped += [one for one in blockers_of(tables, goal) if one.state == "dropped"]
+        dropped += _unlinked_after_drop(tables, goal)
+        additions += [*_edits(tables, goal, item.opened), *_comments(tables, goal, item.opened)]
+    parts = tables.one("SELECT 1 FROM item WHERE parent = ? AND parent != '' AND open", (item.id,))
+    return Surroundings(
+        is_part=bool(item.parent),
+        has_open_parts=parts is not None,
+        waits_for=tuple(Blocker(one.key, one.title) for one in blockers if one.open and item.open),
+        drops=tuple(_drop_of(tables, one) for one in {one.id: one for one in dropped}.values()),
+        additions=tuple(sorted(additions, key=lambda one: one.act.position)),
+        part_seats=tuple(seat for (seat,) in tables.all(_PART_SEATS, (item.id,))),
+    )
+
+
+# -- blockers --------------------------------------------------------------------------
+
+_LAST_STATE: Final = """SELECT position, author, turn, at_us FROM history
+    WHERE item = ? AND field IN ('state', 'created') ORDER BY position DESC LIMIT 1"""
+
+
+def _unlinked_after_drop(tables: Tables, item: Item) -> Iterator[Item]:
+    """A turn that removes a dropped blocker does not make up for the work that was not done."""
+    rows = tables.all(
+        "SELECT position, turn, old FROM history WHERE item = ? AND field = 'blocked_by'"
+        " AND old != '' ORDER BY position",
+        (item.id,),
+    )
+    latest = {key: (position, turn) for position, turn, keys in rows for key in keys.split(", ")}
+    for key, (position, turn) in latest.items():
+        if turn and (blocker := find(tables, key)) and blocker.state == "dropped":
+            [(dropped_at, *_)] = tables.all(_LAST_STATE, (blocker.id,))
+            if dropped_at < position:
+                yield blocker
+
+
+def _drop_of(tables: Tables, blocker: Item) -> Drop:
+    """The reason came with the drop, or else is the same author's answer or last comment."""
+    [(position, by, turn, at_us)] = tables.all(_LAST_STATE, (blocker.id,))
+    reason = tables.one(
+        "SELECT text FROM history JOIN comment ON comment.item = ?1 AND number = CAST(new AS INT)"
+        " WHERE history.item = ?1 AND field = 'comment' AND history.author = ?2"
+        " AND history.turn = ?3 ORDER BY position = ?4 DESC, position DESC LIMIT 1",
+        (blocker.id, by, turn, position),
+    )
+    return Drop(
+        key=blocker.key,
+        title=blocker.title,
+        by=by,
+        turn=turn,
+        at=moment(at_us),
+        reason=reason[0][:MAX_CHARS] if reason else "",
+    )
+
+
+# -- goals -----------------------------------------------------------------------------
+
+
+def _comments(tables: Tables, goal: Item, after: int) -> Iterator[Addition]:
+    rows = tables.all(
+        f"""SELECT said.at_us, position, said.author, substr(said.text, 1, {MAX_CHARS}),
+            said.choice, said.answers, coalesce(substr(earlier.text, -{QUESTION_CHARS}), '')
+        FROM history JOIN comment AS said ON said.item = ?1 AND said.number = CAST(new AS INT)
+        LEFT JOIN comment AS earlier ON earlier.item = ?1
+            AND earlier.number = coalesce(nullif(said.answers, 0), said.number - 1)
+        WHERE history.item = ?1 AND field = 'comment' AND history.turn = '' AND position > ?2
+        ORDER BY position DESC LIMIT {MAX_COMMENTS}""",
+        (goal.id, after),
+    )
+    marks = tables.all("SELECT turn FROM comment WHERE item = ? AND author = ?", (goal.id, NODE))
+    for at_us, position, by, text, choice, answers, before in rows:
+        yield Addition(
+            goal=goal.key,
+            assignee=goal.assignee,
+            act=Act(moment(at_us), position, by, "", "comment", "", ""),
+            text=f"Choice: {choice}\n{text}" if choice else text,
+            before=before,
+            is_answer=bool(answers),
+            is_yes=(f"{GOAL_YES}{position}",) in marks,
+        )
+
+
+def _edits(tables: Tables, goal: Item, after: int) -> Iterator[Addition]:
+    """Yield the last edit of each field."""
+    where = "FROM history WHERE item = ? AND field = ? AND turn = '' AND position > ?"
+    for field in ("title", "body"):
+        values = (goal.id, field, after)
+        sql = f"SELECT at_us, position, author, new {where} ORDER BY position DESC LIMIT 1"
+        if (last := tables.one(sql, values)) is None:
+            continue
+        at_us, position, by, new = last
+        [(old,)] = tables.all(f"SELECT old {where} ORDER BY position LIMIT 1", values)
+        act = Act(moment(at_us), position, by, "", field, "", "")
+        yield Addition(goal=goal.key, assignee=goal.assignee, act=act, text=_as_edited(old, new))
+
+
+def _as_edited(old: str, new: str) -> str:
+    """Of a long text, return only the lines that differ, which a cut could otherwise lose."""
+    if len(new) <= MAX_CHARS // 2:
+        return f"It now reads:\n{new}"
+    before, after = dict.fromkeys(old.splitlines()), dict.fromkeys(new.splitlines())
+    added = [f"+ {line}" for line in after if line not in before]
+    removed = [f"- {line}" for line in before if line not in after]
+    return "\n".join(["Lines that were added (+) or removed (-):", *added, *removed])[:MAX_CHARS]
+
+
+def _scope(tables: Tables, args: OneItem) -> tuple[str, ...]:
+    return paths_of_key(tables, args.key)
+
+
+SURROUNDINGS: Final = Question(
+    NAME, "surroundings", OneItem, Surroundings, _scope, _surroundings, point=True
+)

@@ -1,0 +1,157 @@
+"""Decides which seats a change concerns, and writes the text that wakes them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from crewlet.features.work.tracker.change import Change, name_of
+from crewlet.features.work.tracker.items import TAG_KINDS, Item, body_of, tags_of
+from crewlet.features.work.tracker.schema import NAME
+from crewlet.storage.statelog.domain import Tables, Wake
+
+REASONS: Final = ("assigned", "asked", "answered", "mentioned", "unblocked", "followed")
+"""Why a seat is woken, strongest first. The lead's reason, `unclaimed`, comes from `lead_of`."""
+
+MAX_SAID: Final = 2000
+
+_LISTS: Final = (*TAG_KINDS, "blocked_by")
+
+
+def wakes_of(tables: Tables, change: Change) -> tuple[Wake, ...]:
+    """Return the wake about the item, and one for each item that it unblocked.
+
+    The first may concern no seat: a route can still match it."""
+    item = change.item
+    to = _concerned(change, tags_of(tables, item, "followers"))
+    wake = Wake(
+        conversation=f"{NAME}:{item.key}",
+        event_type=_event_type(change),
+        subject=subject_of(item),
+        text="\n".join(_lines(tables, change)),
+        to=to,
+        lead_of=item.project if not to and _is_unclaimed(change) else "",
+        progress="state" in change.fields,
+        metadata=metadata_of(tables, item) | _said(change),
+    )
+    return (wake, *unblocked_wakes(tables, change, f"is {item.state}"))
+
+
+def unblocked_wakes(tables: Tables, change: Change, what_happened: str) -> tuple[Wake, ...]:
+    """Wake the assignees of the items that waited, even if one of them is the author."""
+    cause = f"{change.item.key} {what_happened} ({name_of(change.by)})"
+    return tuple(
+        Wake(
+            conversation=f"{NAME}:{item.key}",
+            event_type="item.unblocked",
+            subject=subject_of(item),
+            text=f"{subject_of(item)}\nNothing blocks it any more: {cause}.",
+            to={item.assignee: "unblocked"} if item.assignee else {},
+            lead_of="" if item.assignee else item.project,
+            metadata=metadata_of(tables, item),
+        )
+        for item in change.unblocked
+    )
+
+
+def metadata_of(tables: Tables, item: Item) -> dict[str, str | tuple[str, ...]]:
+    return {
+        "project": item.project,
+        "key": item.key,
+        "state": item.state,
+        "assignee": item.assignee,
+        "priority": item.priority,
+        "labels": tuple(sorted(tags_of(tables, item, "labels"))),
+    }
+
+
+def _said(change: Change) -> dict[str, str]:
+    """A short comment by itself, with which a person can answer the loop guard."""
+    text = change.comment.text if change.comment else ""
+    return {"said": text} if 0 < len(text) <= MAX_SAID else {}
+
+
+def _concerned(change: Change, followers: Iterable[str]) -> dict[str, str]:
+    item = change.item
+    comment = change.comment
+    before, assigned = change.fields.get("assignee", ("", ""))
+    only_followers = set(change.fields) == {"followers"} and comment is None
+    named = (
+        [assigned] if item.open else [],
+        [comment.ask] if comment else [],
+        [change.asker],
+        change.mentions,
+        [item.assignee] if change.freed else [],
+        [] if only_followers else [item.assignee, before, *sorted(followers)],
+    )
+    to: dict[str, str] = {}
+    for reason, handles in zip(REASONS, named, strict=True):
+        for handle in handles:
+            if handle and handle not in (change.by.name, change.by.seat):
+                to.setdefault(handle, reason)
+    return to
+
+
+def _is_unclaimed(change: Change) -> bool:
+    """Whether open work without an assignee has news that a lead should act on."""
+    news = change.comment is not None or change.freed
+    news = news or not change.fields.keys().isdisjoint(("key", "assignee", "state", "priority"))
+    return news and bool(change.item.open) and not change.item.assignee
+
+
+def _event_type(change: Change) -> str:
+    if change.created:
+        return "item.created"
+    if change.fields or change.comment is None:
+        return "item.changed"
+    if change.comment.ask:
+        return "comment.asked"
+    return "comment.answered" if change.comment.answers else "comment.created"
+
+
+def subject_of(item: Item) -> str:
+    return f"{item.key}: {item.title}"
+
+
+def _lines(tables: Tables, change: Change) -> Iterator[str]:
+    """One line a field, then the body if it is news to a reader, then the comment in full."""
+    who = name_of(change.by)
+    verb = "filed" if change.created else "changed" if change.fields else "commented on"
+    yield f"{who} {verb} {subject_of(change.item)}"
+    for name, (old, new) in change.fields.items():
+        if change.created:
+            if name not in ("key", "title", "body"):
+                yield f"{name}: {new}"
+        elif name in _LISTS:
+            parts = (f"added {new}" if new else "", f"removed {old}" if old else "")
+            yield f"{name}: {'; '.join(filter(None, parts))}"
+        elif name == "body":
+            yield "body: edited" if new else "body: cleared"
+        else:
+            yield f"{name}: {old or '(none)'} -> {new or '(none)'}"
+    is_news = "body" in change.fields or change.fields.get("assignee", ("", ""))[1]
+    if is_news and (body := body_of(tables, change.item)):
+        yield from ("", body)
+    yield from _comment_lines(change, who)
+
+
+def _comment_lines(change: Change, who: str) -> Iterator[str]:
+    if (comment := change.comment) is None:
+        return
+    acts = []
+    if comment.answers:
+        choice = f" with {comment.choice!r}" if comment.choice else ""
+        acts.append(f"answers comment {comment.answers}{choice}")
+    if comment.ask:
+        acts.append(f"asks {comment.ask}")
+    yield from ("", f"Comment {change.number}, {who} {' and '.join(acts) or 'writes'}:")
+    yield comment.text
+    if comment.options:
+        yield f"Options: {' | '.join(comment.options)}"
+    if comment.ask:
+        how = answer_call(change.item.key, change.number)
+        yield from ("", f"The question stays open until {comment.ask} answers it: {how}")
+
+
+def answer_call(key: str, number: int) -> str:
+    return f'work_comment {{"key": "{key}", "answers": {number}, ...}}'

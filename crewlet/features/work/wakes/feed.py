@@ -1,0 +1,206 @@
+"""Publishes the wakes of one log on `notifications.inbound`, in the log's order.
+
+A delivery's id derives from its record's position, and so does the id of each notification. If a
+successor publishes a record again, the ledger therefore gives it no second turn.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from datetime import datetime, timedelta
+from functools import partial
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+import msgspec
+import structlog
+
+from actors.fleet.lease import SeatLease
+from actors.ports import BrokerError, Clock
+from crewlet import topics
+from crewlet.broker.coordination.store import Store
+from crewlet.broker.queue import Publisher
+from crewlet.company import Company
+from crewlet.errors import CrewletError
+from crewlet.events import Event, Trace, types
+from crewlet.events.bodies import RawWebhook
+from crewlet.events.ids import derived_id
+from crewlet.features.work.wakes.cursor import Cursor, Superseded
+from crewlet.features.work.wakes.delivery import concerns_a_seat, delivery_of
+from crewlet.sources.native import Delivery
+from crewlet.storage.statelog.broker_time import moment
+from crewlet.storage.statelog.position import NEVER, Mark, Position
+
+if TYPE_CHECKING:
+    from crewlet.storage.statelog.domain import Tables
+    from crewlet.storage.statelog.replica import Replica
+    from crewlet.storage.statelog.schema import StoredWakes
+
+Amend: TypeAlias = "Callable[[Delivery, StoredWakes, Tables], Delivery]"
+"""Completes a delivery from the log's rows. The stored wakes must be equal in all releases."""
+
+Listener: TypeAlias = Callable[[Delivery], Awaitable[None]]
+"""Gets each delivery at least once, also one for no seat. If it raises, the feed tries again."""
+
+BATCH: Final = 64
+
+RETAINED_FOR: Final = timedelta(hours=1)
+"""How long after its append a record that this node cannot apply holds back later wakes."""
+
+AGAIN_S: Final = 1.0
+
+SAVE_S: Final = 15.0
+"""How long the stored cursor may stay behind records that woke no seat."""
+
+log = structlog.get_logger(__name__)
+
+
+class NotApplied(CrewletError):
+    """This node cannot tell yet which seats a record wakes."""
+
+    code = "not_applied"
+    blame = "node"
+
+
+class WakeFeed:
+    """The feed of the source `name`. `published` is called with each delivery that it has sent.
+
+    It reads `replica`, which is None while the node runs no copy, when `changed` is set."""
+
+    def __init__(
+        self,
+        name: str,
+        company: Callable[[], Company],
+        queue: Publisher,
+        store: Store,
+        clock: Clock,
+        published: Callable[[Delivery], Awaitable[None] | None],
+    ) -> None:
+        self.name = name
+        self.replica: Replica | None = None
+        self.amend: Amend | None = None
+        self.listeners: list[Listener] = []
+        self.changed = asyncio.Event()
+        self._company = company
+        self._queue = queue
+        self._store = store
+        self._clock = clock
+        self._published = published
+        self._through: Mark = NEVER
+        self._reported: Position | None = None
+
+    async def run(self, lease: SeatLease) -> None:
+        """Publish after each commit until cancelled, or until a later holder has the cursor."""
+        while True:
+            try:
+                cursor = Cursor(self._store, self.name, lease.fence.revision, lease.fence.resource)
+                await self._follow(lease, cursor)
+            except Superseded:
+                return
+            except (BrokerError, CrewletError) as error:
+                log.warning("wakes_postponed", domain=self.name, error=str(error))
+                await asyncio.sleep(AGAIN_S)
+
+    async def has_published_all(self) -> bool:
+        """Whether this node's feed has passed the last record of its copy."""
+        return self.replica is None or not (await self.replica.wakes(self._through, 1)).rows
+
+    async def _follow(self, lease: SeatLease, cursor: Cursor) -> None:
+        while self.replica is None:
+            self.changed.clear()
+            await self.changed.wait()
+        self._through = saved = await cursor.advance()
+        saved_at = self._clock.monotonic()
+        while (replica := self.replica) is not None:
+            self.changed.clear()
+            sent, wait_s = await self._publish_batch(replica, lease)
+            if self._through != saved:
+                left_s = saved_at + SAVE_S - self._clock.monotonic()
+                if sent or left_s <= 0:
+                    self._through = saved = await cursor.advance(self._through)
+                    saved_at = self._clock.monotonic()
+                else:
+                    wait_s = left_s if wait_s is None else min(wait_s, left_s)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(wait_s):
+                    await self.changed.wait()
+
+    async def _publish_batch(self, replica: Replica, lease: SeatLease) -> tuple[bool, float | None]:
+        """Return whether anything was sent, and when to look again if no commit comes."""
+        if not replica.health().following:
+            # A restored broker has an older cursor and ledger, so seats would hear wakes twice.
+            return False, AGAIN_S
+        page = await replica.wakes(self._through, BATCH)
+        sent = False
+        retained = page.first_retained
+        ready = [row for row in page.rows if retained is None or row.position < retained]
+        for row in ready:
+            if not lease.may_settle(self._clock.monotonic()):
+                return sent, AGAIN_S
+            delivery = await self._delivery_of(replica, row)
+            for listener in self.listeners:
+                await listener(delivery)
+            if concerns_a_seat(self.name, delivery, self._company()):
+                await self._publish(delivery, moment(row.at_us))
+                if isinstance(keeping := self._published(delivery), Awaitable):
+                    await keeping
+                sent = True
+            self._through = row.position.mark
+        if len(ready) == BATCH:
+            return sent, 0.0
+        if retained is None:
+            self._through = max(self._through, page.position.mark)
+            return sent, None
+        appended = moment(page.retained_at_us)
+        if (left_s := (appended + RETAINED_FOR - self._clock.now()).total_seconds()) > 0:
+            self._report_held(retained, left_s)
+            return sent, max(left_s, AGAIN_S)
+        # The router makes this delivery, which has no changes, a dead letter that can be replayed.
+        await self._publish(Delivery(position=str(retained)), appended)
+        self._through = retained.mark
+        return True, 0.0
+
+    async def _delivery_of(self, replica: Replica, row: StoredWakes) -> Delivery:
+        delivery = delivery_of(self.name, row.position, row.by, row.wakes, self._company())
+        if self.amend is None:
+            return delivery
+        return await replica.look_up(partial(self.amend, delivery, row))
+
+    def _report_held(self, retained: Position, left_s: float) -> None:
+        if self._reported != retained:
+            self._reported = retained
+            log.warning(
+                "wakes_held",
+                position=str(retained),
+                for_s=round(left_s),
+                hint="this node cannot apply that record; upgrade it",
+            )
+
+    async def _publish(self, delivery: Delivery, at: datetime) -> None:
+        headers = {"content-type": "application/json"}
+        raw = RawWebhook.of(self.name, delivery.position, headers, msgspec.json.encode(delivery))
+        event = Event.new(
+            types.RAW_WEBHOOK,
+            id=derived_id(self.name, delivery.position),
+            at=at,
+            trace=Trace.root(),
+            source=self.name,
+            body=raw,
+        )
+        await self._queue.publish(topics.INBOUND, event)
+
+    async def late_delivery(self, position: Position) -> Delivery:
+        """Return the delivery of a record that was retained. Raises NotApplied."""
+        if (replica := self.replica) is None:
+            raise NotApplied(f"this node has no copy of {self.name} to read {position} from")
+        page = await replica.wakes((position.generation, position.seq - 1), 1)
+        if page.first_retained == position or page.position.mark < position.mark:
+            raise NotApplied(
+                f"this node cannot apply the record at {position}, so its wakes are unknown; "
+                "upgrade the node, then replay this dead letter"
+            )
+        for row in page.rows:
+            if row.position == position:
+                return await self._delivery_of(replica, row)
+        return Delivery(position=str(position))
