@@ -29,10 +29,10 @@ import psutil
 from actors.machines.timing import Timing
 from actors.system import SystemClock
 from benchmarks.report import Report
-from crewlet.agents.rows import End, Events, Row, Said, Start
-from crewlet.agents.transcripts.listing import logs_page
-from crewlet.agents.transcripts.service import Transcripts
-from crewlet.agents.transcripts.transcript import Keeping, Transcript, key_of
+from crewlet.agents.conversation.rows import End, Events, Row, Said, Start
+from crewlet.agents.conversation.transcripts.listing import logs_page
+from crewlet.agents.conversation.transcripts.service import Transcripts
+from crewlet.agents.conversation.transcripts.transcript import Keeping, Transcript, key_of
 from crewlet.broker.coordination.archive import TRANSCRIPTS
 from crewlet.broker.coordination.store import FOLLOWERS, LEDGER
 from crewlet.broker.factory import EmbeddedBroker

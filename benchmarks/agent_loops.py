@@ -17,9 +17,9 @@ from msgspec.structs import replace
 from benchmarks.agent_servers import LOCAL, MODEL, READ, RESULT, SYSTEM, WRITE, Urls
 from benchmarks.meter import Meter
 from crewlet import Node, Turn
+from crewlet.agents.conversation.transcripts import service as transcripts
+from crewlet.agents.conversation.transcripts.service import logs_of
 from crewlet.agents.handler import Agent
-from crewlet.agents.transcripts import service as transcripts
-from crewlet.agents.transcripts.service import logs_of
 from crewlet.broker.settings import StreamSettings, Sync
 from crewlet.company import NodeSettings, parse_company
 from crewlet.events import types

@@ -14,7 +14,7 @@ from actors.tasks import cancel_and_wait
 from crewlet.adapters.endings import SLIP_ATTEMPTS, NoAnswer
 from crewlet.adapters.run import FrameworkRun, Waits
 from crewlet.agents.briefing import briefing_for
-from crewlet.agents.compaction import halve_earlier
+from crewlet.agents.conversation.compaction import halve_earlier
 from crewlet.agents.loop import PHASE, outcome_for
 from crewlet.agents.models.exceptions import classified
 from crewlet.agents.safety_stop import unless_stopped

@@ -7,12 +7,12 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from crewlet.agents.memory.conversation_log import ConversationLog
-from crewlet.agents.memory.history import hint
-from crewlet.agents.memory.log_state import EXPOSED, shortened
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.memory.history import hint
+from crewlet.agents.conversation.memory.log_state import EXPOSED, shortened
+from crewlet.agents.conversation.rows import Note
 from crewlet.agents.models.reply import Call
 from crewlet.agents.prompt import fenced
-from crewlet.agents.rows import Note
 
 NOTE: Final = "inner_calls"
 KEPT: Final = 50

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
-from crewlet.agents.memory.conversation_log import ConversationLog
-from crewlet.agents.memory.history import hint
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.memory.history import hint
 from crewlet.agents.session import AgentSession, agent_session
 from crewlet.errors import StoreUnavailable
 from crewlet.turns.attempt import Stopped

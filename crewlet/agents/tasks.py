@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from crewlet.agents.origins import origin_of
+from crewlet.agents.conversation.origins import origin_of
 from crewlet.agents.posting import is_agent_or_program
 from crewlet.agents.services import agents_of
 from crewlet.broker.coordination.store import Store

@@ -9,7 +9,7 @@ from typing import Any, Final, TypeAlias
 
 from msgspec import Struct
 
-from crewlet.agents.rows import Write
+from crewlet.agents.conversation.rows import Write
 from crewlet.events.ids import derived_id
 from crewlet.turns.contract.tool import Tool
 

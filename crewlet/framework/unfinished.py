@@ -19,7 +19,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.broker.coordination.store import UNFINISHED, Entry, Store, update_row
 from crewlet.events import Trace
 

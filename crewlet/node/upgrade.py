@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from crewlet.agents import upgrade as agents
-from crewlet.agents.transcripts import upgrade as transcripts
+from crewlet.agents.conversation import upgrade as agents
+from crewlet.agents.conversation.transcripts import upgrade as transcripts
 from crewlet.broker.upgrade import Step
 from crewlet.node.features import FEATURE_STEPS
 from crewlet.node.tasks.upgrade import ages, timers

@@ -9,8 +9,8 @@ import json
 import pytest
 
 from actors.fleet.lease import Fenced
-from crewlet.agents import log_store
-from crewlet.agents.memory.log_state import KEPT_TURNS
+from crewlet.agents.conversation import log_store
+from crewlet.agents.conversation.memory.log_state import KEPT_TURNS
 from crewlet.broker.coordination.archive import OPEN_TURNS, TRANSCRIPTS
 from crewlet.broker.coordination.store import CONVERSATIONS
 from crewlet.broker.jetstream.client import JetStreamBroker

@@ -11,12 +11,16 @@ from datetime import timedelta
 import pytest
 
 from actors.system import LoopClock, run_virtual
-from crewlet.agents.memory.log_lines import lines_of
-from crewlet.agents.transcripts.interrupted import INTERRUPTED
-from crewlet.agents.transcripts.listing import conversations_by_digest, logs_page, turns_page
-from crewlet.agents.transcripts.sweeper import Sweeper, erase_ended_turns
-from crewlet.agents.transcripts.transcript import key_of
-from crewlet.agents.transcripts.upgrade import MOVE_LOGS
+from crewlet.agents.conversation.memory.log_lines import lines_of
+from crewlet.agents.conversation.transcripts.interrupted import INTERRUPTED
+from crewlet.agents.conversation.transcripts.listing import (
+    conversations_by_digest,
+    logs_page,
+    turns_page,
+)
+from crewlet.agents.conversation.transcripts.sweeper import Sweeper, erase_ended_turns
+from crewlet.agents.conversation.transcripts.transcript import key_of
+from crewlet.agents.conversation.transcripts.upgrade import MOVE_LOGS
 from crewlet.broker.coordination.archive import OPEN_TURNS, TRANSCRIPTS
 from crewlet.broker.coordination.store import CONVERSATIONS
 from crewlet.broker.jetstream.client import JetStreamBroker
@@ -366,8 +370,8 @@ async def test_a_page_of_logs_reads_little_of_a_large_store(seat):
 
 @pytest.mark.real
 def test_a_real_server_keeps_one_subject_for_a_conversation(tmp_path, monkeypatch):
-    monkeypatch.setattr("crewlet.agents.transcripts.service.ERASE_AFTER_S", 0)
-    monkeypatch.setattr("crewlet.agents.transcripts.service.FOLD_AFTER_S", 0)
+    monkeypatch.setattr("crewlet.agents.conversation.transcripts.service.ERASE_AFTER_S", 0)
+    monkeypatch.setattr("crewlet.agents.conversation.transcripts.service.FOLD_AFTER_S", 0)
     large = said(random.Random(1).randbytes(400_000).hex())
 
     async def main(url):

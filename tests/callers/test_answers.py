@@ -6,7 +6,7 @@ import pytest
 
 from actors.ports import NoMailbox
 from crewlet import Abandon, Defer, Nak, topics
-from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.broker.coordination.store import TASKS
 from crewlet.errors import TaskFailed, TurnStopped
 from crewlet.testing import Step

@@ -2,10 +2,17 @@
 
 import pytest
 
-from crewlet.agents.memory import orders, refusals
-from crewlet.agents.memory.dialogue import SILENT, as_text, bytes_of, cut_to, own_call, said_in
-from crewlet.agents.memory.folding import UNFINISHED, said_in_turn, whole_since
-from crewlet.agents.memory.history import (
+from crewlet.agents.conversation.memory import orders, refusals
+from crewlet.agents.conversation.memory.dialogue import (
+    SILENT,
+    as_text,
+    bytes_of,
+    cut_to,
+    own_call,
+    said_in,
+)
+from crewlet.agents.conversation.memory.folding import UNFINISHED, said_in_turn, whole_since
+from crewlet.agents.conversation.memory.history import (
     Mark,
     hint,
     mark_of,
@@ -13,10 +20,10 @@ from crewlet.agents.memory.history import (
     request_messages,
     user_message,
 )
-from crewlet.agents.memory.kept import kept_of
-from crewlet.agents.memory.log_state import REFUSED, LogState
+from crewlet.agents.conversation.memory.kept import kept_of
+from crewlet.agents.conversation.memory.log_state import REFUSED, LogState
+from crewlet.agents.conversation.rows import End, Note, Said
 from crewlet.agents.models.reply import Call
-from crewlet.agents.rows import End, Note, Said
 from tests.agents.sessions import call, calling
 from tests.loop.rig import unfenced
 from tests.memory.test_kept import HOUR, NOW, answer, conversation, names, turn, work

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from crewlet.agents.rows import Write
+from crewlet.agents.conversation.rows import Write
 from crewlet.agents.write_rules import Make, OverLimit, call_digest, decide_write, idempotency_key
 from crewlet.turns.contract.tool import Tool
 

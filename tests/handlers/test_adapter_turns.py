@@ -11,9 +11,9 @@ from crewlet import testing
 from crewlet.adapters import inner_calls
 from crewlet.adapters.adapter import Adapter
 from crewlet.adapters.endings import CUT, EMPTY, NoAnswer, by_class
-from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.rows import Start
 from crewlet.agents.models.reply import Call
-from crewlet.agents.rows import Start
 from crewlet.company import parse_company
 from crewlet.errors import SeatBlocked, TaskFailed
 from tests.report.night import play

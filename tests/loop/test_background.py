@@ -6,10 +6,10 @@ import httpx
 import pytest
 
 from crewlet.agents import handler
-from crewlet.agents.memory import background
-from crewlet.agents.memory.log_state import LogState
+from crewlet.agents.conversation.memory import background
+from crewlet.agents.conversation.memory.log_state import LogState
+from crewlet.agents.conversation.transcripts.service import logs_of
 from crewlet.agents.threads import Post
-from crewlet.agents.transcripts.service import logs_of
 from tests.doubles import Vendor
 from tests.outbound import scene as hooks
 from tests.wakes.scene import in_scene

@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from crewlet.agents.compaction import NO_SUMMARY, REMOVED, SUMMARISE, transcript
+from crewlet.agents.conversation.compaction import NO_SUMMARY, REMOVED, SUMMARISE, transcript
 from crewlet.events import types
 from crewlet.turn import Ack, Nak
 from tests.handlers.model_server import calls, raw, status, text

@@ -9,8 +9,8 @@ import pytest
 from msgspec import structs
 from structlog.testing import capture_logs
 
-from crewlet.agents.compaction import SUMMARISE
 from crewlet.agents.context_size import is_truncated
+from crewlet.agents.conversation.compaction import SUMMARISE
 from crewlet.agents.limits import Progress
 from crewlet.turn import Ack, Misconfigured, Nak
 from tests.doubles import Answer, Failure, Vendor

@@ -13,7 +13,7 @@ from msgspec import structs
 
 from actors.admin import Refused
 from crewlet import topics
-from crewlet.agents.compaction import SUMMARISE
+from crewlet.agents.conversation.compaction import SUMMARISE
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import TaskAssigned
 from crewlet.turn import Ack

@@ -12,10 +12,10 @@ import pytest
 from msgspec import structs
 
 from crewlet.agents import prompt
-from crewlet.agents.memory.log_state import WHOLE_TURNS
-from crewlet.agents.memory.situation import BEFORE_CALLS, news
-from crewlet.agents.rows import Row
-from crewlet.agents.transcripts.upgrade import MOVE_LOGS
+from crewlet.agents.conversation.memory.log_state import WHOLE_TURNS
+from crewlet.agents.conversation.memory.situation import BEFORE_CALLS, news
+from crewlet.agents.conversation.rows import Row
+from crewlet.agents.conversation.transcripts.upgrade import MOVE_LOGS
 from crewlet.events import types
 from crewlet.turn import Ack
 from tests.agents.sessions import call, calling, event, on_seat

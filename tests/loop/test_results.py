@@ -8,9 +8,9 @@ import pytest
 
 from crewlet.agents import prompt
 from crewlet.agents.calls import repeated_call
-from crewlet.agents.compaction import MAX_IMAGES
-from crewlet.agents.memory.history import HAS_RESULTS
-from crewlet.agents.memory.log_state import NO_IMAGES
+from crewlet.agents.conversation.compaction import MAX_IMAGES
+from crewlet.agents.conversation.memory.history import HAS_RESULTS
+from crewlet.agents.conversation.memory.log_state import NO_IMAGES
 from crewlet.agents.session import REPLAYED, UNKNOWN
 from crewlet.company import Company
 from crewlet.turn import Abandon, Ack, Nak

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from crewlet.agents.compaction import SUMMARISE
+from crewlet.agents.conversation.compaction import SUMMARISE
 from crewlet.agents.models import ModelChain
 from crewlet.agents.tools.toolbox import Toolbox
 from crewlet.testing import LocalCompany

@@ -5,11 +5,11 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from crewlet.agents.log_store import encoded
-from crewlet.agents.memory import refusals
-from crewlet.agents.memory.dialogue import as_text, bytes_of, cut_to, said_in
-from crewlet.agents.memory.folding import next_start
-from crewlet.agents.memory.history import (
+from crewlet.agents.conversation.log_store import encoded
+from crewlet.agents.conversation.memory import refusals
+from crewlet.agents.conversation.memory.dialogue import as_text, bytes_of, cut_to, said_in
+from crewlet.agents.conversation.memory.folding import next_start
+from crewlet.agents.conversation.memory.history import (
     Mark,
     hint,
     mark_of,
@@ -17,10 +17,19 @@ from crewlet.agents.memory.history import (
     user_message,
     user_text,
 )
-from crewlet.agents.memory.kept import ANSWERED, GAP, kept_of
-from crewlet.agents.memory.log_state import REFUSED, LogState
+from crewlet.agents.conversation.memory.kept import ANSWERED, GAP, kept_of
+from crewlet.agents.conversation.memory.log_state import REFUSED, LogState
+from crewlet.agents.conversation.rows import (
+    Begun,
+    End,
+    Events,
+    Note,
+    Replaced,
+    Result,
+    Said,
+    TurnSummary,
+)
 from crewlet.agents.prompt import UNREADABLE_CALL, fenced
-from crewlet.agents.rows import Begun, End, Events, Note, Replaced, Result, Said, TurnSummary
 from tests.agents.sessions import call, calling, event, on_seat
 from tests.loop.rig import unfenced
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from crewlet.agents.memory.history import request_messages
-from crewlet.agents.memory.log_state import LogState
-from crewlet.agents.rows import End, Said
+from crewlet.agents.conversation.memory.history import request_messages
+from crewlet.agents.conversation.memory.log_state import LogState
+from crewlet.agents.conversation.rows import End, Said
 from crewlet.features.work.tracker.commands import UPDATE, UpdateItem
 from crewlet.storage.statelog.envelope import SEAT, Author
 from tests.loop.rig import unfenced

@@ -5,9 +5,9 @@ from datetime import timedelta
 
 import pytest
 
-from crewlet.agents.memory import orders
+from crewlet.agents.conversation.memory import orders
+from crewlet.agents.conversation.transcripts.service import logs_of
 from crewlet.agents.threads import Thread
-from crewlet.agents.transcripts.service import logs_of
 from crewlet.features.work.tracker.commands import (
     ADD_COMMENT,
     CREATE,

@@ -2,14 +2,14 @@
 
 import pytest
 
-from crewlet.agents.memory import folding
-from crewlet.agents.memory.history import Mark, request_messages, user_message
-from crewlet.agents.memory.log_lines import lines_of
-from crewlet.agents.memory.log_state import LogState
-from crewlet.agents.rows import Events, Replaced
-from crewlet.agents.transcripts.listing import turns_page
-from crewlet.agents.transcripts.service import logs_of
-from crewlet.agents.turn_steps import steps_of
+from crewlet.agents.conversation.memory import folding
+from crewlet.agents.conversation.memory.history import Mark, request_messages, user_message
+from crewlet.agents.conversation.memory.log_lines import lines_of
+from crewlet.agents.conversation.memory.log_state import LogState
+from crewlet.agents.conversation.rows import Events, Replaced
+from crewlet.agents.conversation.transcripts.listing import turns_page
+from crewlet.agents.conversation.transcripts.service import logs_of
+from crewlet.agents.conversation.turn_steps import steps_of
 from tests.memory.talks import DAY_S, GAP, call, play
 from tests.memory.test_kept import HOUR, NOW, turn, work
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from actors.system import LoopClock, run_virtual
-from crewlet.agents.compaction import SUMMARISE
+from crewlet.agents.conversation.compaction import SUMMARISE
 from crewlet.agents.models import ModelChain
 from crewlet.agents.models.connections import Connections
 from crewlet.agents.models.scripted import ScriptedModel, Step

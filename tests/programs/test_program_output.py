@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 
-from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.models.reply import Usage
 from crewlet.agents.processes.stderr import Lines
 from crewlet.agents.programs import output

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from crewlet.agents.memory.log_state import LogState
+from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.cli.app import run
 from crewlet.testing import simulate_company
 

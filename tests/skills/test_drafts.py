@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from crewlet.agents.logged_turn import Position
+from crewlet.agents.conversation.logged_turn import Position
 from crewlet.features.knowledge.skills.drafts import Drafts
 from tests.learning.school import attend, calls, text_of
 from tests.node.operated import Operated

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from crewlet.agents.compaction import with_short_results
+from crewlet.agents.conversation.compaction import with_short_results
 from crewlet.features.knowledge.skills.tool_rules import ELSEWHERE, NOT_MADE, Rule, _for_model
 from tests.learning.school import attend, calls
 

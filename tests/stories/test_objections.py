@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.features.landing.forge.links import LINKS
 from crewlet.features.landing.polling import poller
 from tests.checks.shop import claim, work

@@ -8,9 +8,9 @@ from contextlib import suppress
 import pytest
 
 from crewlet.agents import posting
-from crewlet.agents.logged_turn import OTHER_LOGS
-from crewlet.agents.rows import Begun, End, Events, Result
-from crewlet.agents.turn_steps import Step, page_of, steps_of
+from crewlet.agents.conversation.logged_turn import OTHER_LOGS
+from crewlet.agents.conversation.rows import Begun, End, Events, Result
+from crewlet.agents.conversation.turn_steps import Step, page_of, steps_of
 from crewlet.common import redaction
 from tests.api.served import client, token
 from tests.doubles import Answer, Vendor

@@ -4,10 +4,10 @@ import secrets
 
 import msgspec
 
-from crewlet.agents.log_store import FencedValues, decoded, digest_of, encoded
-from crewlet.agents.rows import Start
-from crewlet.agents.transcripts.service import Transcripts
-from crewlet.agents.transcripts.upgrade import Head, OldLog
+from crewlet.agents.conversation.log_store import FencedValues, decoded, digest_of, encoded
+from crewlet.agents.conversation.rows import Start
+from crewlet.agents.conversation.transcripts.service import Transcripts
+from crewlet.agents.conversation.transcripts.upgrade import Head, OldLog
 from crewlet.broker.coordination.store import CONVERSATIONS
 
 

@@ -10,9 +10,9 @@ from datetime import timedelta
 import msgspec
 
 from crewlet import Nak, Node, Suspend
+from crewlet.agents.conversation.transcripts.sweeper import Sweeper
 from crewlet.agents.models.reply import Call
 from crewlet.agents.session import agent_session
-from crewlet.agents.transcripts.sweeper import Sweeper
 from crewlet.broker.coordination.store import LEDGER, TASKS
 from crewlet.company import parse_company
 from crewlet.events.ids import named_id

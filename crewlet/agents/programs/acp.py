@@ -12,12 +12,12 @@ from typing import Final
 
 import msgspec
 
+from crewlet.agents.conversation.rows import Output
 from crewlet.agents.models.reply import Json
 from crewlet.agents.programs.claude import CLAUDE
 from crewlet.agents.programs.codex import CODEX
 from crewlet.agents.programs.gemini import GEMINI
 from crewlet.agents.programs.preset import Invocation, Job, Preset, Report, json_lines, text_at
-from crewlet.agents.rows import Output
 from crewlet.common.extras import extra_command
 from crewlet.company.sections.program import ProgramSpec
 from crewlet.turns.contract.turn import Misconfigured

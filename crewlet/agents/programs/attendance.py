@@ -14,6 +14,8 @@ from msgspec import structs
 from actors.fleet.lease import Fenced
 from actors.tasks import Tasks
 from crewlet.agents.builtin_tools import A2A_ASK
+from crewlet.agents.conversation.memory.history import Mark, user_message
+from crewlet.agents.conversation.rows import Output
 from crewlet.agents.gateway.closed_doors import note_missing_paths
 from crewlet.agents.gateway.exchange import Exchange
 from crewlet.agents.gateway.meter import Meter
@@ -25,7 +27,6 @@ from crewlet.agents.job import job_of
 from crewlet.agents.mcp_server.address import NAME as MCP_SOCKET
 from crewlet.agents.mcp_server.listener import McpSocket
 from crewlet.agents.mcp_server.turn_tools import TurnTools
-from crewlet.agents.memory.history import Mark, user_message
 from crewlet.agents.processes.owners import owned_by
 from crewlet.agents.processes.stderr import Lines
 from crewlet.agents.programs import prompt, runner
@@ -34,7 +35,6 @@ from crewlet.agents.programs.preset import Preset
 from crewlet.agents.programs.run_folder import Attached
 from crewlet.agents.programs.start import Start
 from crewlet.agents.programs.turn_run import STOPPING, Left, TurnRun
-from crewlet.agents.rows import Output
 from crewlet.agents.session import AgentSession
 from crewlet.agents.turn_workspace import open_workspace, spec_of
 from crewlet.agents.workspaces.tree import remove_tree

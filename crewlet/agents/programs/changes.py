@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import structlog
 
-from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.turn_steps import CHANGES
 from crewlet.agents.programs.output import call_rows, stored
 from crewlet.agents.programs.turn_run import TurnRun
 from crewlet.agents.services import agents_of
-from crewlet.agents.turn_steps import CHANGES
 from crewlet.agents.turn_workspace import open_workspace
 from crewlet.agents.workspaces.checkout import Checkout
 from crewlet.agents.workspaces.git import GitFailed

@@ -6,6 +6,7 @@ import json
 from collections.abc import Iterator
 from typing import Final
 
+from crewlet.agents.conversation.rows import Output
 from crewlet.agents.gateway import providers
 from crewlet.agents.models.reply import Json, Usage, count_at
 from crewlet.agents.programs.preset import (
@@ -20,7 +21,6 @@ from crewlet.agents.programs.preset import (
     status_in,
     text_at,
 )
-from crewlet.agents.rows import Output
 from crewlet.company.sections.program import ProgramSpec
 
 _TOOLS: Final = "Bash,Edit,Glob,Grep,Read,Write"

@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec import structs
 
+from crewlet.agents.conversation.rows import Output
 from crewlet.agents.gateway import providers
 from crewlet.agents.models.reply import Json, Usage, count_at
 from crewlet.agents.programs.preset import (
@@ -21,7 +22,6 @@ from crewlet.agents.programs.preset import (
     status_in,
     text_at,
 )
-from crewlet.agents.rows import Output
 
 # Codex cannot start its own sandbox inside of crewlet's.
 _SANDBOX: Final = {"none": "read-only", "edit": "workspace-write", "shell": "danger-full-access"}

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
+from crewlet.agents.conversation.rows import Output
 from crewlet.agents.gateway import providers
 from crewlet.agents.gateway.model import escaped
 from crewlet.agents.models.reply import Json, Usage, count_at
@@ -23,7 +24,6 @@ from crewlet.agents.programs.preset import (
     status_in,
     text_at,
 )
-from crewlet.agents.rows import Output
 
 _APPROVAL: Final = {"none": "default", "edit": "auto_edit", "shell": "yolo"}
 _HOOK: Final = "AfterTool"

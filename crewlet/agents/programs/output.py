@@ -12,12 +12,12 @@ from typing import Final
 
 from msgspec import structs
 
-from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.rows import Output
 from crewlet.agents.models.reply import decoded
 from crewlet.agents.processes.stderr import Lines
 from crewlet.agents.programs import runner
 from crewlet.agents.programs.preset import Preset, result_row
-from crewlet.agents.rows import Output
 from crewlet.common.redaction import redacted_for_storage
 
 MAX_CHARS: Final = 4000

@@ -10,9 +10,9 @@ from typing import Final, Literal
 
 from msgspec import Struct, field, structs
 
+from crewlet.agents.conversation.rows import Output
 from crewlet.agents.gateway.providers import Api
 from crewlet.agents.models.reply import Json, Usage, decoded
-from crewlet.agents.rows import Output
 from crewlet.company.sections.program import ProgramSpec
 
 NOT_SENT: Final = "it ended without sending its next request, which would exceed the context"

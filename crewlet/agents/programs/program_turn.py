@@ -11,11 +11,11 @@ import structlog
 from msgspec import structs
 
 from crewlet.agents.briefing import Briefing, briefing_for, keep_system, keep_tools
+from crewlet.agents.conversation.memory.handover import PROGRAM_HAS_READ
+from crewlet.agents.conversation.memory.history import Mark, user_message
+from crewlet.agents.conversation.memory.situation import TIME
 from crewlet.agents.mcp_server.turn_socket import answered_approvals
 from crewlet.agents.mcp_server.turn_tools import DecidedCall, TurnTools
-from crewlet.agents.memory.handover import PROGRAM_HAS_READ
-from crewlet.agents.memory.history import Mark, user_message
-from crewlet.agents.memory.situation import TIME
 from crewlet.agents.programs import prompt
 from crewlet.agents.programs.changes import head_of, record_changes
 from crewlet.agents.programs.failures import FIX_PROBE, outcome_for_error, refusal_in

@@ -12,9 +12,9 @@ from typing import Final, Literal, TypeAlias
 import msgspec
 from msgspec import Struct, field, structs
 
-from crewlet.agents.memory.conversation_log import ConversationLog
-from crewlet.agents.memory.handover import PROGRAM_SESSION
-from crewlet.agents.memory.log_state import KEPT_FOR
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
+from crewlet.agents.conversation.memory.log_state import KEPT_FOR
 from crewlet.agents.models.reply import Usage
 from crewlet.agents.programs.preset import Preset, Report, total_usage, usage_beyond
 from crewlet.events.phases import Round

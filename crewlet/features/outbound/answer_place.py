@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from crewlet.agents.origins import origin_of
+from crewlet.agents.conversation.origins import origin_of
 from crewlet.features.outbound.place import Place, notifications, place_of
 from crewlet.framework.feature import Host
 from crewlet.turns.context import conversation_in

@@ -8,8 +8,8 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from crewlet.agents.memory.log_state import LogState
-from crewlet.agents.rows import Write
+from crewlet.agents.conversation.memory.log_state import LogState
+from crewlet.agents.conversation.rows import Write
 from crewlet.turns.contract.attempt_state import AttemptState
 
 _FINISHED: Final = ("review", "done", "dropped")

@@ -14,8 +14,8 @@ from typing import Final
 import structlog
 
 from actors.fleet.lease import SeatLease
-from crewlet.agents import origins
-from crewlet.agents.transcripts.sweeper import erase_ended_turns
+from crewlet.agents.conversation import origins
+from crewlet.agents.conversation.transcripts.sweeper import erase_ended_turns
 from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import CHANNELS, LEDGER, RUNS, TASKS, Entry, Store
 from crewlet.broker.coordination.sweep import Rule, erase_covered, erase_deleted, erase_ended

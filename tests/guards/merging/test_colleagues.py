@@ -5,8 +5,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from crewlet.agents.memory.log_state import LogState
-from crewlet.agents.origins import Origin
+from crewlet.agents.conversation.memory.log_state import LogState
+from crewlet.agents.conversation.origins import Origin
 from crewlet.events.ids import work_key
 from crewlet.features.delegation.a2a.events import request_id
 from crewlet.features.delegation.a2a.store import ChannelStore

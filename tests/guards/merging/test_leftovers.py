@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from actors.system import run_virtual
-from crewlet.agents.origins import Origin as Saved
+from crewlet.agents.conversation.origins import Origin as Saved
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.landing.checks.machine import inputs, leftover_rules, sentences
 from crewlet.features.landing.checks.machine.row import Source

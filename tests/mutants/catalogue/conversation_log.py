@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from crewlet.agents.log_store import FencedValues
+from crewlet.agents.conversation.log_store import FencedValues
+from crewlet.agents.conversation.transcripts import listing, service
+from crewlet.agents.conversation.transcripts.service import Transcripts
+from crewlet.agents.conversation.transcripts.transcript import Keeping
 from crewlet.agents.session import _Request
-from crewlet.agents.transcripts import listing, service
-from crewlet.agents.transcripts.service import Transcripts
-from crewlet.agents.transcripts.transcript import Keeping
 from crewlet.broker.memory.store import Shelf
 from tests.mutants.mutant import Patches, Tier
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Any
 
-from crewlet.agents.memory.log_state import LogState
+from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.features.outbound import (
     answers,
     api,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from crewlet.agents.conversation.memory import handover
 from crewlet.agents.gateway import model
 from crewlet.agents.gateway.requests import Parts
-from crewlet.agents.memory import handover
 from crewlet.agents.programs import gemini, handler, instructions, launcher, turn_run
 from crewlet.agents.programs.preset import json_lines
 from crewlet.agents.programs.program_turn import ProgramTurn

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from actors.ports import Clock
-from crewlet.agents.memory.log_state import KEPT_FOR
+from crewlet.agents.conversation.memory.log_state import KEPT_FOR
 from crewlet.agents.programs.places import HOMES, place_for
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.agents.workspaces.tree import remove_tree

@@ -8,7 +8,7 @@ from crewlet.agents.turn_workspace import open_workspace
 from crewlet.turns.contract.turn import Turn
 
 if TYPE_CHECKING:
-    from crewlet.agents.memory.conversation_log import ConversationLog
+    from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 
 NOTE: Final = "loss"
 

@@ -9,9 +9,9 @@ from typing import Final
 import msgspec
 from msgspec import Struct, structs
 
-from crewlet.agents.memory.conversation_log import ConversationLog
-from crewlet.agents.memory.log_state import LogState, calls_of
-from crewlet.agents.rows import Note
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.memory.log_state import LogState, calls_of
+from crewlet.agents.conversation.rows import Note
 from crewlet.agents.session import agent_session
 from crewlet.agents.turn_workspace import spec_of
 from crewlet.agents.workspaces.clone import HEADS

@@ -11,9 +11,9 @@ from msgspec import Struct, structs
 
 from crewlet.agents import prompt
 from crewlet.agents.builtin_tools import definition_of
+from crewlet.agents.conversation.memory.history import hint, progress_in, request_messages, text_of
+from crewlet.agents.conversation.memory.log_state import tool_message
 from crewlet.agents.limits import LAST_ANSWER_AT, Limits, Progress
-from crewlet.agents.memory.history import hint, progress_in, request_messages, text_of
-from crewlet.agents.memory.log_state import tool_message
 from crewlet.agents.models import ModelChain
 from crewlet.agents.models.markup import is_call_markup
 from crewlet.agents.models.reply import Call, Json, ModelError, ModelReply

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from crewlet.agents.compaction import COMPACT_AT, FULL, SCHEMA_BYTES_PER_TOKEN
-from crewlet.agents.memory.log_state import shortened, without_images
+from crewlet.agents.conversation.compaction import COMPACT_AT, FULL, SCHEMA_BYTES_PER_TOKEN
+from crewlet.agents.conversation.memory.log_state import shortened, without_images
 from crewlet.agents.models.messages import size_of
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json
 

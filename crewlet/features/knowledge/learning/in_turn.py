@@ -10,8 +10,8 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from actors.admin import Refused
+from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
 from crewlet.agents.exposure import words_of_verdict
-from crewlet.agents.memory.handover import PROGRAM_SESSION
 from crewlet.company import Company
 from crewlet.features.knowledge.learning.lesson import (
     MAX_KEY,
@@ -250,7 +250,7 @@ def _reads_unseen(company: Company, handle: str) -> bool:
 def _cached_since(turn: Turn) -> datetime | None:
     """The start of the first turn that the request has whole. A tool that appeared after it would
     end the provider's cache, and make the model's earlier reasoning invalid."""
-    from crewlet.agents.memory.folding import whole_since
+    from crewlet.agents.conversation.memory.folding import whole_since
     from crewlet.agents.session import AgentSession
 
     session = state_of(turn).session

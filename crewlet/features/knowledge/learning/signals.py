@@ -7,8 +7,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.agents.memory.log_state import TRUSTED_TOOLS, shortened
-from crewlet.agents.turn_steps import Step
+from crewlet.agents.conversation.memory.log_state import TRUSTED_TOOLS, shortened
+from crewlet.agents.conversation.turn_steps import Step
 from crewlet.events.bodies import Signal
 
 MAX_WORDS: Final = 4000

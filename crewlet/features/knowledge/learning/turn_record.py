@@ -6,15 +6,15 @@ from collections.abc import Iterator
 from contextlib import aclosing
 from typing import Final
 
+from crewlet.agents.conversation.log_store import Numbered
+from crewlet.agents.conversation.origins import origin_of
+from crewlet.agents.conversation.rows import Events, Start
+from crewlet.agents.conversation.transcripts.listing import turns_back
+from crewlet.agents.conversation.transcripts.service import Transcripts
+from crewlet.agents.conversation.turn_steps import steps_of
 from crewlet.agents.exposure import words_in
 from crewlet.agents.insiders import RUN_EVENTS
-from crewlet.agents.log_store import Numbered
-from crewlet.agents.origins import origin_of
 from crewlet.agents.prompt import has_data
-from crewlet.agents.rows import Events, Start
-from crewlet.agents.transcripts.listing import turns_back
-from crewlet.agents.transcripts.service import Transcripts
-from crewlet.agents.turn_steps import steps_of
 from crewlet.events.bodies import TurnCompleted
 from crewlet.features.knowledge.learning.signals import Record, calls_in
 from crewlet.features.knowledge.learning.teaching import without_teachings

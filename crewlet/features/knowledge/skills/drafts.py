@@ -12,10 +12,10 @@ import structlog
 from msgspec import Struct, structs
 
 from actors.admin import Caller, Refused
-from crewlet.agents.logged_turn import Position, steps_at
-from crewlet.agents.memory.log_state import shortened
-from crewlet.agents.transcripts.service import Transcripts
-from crewlet.agents.turn_steps import Step, page_of
+from crewlet.agents.conversation.logged_turn import Position, steps_at
+from crewlet.agents.conversation.memory.log_state import shortened
+from crewlet.agents.conversation.transcripts.service import Transcripts
+from crewlet.agents.conversation.turn_steps import Step, page_of
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies import SkillPromoted, SkillSynthesized

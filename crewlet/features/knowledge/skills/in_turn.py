@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from crewlet.agents.memory.log_state import shortened
+from crewlet.agents.conversation.memory.log_state import shortened
 from crewlet.company.problems import nearest
 from crewlet.events.bodies import SkillUsed
 from crewlet.features.knowledge.learning.events import publish

@@ -10,9 +10,9 @@ from weakref import WeakKeyDictionary
 
 from msgspec import Struct, field
 
-from crewlet.agents.memory.handover import PROGRAM_HAS_READ
+from crewlet.agents.conversation.memory.handover import PROGRAM_HAS_READ
+from crewlet.agents.conversation.rows import Message
 from crewlet.agents.ports import ToolCall
-from crewlet.agents.rows import Message
 from crewlet.events.bodies import ToolSkillBlocked
 from crewlet.features.knowledge.learning.events import publish
 from crewlet.features.knowledge.learning.in_turn import lines_of

@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from crewlet.agents.origins import saved_origin
+from crewlet.agents.conversation.origins import saved_origin
 from crewlet.events.bodies import WorkItem
 from crewlet.features.landing.checks.keeper import Keeper
 from crewlet.features.landing.checks.machine import sentences

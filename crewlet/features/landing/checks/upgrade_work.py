@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import msgspec
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.broker.coordination.store import CONVERSATIONS, Entry, Store, update_row
 from crewlet.features.landing.checks.machine.evidence import Work
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.features.approvals.grammar import APPROVE, has_words, read_comment
 from crewlet.features.approvals.names import own_names
 from crewlet.features.landing.checks.machine.thread import Post, second_of, was_shown

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.client import Forge, unless_refused
 from crewlet.features.landing.forge.people import People

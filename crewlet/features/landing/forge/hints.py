@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.features.landing.checks.hints import awaits_reply, hints_on
 from crewlet.features.landing.checks.machine.hint import Hint
 from crewlet.features.landing.checks.machine.row import Item, Landing

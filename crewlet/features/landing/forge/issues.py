@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.company import Company
 from crewlet.features.approvals.grammar import has_words

@@ -13,7 +13,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Entry, Store, update_row
 from crewlet.company.sections.forge import Address

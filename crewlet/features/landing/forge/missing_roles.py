@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.company import Company, Seat
 from crewlet.company.starter import handles_for, scalar
 from crewlet.features.landing.forge.board import Board

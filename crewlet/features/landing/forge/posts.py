@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 
 from msgspec import Struct
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.features.landing.polling.deliveries import AT_ONCE_S, EDITED_AT, Delivery, seconds
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload

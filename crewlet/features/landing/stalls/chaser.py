@@ -12,9 +12,9 @@ import msgspec
 import structlog
 
 from actors.fleet.lease import SeatLease
-from crewlet.agents.rows import Events
-from crewlet.agents.transcripts.listing import turns_back
-from crewlet.agents.transcripts.service import Transcripts
+from crewlet.agents.conversation.rows import Events
+from crewlet.agents.conversation.transcripts.listing import turns_back
+from crewlet.agents.conversation.transcripts.service import Transcripts
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.broker.port import COUNTED
 from crewlet.features.landing.stalls import questions, rules, survey

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from actors.fleet.lease import Fenced
 from actors.tasks import cancel_and_wait
-from crewlet.agents.memory import orders
-from crewlet.agents.memory.log_state import EXPOSED
+from crewlet.agents.conversation.memory import orders
+from crewlet.agents.conversation.memory.log_state import EXPOSED
 from crewlet.agents.session import AgentSession
 from crewlet.errors import CrewletError, StoreUnavailable, TurnStopped
 from crewlet.features.knowledge.learning.teaching import may_teach

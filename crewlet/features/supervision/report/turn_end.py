@@ -7,7 +7,7 @@ the facts and stores the result.
 
 from __future__ import annotations
 
-from crewlet.agents.memory.history import progress_in
+from crewlet.agents.conversation.memory.history import progress_in
 from crewlet.agents.session import AgentSession
 from crewlet.events import types
 from crewlet.features.outbound.answer_place import answer_place

@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from actors.admin import Refused
 from actors.delivery import Delivery, ReceivedMessage
 from actors.ports import BrokerError
-from crewlet.agents.rows import Begun, Output, Row, Said
-from crewlet.agents.transcripts.service import logs_of
+from crewlet.agents.conversation.rows import Begun, Output, Row, Said
+from crewlet.agents.conversation.transcripts.service import logs_of
 from crewlet.broker.peeking import waiting_behind
 from crewlet.broker.port import Waiting
 from crewlet.broker.queue.decode import event_of

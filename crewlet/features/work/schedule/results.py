@@ -17,8 +17,8 @@ from msgspec import UNSET, Struct
 
 from actors.admin import Refused
 from actors.ports import BrokerError
-from crewlet.agents.log_store import digest_of
-from crewlet.agents.memory.log_state import shortened
+from crewlet.agents.conversation.log_store import digest_of
+from crewlet.agents.conversation.memory.log_state import shortened
 from crewlet.broker.coordination.store import CONVERSATIONS, Store
 from crewlet.company.schedule_entry import Schedule
 from crewlet.errors import CorruptEvent, StoreUnavailable

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.broker.coordination.store import CONVERSATIONS, Store
 from crewlet.features.work.schedule.events import time_of
 from crewlet.features.work.schedule.stale import WaitingFire

@@ -27,7 +27,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.common.wording import argument
 from crewlet.features.landing.checks.machine import snapshot
 from crewlet.features.landing.checks.machine.pull import Place, Setback, SetbackKind

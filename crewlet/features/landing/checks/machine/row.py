@@ -7,7 +7,7 @@ from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.pull import Pull

@@ -8,8 +8,8 @@ from typing import Final, Literal, TypeAlias
 import msgspec
 from msgspec import Struct, field, structs
 
-from crewlet.agents.memory.conversation_log import ConversationLog
-from crewlet.agents.rows import Note
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.rows import Note
 from crewlet.common.redaction import redacted_for_storage
 
 NOTE: Final = "check"

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
-from crewlet.agents.memory.log_state import LogState
-from crewlet.agents.origins import saved_origin
+from crewlet.agents.conversation.memory.log_state import LogState
+from crewlet.agents.conversation.origins import saved_origin
 from crewlet.events.ids import is_derived, is_named, work_key
 from crewlet.features.delegation.a2a.channel import Channel
 from crewlet.features.delegation.a2a.events import request_id

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from actors.fleet.lease import Fence
 from crewlet import topics
-from crewlet.agents.origins import Origin, save_origin
+from crewlet.agents.conversation.origins import Origin, save_origin
 from crewlet.events.ids import derived_id, new_id
 from crewlet.features.approvals.wording import canonical, outcome
 from crewlet.features.landing.checks.machine import sentences

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from crewlet.agents.origins import origin_of
+from crewlet.agents.conversation.origins import origin_of
 from crewlet.agents.turn_workspace import spec_of
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.verdict import NO_ITEM

@@ -9,7 +9,7 @@ import asyncio
 from datetime import datetime
 from typing import Final
 
-from crewlet.agents.log_store import digest_of
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks.git.trial import workspaces_of

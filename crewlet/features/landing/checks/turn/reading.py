@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from datetime import datetime
 
-from crewlet.agents.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.workspaces.service import conversation_of
 from crewlet.features.coding.tools.report import was_sent_back
 from crewlet.features.landing.checks.keeper import Keeper

@@ -7,13 +7,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.turn_steps import CHECK
 from crewlet.agents.job import job_of
-from crewlet.agents.memory.conversation_log import ConversationLog
 from crewlet.agents.posting import posts_answer
 from crewlet.agents.programs.output import call_rows, stored
 from crewlet.agents.tasks import earlier_task
 from crewlet.agents.tools.limits import cut
-from crewlet.agents.turn_steps import CHECK
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.service import conversation_of
 from crewlet.common.redaction import redacted_for_storage

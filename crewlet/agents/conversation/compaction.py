@@ -1,0 +1,407 @@
+"""Shortens a conversation that approaches the model's context size.
+
+First, old tool results become one line each. If that is too little, the model summarises all but
+the last rounds. The cut lies between two rounds, so a call stays with its result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from itertools import takewhile
+from typing import TYPE_CHECKING, Final, Protocol
+
+import structlog
+
+from crewlet.agents.context_size import FIX_TRUNCATED, fixed_prompt_error, is_truncated, with_count
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.memory.dialogue import as_inputs, bytes_of, said_in
+from crewlet.agents.conversation.memory.history import (
+    Mark,
+    hint,
+    mark_of,
+    request_messages,
+    user_message,
+)
+from crewlet.agents.conversation.memory.kept import SHORT_BYTES, kept_of
+from crewlet.agents.conversation.memory.log_state import calls_of, images_of, without_images
+from crewlet.agents.conversation.memory.situation import NOTES, latest_by_topic
+from crewlet.agents.limits import Progress
+from crewlet.agents.models.messages import BYTES_PER_TOKEN, size_of
+from crewlet.agents.models.reply import Json, ModelError, ModelReply
+from crewlet.agents.prompt import fenced
+from crewlet.agents.services import agents_of
+from crewlet.common.wording import counted
+from crewlet.events import Event, Trace
+from crewlet.events.bodies import CompactionCompleted, CompactionRequested
+from crewlet.events.event_type import Body
+from crewlet.turns.contract.turn import Turn
+
+if TYPE_CHECKING:
+    from crewlet.agents.models import ModelChain
+
+COMPACT_AT: Final = 0.75
+ENOUGH: Final = 0.6
+"""Shares of the context: compaction starts above the first and stops below the second."""
+
+WORTH_A_SUMMARY: Final = 0.1
+"""A smaller share of the context is not summarised, so that not every round pays for a summary."""
+
+PINNED: Final = 0.25
+"""The share of the context in which what was said stays beside the summary, word for word."""
+
+FULL: Final = 0.9
+"""A prompt above this share of the context leaves no room for an answer."""
+
+ALWAYS_FITS_BYTES: Final = 4096
+SCHEMA_BYTES_PER_TOKEN: Final = 3
+"""Most of a large fixed prompt is JSON Schema, which has more tokens than prose."""
+
+MAX_IMAGES: Final = 8
+MAX_IMAGE_CHARS: Final = 8_000_000
+"""Of one request, in base64: 6 MB of images. Providers refuse requests from 20 MB."""
+
+KEPT_ROUNDS: Final = 4
+LINE_CHARS: Final = 160
+REMOVED: Final = " [the rest of this old result was removed]"
+
+SUMMARISE: Final = """\
+Summarise this record of an agent's work, so that the agent can go on without it. Keep the task, \
+what was found out, names and numbers, what was done, and what is open. Write only the summary."""
+PROBE: Final = "This is a test of the request's size. Answer with one word."
+CUT: Final = " [cut]"
+SUMMARY: Final = "Summary of the conversation so far:"
+NO_SUMMARY: Final = "The earlier part of the conversation was removed, because it was too long."
+
+log = structlog.get_logger(__name__)
+
+
+class FixedParts(Protocol):
+    """The parts of a request that no compaction shortens. A `Briefing` has them."""
+
+    @property
+    def system(self) -> str: ...
+    @property
+    def situation(self) -> dict[str, str]: ...
+    @property
+    def definitions(self) -> list[Json]: ...
+
+
+class Compactor:
+    """Builds the requests of one attempt, and compacts the log so that they fit."""
+
+    def __init__(
+        self, turn: Turn, conversation: ConversationLog, chain: ModelChain, briefing: FixedParts
+    ) -> None:
+        self._turn = turn
+        self._log = conversation
+        self._chain = chain
+        self._briefing = briefing
+        self._tool_bytes = sum(map(size_of, briefing.definitions))
+        self._bytes_per_token = float(BYTES_PER_TOKEN)
+        self._refused_bytes = float("inf")
+        self._tried_smaller = False
+        self._built: tuple[int, list[Json], int] = (-1, [], 0)
+
+    @property
+    def _context_bytes(self) -> float:
+        return min(self._chain.context_tokens * self._bytes_per_token, self._refused_bytes)
+
+    def context_tokens(self) -> int:
+        """The context's size. A refusal lowers it, also one that states no size."""
+        return round(self._context_bytes / self._bytes_per_token)
+
+    def request(self) -> list[Json]:
+        """The messages of the next request. They are kept until the log has a new row."""
+        if self._built[0] != self._log.last:
+            sent = request_messages(self._briefing.system, self._log.messages)
+            self._built = self._log.last, sent, self._tool_bytes + sum(map(size_of, sent))
+        return self._built[1]
+
+    def _size(self) -> int:
+        self.request()
+        return self._built[2]
+
+    def _request_bytes(self, messages: Sequence[Json]) -> int:
+        sent = request_messages(self._briefing.system, messages)
+        return self._tool_bytes + sum(map(size_of, sent))
+
+    def _text_bytes(self) -> int:
+        """Without reasoning and images, which a server may leave out for other reasons."""
+        texts = (one.get("content") or "" for one in self.request())
+        return self._tool_bytes + sum(len(text.encode(errors="replace")) for text in texts)
+
+    def measured(self, input_tokens: int, progress: Progress) -> Progress:
+        """Learn from the answer to the current request how many bytes make a token."""
+        self._tried_smaller = False
+        if not input_tokens:
+            return progress
+        self._bytes_per_token = min(max(self._size() / input_tokens, 1.0), 6.0)
+        return with_count(progress, self._text_bytes(), input_tokens)
+
+    def truncation(self, reply: ModelReply, progress: Progress) -> ModelError | None:
+        """Return a `too_long` error if the server has answered a part of the request only."""
+        if not self._chain.may_have_cut_prompt:
+            return None
+        if not is_truncated(progress, self._text_bytes(), reply.usage.input_tokens):
+            return None
+        tokens = max(progress.read_tokens, reply.usage.input_tokens)
+        self._chain.learn_context(tokens)
+        self._bytes_per_token = min(self._bytes_per_token, BYTES_PER_TOKEN)
+        reason = f"the server cut the prompt to {tokens:,} tokens without an error"
+        log.warning("prompt_truncated", seat=self._turn.seat.handle, why=reason, fix=FIX_TRUNCATED)
+        return ModelError("too_long", reason, FIX_TRUNCATED, context_tokens=tokens)
+
+    async def make_room(self, progress: Progress) -> ModelError | None:
+        """Compact above COMPACT_AT. Returns the error if no model is available for a summary."""
+        messages = self._log.messages
+        if cut := cut_for_images(messages):
+            await self._log.replace(cut, list(map(without_images, messages[:cut])))
+        if self._size() <= COMPACT_AT * self._context_bytes:
+            return None
+        if not progress.rounds and self._fixed_prompt_fills_context():
+            return None  # the refusal will hold the seat, so keep the history
+        context = self._context_bytes
+        failure = await self._compact(KEPT_ROUNDS, progress, context)
+        for kept in (1,) if self._log.rounds else (1, 0):
+            if failure is None and self._size() > FULL * context:  # a server might cut it silently
+                failure = await self._compact(kept, progress, context)
+        return failure
+
+    async def after_refusal(self, error: ModelError, progress: Progress) -> ModelError | None:
+        """Compact if the request's size may be the cause. None means: ask the model again."""
+        if error.kind != "too_long":
+            if not error.try_smaller or self._tried_smaller:
+                return error
+            self._tried_smaller = True
+            return await self._shrink(COMPACT_AT * self._size(), progress)
+        before = self._size()
+        self._refused_bytes = min(before, error.context_tokens * self._bytes_per_token or before)
+        if self._fixed_prompt_fills_context():
+            return self._hold(error)
+        if (failure := await self._shrink(COMPACT_AT * self._context_bytes, progress)) is not None:
+            return failure
+        if self._size() <= (1 - WORTH_A_SUMMARY) * before:
+            return None
+        return error if progress.rounds or await self._fixed_prompt_fits() else self._hold(error)
+
+    async def _shrink(self, max_bytes: float, progress: Progress) -> ModelError | None:
+        """Compact with fewer and fewer kept rounds, down to none."""
+        for kept in (KEPT_ROUNDS, 1, 0):
+            if (failure := await self._compact(kept, progress, max_bytes / COMPACT_AT)) is not None:
+                return failure
+            if self._size() <= max_bytes:
+                break
+        return None
+
+    # -- the part of a request that no compaction shortens ---------------------------------
+
+    def _fixed_parts(self) -> dict[str, int]:
+        briefing = self._briefing
+        return {
+            "system message": len(briefing.system.encode()),
+            counted(len(briefing.definitions), "tool"): self._tool_bytes,
+            "notes": len(briefing.situation.get(NOTES, "").encode()),
+        }
+
+    def _fixed_prompt_fills_context(self) -> bool:
+        return sum(self._fixed_parts().values()) >= FULL * self._context_bytes
+
+    async def _fixed_prompt_fits(self) -> bool:
+        """Ask the server, because the context's size may be unknown or wrong."""
+        if sum(self._fixed_parts().values()) < ALWAYS_FITS_BYTES:
+            return True
+        briefing = self._briefing
+        texts = [*briefing.situation.values(), PROBE]
+        request = request_messages(briefing.system, [hint(text) for text in texts if text])
+        async with self._turn.phase("probe", auxiliary=True):
+            found = await self._chain.complete(self._turn, request, briefing.definitions)
+        return isinstance(found, ModelReply) or found.kind != "too_long"
+
+    def _hold(self, error: ModelError) -> ModelError:
+        per_token = min(self._bytes_per_token, SCHEMA_BYTES_PER_TOKEN)
+        tokens = {name: int(size / per_token) for name, size in self._fixed_parts().items()}
+        return fixed_prompt_error(tokens, error.context_tokens, error)
+
+    # -- compaction -------------------------------------------------------------------------
+
+    async def _compact(self, kept: int, progress: Progress, context: float) -> ModelError | None:
+        messages = self._log.messages
+        cut = cut_before(messages, kept)
+        old = messages[:cut]
+        rest = messages[cut:]
+        short = with_short_results(old)
+        is_enough = self._request_bytes([*short, *rest]) <= ENOUGH * context
+        room = PINNED * context
+        if not kept and (free := FULL * context - self._request_bytes(rest)) > 0:
+            room = min(room, free / 2)  # long new mail comes before what was said earlier
+        pinned = _pinned(messages, cut, room)
+        saved = sum(map(size_of, short)) - sum(map(size_of, pinned))
+        if is_enough or saved < WORTH_A_SUMMARY * context:
+            if short != old:
+                await self._replace(cut, short, self._requested(), summarised=False)
+            return None
+        before = self._requested()
+        summary = await self._summary(old, int(context / 2))
+        if isinstance(summary, ModelError):
+            return summary
+        text = "\n\n".join(filter(None, [summary, self._log.writes_text()]))
+        # A summary expires with the oldest text that it may repeat.
+        start = self._log.state.start
+        dates = [start.at if start else None, *(mark_of(one).said_at for one in old)]
+        said_at = min(filter(None, dates), default=None)
+        mark = Mark(kind="summary", progress=progress, said_at=said_at)
+        await self._replace(cut, [user_message(text, mark), *pinned], before, summarised=True)
+        return None
+
+    def _requested(self) -> int:
+        """Publish that a compaction starts, and return the request's tokens."""
+        self._publish(CompactionRequested, tokens_before=(tokens := self._tokens()))
+        return tokens
+
+    async def _replace(self, cut: int, new: Sequence[Json], before: int, summarised: bool) -> None:
+        await self._log.replace(cut, new)
+        sizes = {"tokens_before": before, "tokens_after": self._tokens()}
+        self._publish(CompactionCompleted, **sizes, summarised=summarised)
+
+    def _tokens(self) -> int:
+        return int(self._size() / self._bytes_per_token)
+
+    def _publish(self, kind: Callable[..., Body], **fields: object) -> None:
+        turn = self._turn
+        if (agents := agents_of(turn)) is not None:
+            body = kind(agent_role=turn.seat.handle, turn_id=turn.turn_id, **fields)
+            now = agents.clock.now()
+            trace = Trace.joined(turn.traceparent)
+            agents.queue.record_soon(Event.new(body.TYPE, at=now, trace=trace, body=body))
+
+    async def _summary(self, messages: Sequence[Json], max_bytes: int) -> str | ModelError:
+        """If the model fails for this text alone, the turn goes on without a summary."""
+        async with self._turn.phase("compact", auxiliary=True):
+            cheap = await self._by_auxiliary_model(messages, max_bytes)
+            found = cheap or await self._chain.complete(self._turn, _request(messages, max_bytes))
+        if not isinstance(found, ModelError):
+            text = _clipped(found.text, max_bytes // 5)
+            return f"{SUMMARY}\n{text}" if text else NO_SUMMARY
+        if found.kind in ("outage", "setup"):
+            return found
+        log.warning("summary_failed", turn=self._turn.turn_id, reason=found.reason)
+        return NO_SUMMARY
+
+    async def _by_auxiliary_model(
+        self, messages: Sequence[Json], max_bytes: int
+    ) -> ModelReply | None:
+        """None if the seat has no such model or it fails: the seat's own one then summarises."""
+        from crewlet.agents.models import ModelChain
+
+        if (agents := agents_of(self._turn)) is None:
+            return None
+        company = agents.company()
+        if (name := company.auxiliary_models.get(self._turn.seat.handle)) is None:
+            return None
+        chain = ModelChain([company.models[name]])
+        async with chain.connected():
+            max_bytes = min(max_bytes, chain.context_tokens * BYTES_PER_TOKEN // 2)
+            found = await chain.complete(self._turn, _request(messages, max_bytes))
+        return found if isinstance(found, ModelReply) and found.text else None
+
+
+def _request(messages: Sequence[Json], max_bytes: int) -> list[Json]:
+    return [
+        {"role": "system", "content": SUMMARISE},
+        {"role": "user", "content": fenced(transcript(messages, max_bytes))},
+    ]
+
+
+def cut_before(messages: Sequence[Json], kept: int) -> int:
+    """Return the index at which the last `kept` rounds start; 0 if there are fewer."""
+    if not kept:
+        ends = (n + 1 for n, one in enumerate(messages) if one["role"] != "user")
+        return _start_of_mail(messages, max(ends, default=0))
+    starts = [n for n, one in enumerate(messages) if one["role"] == "assistant"]
+    return starts[-kept] if len(starts) >= kept else 0
+
+
+def _start_of_mail(messages: Sequence[Json], first: int) -> int:
+    """Skip the inputs from `first` on that earlier turns have left, or that the node has read."""
+    marks = map(mark_of, takewhile(lambda one: one["role"] == "user", messages[first:]))
+    ends = (n + 1 for n, mark in enumerate(marks, first) if mark.said_at or mark.background)
+    return max(ends, default=first)
+
+
+async def halve_earlier(conversation: ConversationLog) -> bool:
+    """Halve what precedes the turn's mail, without a summary. False if that would gain little."""
+    messages = conversation.messages
+    cut = _start_of_mail(messages, conversation.turn_index)
+    size = sum(map(bytes_of, messages[:cut]))
+    shorter = _pinned(messages, cut, size / 2)
+    saved = sum(map(size_of, request_messages("", messages[:cut])))
+    saved -= sum(map(size_of, request_messages("", shorter)))
+    if saved < max(SHORT_BYTES, WORTH_A_SUMMARY * sum(map(bytes_of, messages))):
+        return False
+    await conversation.replace(cut, shorter)
+    return True
+
+
+def cut_for_images(messages: Sequence[Json]) -> int:
+    """Return the index before which images must go, or 0. Half stay, so that this is rare."""
+    count = chars = cut = 0
+    for index in reversed(range(len(messages))):
+        if not (images := images_of(messages[index])):
+            continue
+        is_newest = not count
+        count = count + len(images)
+        chars = chars + sum(len(one["data"]) for one in images)
+        if not (cut or is_newest) and (count > MAX_IMAGES / 2 or chars > MAX_IMAGE_CHARS / 2):
+            cut = index + 1
+    return cut if count > MAX_IMAGES or chars > MAX_IMAGE_CHARS else 0
+
+
+def with_short_results(messages: Sequence[Json]) -> list[Json]:
+    """Reduce each long tool result to one line, without its images."""
+    return [
+        {**one, "content": " ".join(one["content"].split())[:LINE_CHARS] + REMOVED}
+        if one["role"] == "tool" and len(one["content"]) > LINE_CHARS + len(REMOVED)
+        else one
+        for one in map(without_images, messages)
+    ]
+
+
+def _pinned(messages: Sequence[Json], cut: int, max_bytes: float) -> list[Json]:
+    """Return what stays of the messages before `cut`: what was said, within `max_bytes`, and the
+    latest text on each topic of the situation.
+
+    Answers become inputs, because the loop would take them for those of the running turn."""
+    said = [one for one in as_inputs(said_in(messages[:cut])) if not _is_digest(mark_of(one))]
+    topics = [messages[n] for n in sorted(latest_by_topic(messages).values()) if n < cut]
+    return [*kept_of(said, int(max_bytes)), *topics]
+
+
+def _is_digest(mark: Mark) -> bool:
+    """An earlier summary or list of writes goes into the next summary."""
+    return mark.kind == "summary" or (mark.own and mark.renewed)
+
+
+def transcript(messages: Sequence[Json], max_bytes: int) -> str:
+    """Write the messages as one text of about `max_bytes` at most, cutting the longest first."""
+    parts = [
+        "\n".join(
+            [
+                f"[{one['role']}] {one.get('content') or ''}",
+                *(f"calls {call.name} {call.arguments}" for call in calls_of(one)),
+            ]
+        )
+        for one in messages
+    ]
+    sizes = sorted(len(part.encode()) for part in parts)
+    for done, size in enumerate(sizes):
+        share = max_bytes // (len(sizes) - done)
+        if size > share:
+            return "\n".join(_clipped(part, share) for part in parts)
+        max_bytes -= size
+    return "\n".join(parts)
+
+
+def _clipped(text: str, max_bytes: int) -> str:
+    if len(data := text.encode()) <= max_bytes:
+        return text
+    return data[: max(max_bytes - len(CUT), 0)].decode(errors="ignore") + CUT

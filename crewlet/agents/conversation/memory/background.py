@@ -1,0 +1,331 @@
+"""What a model needs beside new messages: what their conversation is about, and their true order.
+
+Strangers may have written a description or a thread, so both are logged as data from outside.
+Only what the log has noted as a person's words (`orders.py`) is read again as such.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import groupby
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from crewlet.agents.conversation.memory import orders
+from crewlet.agents.conversation.memory.dialogue import remark
+from crewlet.agents.conversation.memory.history import Mark, mark_of, user_message
+from crewlet.agents.conversation.memory.kept import MAX_BYTES, gap_in
+from crewlet.agents.conversation.memory.log_state import EXPOSED, LogState, shortened
+from crewlet.agents.conversation.rows import Note, Row, Said
+from crewlet.agents.prompt import words_text
+from crewlet.agents.threads import CHATS, Post, ReadThread, Thread, ThreadUnreadable
+from crewlet.events import types
+from crewlet.sources.native import TRACKER, is_native
+from crewlet.turns.contract.turn import Turn
+
+READ_S: Final = 10.0
+MAX_POST_CHARS: Final = 4000
+SHORT_POST_CHARS: Final = 200
+MAX_THREAD_CHARS: Final = 16_000
+
+READ_UP_TO: Final = "read_up_to"
+"""The note with `Thread.last` of the latest turns. A direct chat has several threads."""
+
+KEPT_MARKS: Final = 50
+
+KNOWN_BY_CHARS: Final = 3000
+"""A refused text or an instruction is recognised by this much of its start."""
+
+ABOUT: Final = "The description of what this conversation is about, as it is now:"
+TITLED: Final = "The title of what this conversation is about:"
+READ_AGAIN: Final = """\
+The texts above were read again, and are not new. Where later messages differ from them, the later \
+ones count. Do only what is still open."""
+_IF_NEEDED: Final = "If you need them, read them with a tool, or ask."
+NO_COMMENTS: Final = f"Earlier comments, if there are any, are not shown. {_IF_NEEDED}"
+NO_DESCRIPTION: Final = f"""\
+The text of what the next message is about and its earlier comments are not shown. {_IF_NEEDED}"""
+NOT_READ: Final = f"Earlier messages of this conversation could not be read. {_IF_NEEDED}"
+NO_PAST: Final = "This conversation is new, or its earlier messages have expired."
+LATE: Final = """\
+The message above is not the newest. Its first turn failed, and you have since answered later \
+messages of this conversation. Where they differ from it, they count. Do only what is still open."""
+_CURRENT: Final = "no longer holds, even as an instruction. Work from the current one."
+REWRITTEN: Final = f"""\
+A person changed the {{name}} of this item at {{at}}. The earlier {{name}} {_CURRENT}"""
+ISSUE_EDITED: Final = f"""\
+A person has edited the title or the description of this issue. The earlier text {_CURRENT}"""
+
+_OPENING: Final = re.compile(r".*\.open(ed)?|jira:issue_created|(issue|workitem)\.created")
+
+log = structlog.get_logger(__name__)
+
+
+async def rows_before(
+    turn: Turn,
+    state: LogState,
+    text: str,
+    threads: Sequence[ReadThread],
+    told: Mapping[str, str] | None = None,
+) -> list[Row]:
+    """Return what to log before `text`, which presents the turn's events.
+
+    `told` has the texts of an item that reach the model with it as a person's words."""
+    is_first = not state.earlier and {one.id for one in turn.events}.issuperset(state.event_ids)
+    if not is_first and _may_lack_comments(turn, state):
+        return [*await _item_again(turn, state, text, threads), *_noted(state, told, Thread())]
+    rewritten = await _rewritten(turn, state, text, threads)
+    if not any(event.type == types.EXTERNAL_NOTIFICATION for event in turn.events):
+        is_chat = turn.conversation.conversation_identity and turn.work_item is None
+        return [_missing(NO_PAST, stays=True)] if is_first and is_chat else rewritten
+    description = next((one.description for one in turn.events[::-1] if one.description), "")
+    thread: Thread | None = Thread()
+    missing = ""
+    # A follower gets later comments by themselves, but not a chat's posts of bots, or lost ones.
+    if is_first or turn.events[-1].source in CHATS:
+        thread = await _read(turn, threads)
+        missing = NOT_READ if thread is None else _not_sent(turn, description)
+    thread = thread or Thread()
+    parts = _about(state, text, description or thread.description)
+    marks = state.notes.get(READ_UP_TO, "").split()
+    if posts := _unread(thread.posts, marks):
+        parts.append(thread_text(posts))
+    elif is_first and turn.events[-1].source in CHATS:
+        missing = missing or NO_PAST
+    rows = _as_background((part, Mark()) for part in parts)
+    rows += [*rewritten, *_noted(state, told, thread)]
+    if thread.last:
+        rows.append(Note(key=READ_UP_TO, text=" ".join([*marks, thread.last][-KEPT_MARKS:])))
+    return [*rows, _missing(missing, stays=is_first)] if missing else rows
+
+
+async def _rewritten(
+    turn: Turn, state: LogState, text: str, threads: Sequence[ReadThread]
+) -> list[Row]:
+    """It reads the item, because an edit of a closed one or of another seat's may wake no turn."""
+    item = await _read(turn, threads) if orders.has_task(state.notes) else None
+    if item is None or not (notices := _edit_notices(state, item)):
+        return []
+    about = _about(state, text, item.description)
+    return [*_as_background((part, Mark()) for part in about), *notices]
+
+
+def _edit_notices(state: LogState, item: Thread) -> list[Row]:
+    """An edited text is data, because others may have written most of it. So without this notice,
+    the text that a person has replaced would stand as the only instruction."""
+    if not orders.has_task(state.notes):
+        return []
+    hints = [one["content"] for one in state.messages if mark_of(one).kind == "hint"]
+    notices = (
+        REWRITTEN.format(name=name, at=f"{at:%Y-%m-%d %H:%M:%S} UTC")
+        for name, at in item.rewritten.items()
+    )
+    mark = Mark(kind="hint", stays=True, insiders=True)
+    return [Said(message=user_message(text, mark)) for text in notices if text not in hints]
+
+
+def _noted(state: LogState, told: Mapping[str, str] | None, item: Thread) -> list[Note]:
+    return orders.noted(state.notes, orders.with_fields(told, item)) if told else []
+
+
+def _missing(text: str, *, stays: bool) -> Said:
+    return Said(message=user_message(text, Mark(kind="hint", stays=stays)))
+
+
+def _may_lack_comments(turn: Turn, state: LogState) -> bool:
+    """Whether the turn is on an item whose log has a gap, or that comes back to the seat."""
+    if turn.work_item is None or turn.work_item.backend != TRACKER:
+        return False
+    if any(event.metadata.get("reason") == "assigned" for event in turn.events):
+        return True
+    marks = map(mark_of, state.messages)
+    is_read = any(mark.background and mark.renewed and not mark.alone for mark in marks)
+    return not is_read and gap_in(state.messages) is not None
+
+
+async def _item_again(
+    turn: Turn, state: LogState, text: str, threads: Sequence[ReadThread]
+) -> list[Row]:
+    """The description and the comments of others that the log lacks."""
+    if (thread := await _read(turn, threads)) is None:
+        return [_missing(NOT_READ, stays=False)]
+    others = [post for post in thread.posts if post.by != turn.seat.handle]
+    posts = _lacking(others, state, text)
+    gap = gap_in(state.messages)
+    # In a small context, more would cost a summary in each turn.
+    room = gap.room if gap and gap.room else MAX_BYTES
+    parts = list(_task_again(state, text, thread))
+    if posts:
+        parts += _comments_again(state, posts, min(MAX_THREAD_CHARS, room // 4))
+    if any(mark.trusted or mark.words for _, mark in parts):
+        parts.append((READ_AGAIN, Mark(kind="hint", stays=True)))
+    return [*_as_background(parts, renewed=gap is not None), *_edit_notices(state, thread)]
+
+
+def _task_again(state: LogState, text: str, item: Thread) -> Iterator[tuple[str, Mark]]:
+    known = _plain(f"{orders.told_in(state.messages)} {_refused_text(state)}")
+    title = orders.words_of(state.notes, orders.TITLE, item.title)
+    if _lacks(known, title):
+        yield f"{TITLED} {title}", Mark(trusted=True)
+    words = orders.words_of(state.notes, orders.TASK, item.description)
+    if _about(state, text, item.description) or _lacks(known, words):
+        yield f"{ABOUT}\n\n{item.description}", _mark_for(item.description, words, "a person")
+
+
+def _comments_again(state: LogState, posts: Sequence[Post], room: int) -> list[tuple[str, Mark]]:
+    """Neighbours with the same mark share a message."""
+
+    def mark(part: tuple[str, Post | None]) -> Mark:
+        shown, post = part
+        if post is None:
+            return Mark()
+        words = orders.words_of(state.notes, post.id, post.typed)
+        return _mark_for(post.text, words, post.by, len(shown))
+
+    groups = groupby(_thread_parts(posts, room), mark)
+    return [("\n\n".join(shown for shown, _ in group), one) for one, group in groups]
+
+
+def _mark_for(text: str, words: str, by: str, max_chars: int = MAX_THREAD_CHARS) -> Mark:
+    """As on arrival: a text that has more than a person's `words` is data, and they follow it."""
+    if not words:
+        return Mark()
+    if words == text.strip():
+        return Mark(trusted=True)
+    return Mark(words=words_text(by, shortened(words, max_chars)))
+
+
+def _lacks(known: str, words: str) -> bool:
+    return bool(words) and f" {_plain(words)} "[:KNOWN_BY_CHARS] not in f" {known} "
+
+
+def _lacking(posts: Sequence[Post], state: LogState, new: str) -> list[Post]:
+    """A short post may be in the log by chance. After one that is lacking it is shown anyway,
+    because it may take that one back. An instruction is also lacking if the log has it as data."""
+    known = _plain(" ".join([new, *_inputs(state)]))
+    told = _plain(orders.told_in(state.messages))
+    refused = _refused_text(state)
+    lacking: list[Post] = []
+    for post in posts:
+        text = _plain(post.text)
+        is_doubtful = bool(lacking) and len(text) <= SHORT_POST_CHARS
+        words = f" {text} "
+        was_refused = words[:KNOWN_BY_CHARS] in f" {refused} "
+        is_untold = _lacks(told, orders.words_of(state.notes, post.id, post.typed))
+        if (is_doubtful or is_untold or words not in f" {known} ") and not was_refused:
+            lacking.append(post)
+    return lacking
+
+
+def _about(state: LogState, text: str, description: str) -> list[str]:
+    if not description or _has(state, text, description):
+        return []
+    was_refused = _plain(description)[:KNOWN_BY_CHARS] in _refused_text(state)
+    return [] if was_refused else [f"{ABOUT}\n\n{description}"]
+
+
+def _as_background(parts: Iterable[tuple[str, Mark]], *, renewed: bool = False) -> list[Row]:
+    said = [
+        Said(message=user_message(text, replace(mark, background=True, renewed=renewed)))
+        for text, mark in parts
+    ]
+    return [Note(key=EXPOSED, text="yes"), *said] if said else []
+
+
+def _inputs(state: LogState) -> list[str]:
+    return [str(one["content"]) for one in state.messages if one["role"] == "user"]
+
+
+def _refused_text(state: LogState) -> str:
+    return _plain(" ".join(mark_of(one).refused for one in state.messages))
+
+
+def _plain(text: str) -> str:
+    """Digests indent their texts, and other messages quote them."""
+    return " ".join(word for word in text.split() if word != ">")
+
+
+def _unread(posts: Sequence[Post], marks: Sequence[str]) -> Sequence[Post]:
+    """The posts after the last marked one. From there on, the log has the seat's own."""
+    marked = [index for index, post in enumerate(posts) if post.id in marks]
+    if marked:
+        posts = [post for post in posts[marked[-1] + 1 :] if not post.is_own]
+    return [post for post in posts if post.text]
+
+
+def rows_after(turn: Turn, state: LogState) -> list[Row]:
+    """Say so if later messages have overtaken all of the turn's events."""
+    ids = {event.id for event in turn.events}
+    has_failed = False
+    for earlier in state.earlier:
+        if earlier.answer is None:
+            has_failed = has_failed or ids.issubset(earlier.event_ids)
+        elif has_failed:
+            return [Said(message=remark(LATE))]
+    return []
+
+
+def thread_text(posts: Sequence[Post], room: int = MAX_THREAD_CHARS) -> str:
+    return "\n\n".join(text for text, _ in _thread_parts(posts, room))
+
+
+def _thread_parts(posts: Sequence[Post], room: int) -> list[tuple[str, Post | None]]:
+    """The first post, which usually says what a thread is about, and the latest ones that fit."""
+    texts = [_post_text(post, room) for post in posts]
+    if sum(map(len, texts)) > room:
+        texts = [_post_text(post, min(MAX_POST_CHARS, room // 4)) for post in posts]
+    first, *rest = texts
+    room -= len(first)
+    latest: list[str] = []
+    while rest and len(rest[-1]) <= room:
+        room -= len(rest[-1])
+        latest.insert(0, rest.pop())
+    gap = [(f"({len(rest)} more are left out here.)", None)] if rest else []
+    first = f"Earlier messages of this conversation, oldest first:\n\n{first}"
+    return [(first, posts[0]), *gap, *zip(latest, posts[len(rest) + 1 :], strict=True)]
+
+
+def _post_text(post: Post, max_chars: int) -> str:
+    """Indented, so that no text can pose as another person's post."""
+    when = "" if post.at is None else f", {post.at:%Y-%m-%d %H:%M} UTC"
+    lines = shortened(post.text, max_chars).splitlines()
+    return "\n  ".join([f"- {post.by or 'unknown'}{when}:", *lines])
+
+
+async def _read(turn: Turn, threads: Sequence[ReadThread]) -> Thread | None:
+    """None if the thread cannot be read."""
+    try:
+        async with asyncio.timeout(READ_S):
+            for read in threads:
+                if (thread := await read(turn)) is not None:
+                    return thread
+    except (ThreadUnreadable, TimeoutError) as error:
+        why = str(error) or f"no answer within {READ_S:g} s"
+        log.warning("thread_not_read", seat=turn.seat.handle, reason=why)
+        return None
+    return Thread()
+
+
+def _not_sent(turn: Turn, description: str) -> str:
+    """What the webhooks of an issue or a page lack. The node reads no comments there, because an
+    internal one could end up in a public answer."""
+    first = turn.events[0]
+    has_text = turn.work_item is not None or first.source == "confluence"
+    if not has_text or is_native(first.source) or _OPENING.fullmatch(first.event_type):
+        return ""
+    return NO_COMMENTS if description else NO_DESCRIPTION
+
+
+def _has(state: LogState, text: str, description: str) -> bool:
+    """Whether the last description that the model reads is this one."""
+    wanted = _plain(description)
+    for message in (text, *reversed(_inputs(state))):
+        if message.startswith(ABOUT):
+            return message == f"{ABOUT}\n\n{description}"
+        if wanted in _plain(message):
+            return True
+    return False

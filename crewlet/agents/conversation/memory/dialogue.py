@@ -1,0 +1,147 @@
+"""What was said in a conversation, without the work between. No I/O.
+
+Each message keeps its own mark, so a later turn fences it exactly if its own turn did.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from crewlet.agents.conversation.memory.history import (
+    Mark,
+    mark_of,
+    remarked,
+    text_of,
+    user_message,
+    user_text,
+)
+from crewlet.agents.conversation.memory.log_state import calls_of
+from crewlet.agents.conversation.rows import Message
+from crewlet.agents.models.reply import Call, decoded
+from crewlet.agents.prompt import UNREADABLE_CALL
+
+QUESTIONS: Final = ("a2a_ask", "ask_person")
+
+SILENT: Final = "You ended that turn without a text."
+CUT: Final = " [a part is left out here] "
+
+FRAME_BYTES: Final = 40
+"""What a request needs for a message beside its text."""
+
+_OPENING_TAG: Final = re.compile(r"<(data-[0-9a-f]{24})>")
+
+
+def said_in(messages: Sequence[Message]) -> list[Message]:
+    """Return the mail, notes and summaries, and the seat's own questions, comments and answers.
+
+    What the seat said takes its time and its rank from the message before it."""
+    said: list[Message] = []
+    for one in _spoken(messages):
+        before = mark_of(said[-1]) if said else Mark()
+        if is_reaction(one) and not mark_of(one).alone:
+            said_at = mark_of(one).said_at or before.said_at
+            one = remarked(one, said_at=said_at, insiders=is_of_insiders(before))
+        if said and one["role"] == said[-1]["role"] == "assistant":
+            # Servers refuse two answers in a row, and the second often only adds to the first.
+            texts = dict.fromkeys([said.pop()["content"], one["content"]])
+            one = {**one, "content": "\n\n".join(texts)}
+        said.append(remarked(one, alone=True))
+    return said
+
+
+def _spoken(messages: Sequence[Message]) -> Iterator[Message]:
+    calls: dict[str, Call] = {}
+    for index, message in enumerate(messages):
+        mark = mark_of(message)
+        if message["role"] == "user":
+            if mark.kind != "hint" or mark.stays or mark.gap:
+                yield message
+        elif message["role"] == "assistant":
+            calls = {call.id: call for call in calls_of(message)}
+            following = [one.get("content") for one in messages[index + 1 : index + 2]]
+            if text_of(message) and (mark.spoken or not calls) and UNREADABLE_CALL not in following:
+                yield message if mark.alone else _answer(text_of(message))
+        elif mark.answer is not None:
+            yield _answer(mark.answer) if mark.answer else remark(SILENT)
+        elif (call := calls.get(message["tool_call_id"])) is not None:
+            has_asked = call.name in QUESTIONS and not mark.failed
+            if mark.spoken or has_asked:
+                yield own_call(call, failed=mark.failed)
+
+
+def _answer(text: str) -> Message:
+    return {"role": "assistant", "content": text}
+
+
+def remark(text: str) -> Message:
+    """A hint about the message before it, which stays for as long as that one."""
+    return user_message(text, Mark(kind="hint", stays=True, own=True))
+
+
+def own_call(call: Call, *, failed: bool) -> Message:
+    """It is fenced, because the model may have copied a stranger's text into it."""
+    arguments = json.dumps(decoded(call.arguments) or {}, ensure_ascii=False)
+    verb = "asked for this call, which did not report success:" if failed else "called"
+    return user_message(f"You {verb} {call.name} {arguments}", Mark(own=True))
+
+
+def own_answer(text: str) -> Message:
+    return user_message(f"Your answer: {text}", Mark(own=True)) if text else remark(SILENT)
+
+
+def as_inputs(said: Iterable[Message]) -> list[Message]:
+    """Turn answers into fenced inputs, for a place where they have no role of their own."""
+    return [
+        one if one["role"] == "user" else remarked(own_answer(one["content"]), like=one)
+        for one in said
+    ]
+
+
+def as_text(messages: Sequence[Message]) -> str:
+    """What was said in these messages, for a reader that takes one text."""
+    return "\n\n".join(map(user_text, as_inputs(said_in(messages))))
+
+
+def is_reaction(message: Message) -> bool:
+    """Whether the seat or the node added the message to the one before it."""
+    return message["role"] != "user" or mark_of(message).own
+
+
+def is_of_insiders(mark: Mark) -> bool:
+    """This decides only what is kept first. It lifts no fence and grants no tool."""
+    return mark.insiders or mark.trusted or bool(mark.words) or mark.kind in ("note", "summary")
+
+
+def bytes_of(message: Message) -> int:
+    """The size of a message's text in a request, with its fence."""
+    text = user_text(message) if message["role"] == "user" else message.get("content") or ""
+    return FRAME_BYTES + len(text.encode(errors="replace"))
+
+
+def cut_to(message: Message, max_bytes: float) -> Message:
+    """Leave out the middle of a longer message. A person's repeated words get up to half."""
+    excess = bytes_of(message) - int(max_bytes)
+    if excess <= 0:
+        return message
+    text = message["content"].encode(errors="replace")
+    words = mark_of(message).words.encode(errors="replace")
+    room = len(text) + len(words) - excess
+    for_words = min(len(words), room // 2)
+    shorter = {**message, "content": _cut(text, room - for_words)}
+    return remarked(shorter, words=_cut(words, for_words) if words else "", cut=True)
+
+
+def _cut(data: bytes, max_bytes: int) -> str:
+    text = data.decode()
+    if len(data) <= max_bytes:
+        return text
+    half = max((max_bytes - len(CUT)) // 2, 1)
+    start = data[:half].decode(errors="ignore")
+    if not _OPENING_TAG.search(text):
+        return f"{start}{CUT}{data[-half:].decode(errors='ignore')}"
+    # A note can hold a fence. Its end would lack the opening tag, and its start the closing one.
+    unclosed = (tag for tag in _OPENING_TAG.findall(start) if f"\n</{tag}>" not in start)
+    return start + CUT + next((f"\n</{tag}>" for tag in unclosed), "")

@@ -1,0 +1,218 @@
+"""Folds a turn into the row that starts the next one. No I/O.
+
+All that a model keeps is in `Start.previous`. Each reader builds the same messages from it,
+which the index in `Replaced.count` relies on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.agents.conversation.memory import refusals
+from crewlet.agents.conversation.memory.dialogue import own_answer, remark, said_in
+from crewlet.agents.conversation.memory.history import (
+    Mark,
+    mark_of,
+    progress_in,
+    remarked,
+    user_message,
+)
+from crewlet.agents.conversation.memory.kept import MAX_BYTES, kept_of
+from crewlet.agents.conversation.memory.log_state import (
+    CACHED_FOR,
+    EARLIER,
+    KEPT_FOR,
+    KEPT_TURNS,
+    REFUSED,
+    SUMMARY_CHARS,
+    WHOLE_CHARS,
+    WHOLE_TURNS,
+    LogState,
+    dated,
+    shortened,
+    without_images,
+    writes_text,
+)
+from crewlet.agents.conversation.memory.room import room_for
+from crewlet.agents.conversation.rows import SYSTEM, Message, Replaced, Start, TurnSummary
+
+LEFT_OUT: Final = "(arguments left out)"
+NO_SUMMARY: Final = "The summary of earlier work has expired."
+UNFINISHED: Final = "That turn did not finish. Go on with it only if a later message calls for it."
+
+
+def next_start(
+    state: LogState,
+    now: datetime,
+    retention: timedelta = KEPT_FOR,
+    *,
+    for_model: bool = True,
+    affordable: int = MAX_BYTES,
+) -> Start:
+    """Return the row that starts the next turn. A log that no model reads keeps only summaries.
+
+    `affordable` is how many bytes of earlier turns the seat's limits pay for."""
+    if (start := state.start) is None:
+        return Start(at=now)
+    since = min(now - retention, start.at)  # the last turn was still stored
+    earlier = _summaries(state, start, now, since)
+    notes = {key: text for key, text in state.notes.items() if key != REFUSED}
+    row = Start(at=now, earlier=earlier, notes=notes, trusted=state.trusted)
+    if not (for_model or state.rounds or SYSTEM in notes):
+        return row
+    older, last = _parted(state, start)
+    is_whole = state.answer is not None and state.rounds > 0 and not state.refused
+    if is_whole and _stays_whole(state, start, now) and _is_current(older, since):
+        return replace(row, previous=(*older, *last), whole=len(earlier))
+    said = said_in(_lasting(older))
+    last = _lasting(last)
+    if not is_whole:
+        said = refusals.without_suspects([*said, *said_in_turn(state)], earlier)
+        last = []
+    listed = earlier[:-1] if is_whole else earlier
+    kept = kept_of(said, room_for(affordable, earlier), since)
+    writes = _writes([one for one in listed if one.at >= since], kept)
+    return replace(row, previous=(*kept, *writes, *last), whole=len(earlier))
+
+
+def expiry(state: LogState, now: datetime, retention: timedelta) -> Replaced | None:
+    """Return the row that drops what has expired while a turn waited, if anything has."""
+    if (start := state.start) is None or state.end is not None or not state.event_ids:
+        return None
+    since = min(now - retention, start.at)
+    dates = (mark_of(one).said_at for one in state.messages)
+    ends = [count for count, at in enumerate(dates, 1) if at and at < since]
+    if not ends:
+        return None
+    old = state.messages[: max(state.turn_index, *ends)]
+    kept = kept_of(said_in(old), MAX_BYTES, since)
+    own = old[state.turn_index :]
+    if any(mark_of(one).kind == "summary" for one in own):  # it has expired with its oldest text
+        mark = Mark(kind="summary", progress=progress_in(own), said_at=start.at)
+        kept.insert(0, user_message(f"{NO_SUMMARY}\n{writes_text(state.writes.values())}", mark))
+    return Replaced(count=len(old), messages=tuple(kept))
+
+
+def said_in_turn(state: LogState) -> list[Message]:
+    """What was said in the log's latest turn, and how it ended."""
+    if (start := state.start) is None:
+        return []
+    _, last = _parted(state, start)
+    if not refusals.may_be_old_text(state.earlier):
+        last = _lasting(last)
+    last = _lasting(refusals.without_refused(last, state.refused))
+    if last and state.answer is None:
+        last.append(remark(UNFINISHED))
+    elif last and not state.rounds:
+        last.append(own_answer(state.answer or ""))
+    return said_in(dated(last, start.at))
+
+
+def whole_since(start: Start) -> datetime:
+    """The start of the first turn that still has its calls and results."""
+    marks = (mark_of(one) for one in start.previous if one["role"] == "user")
+    first = next((mark for mark in marks if not mark.alone), None)
+    if first is None:
+        return start.earlier[-1].at if start.previous else start.at
+    return first.said_at or start.earlier[-start.whole].at
+
+
+def _parted(state: LogState, start: Start) -> tuple[list[Message], list[Message]]:
+    """The messages of the earlier turns, and those of the last. Compaction has mixed the two."""
+    older: list[Message] = []
+    last: list[Message] = []
+    for index, message in enumerate([*state.messages, *state.closing_messages()]):
+        mark = mark_of(message)
+        if mark.kind == "summary" and mark.said_at is None:  # a stored summary may lack its date
+            oldest = state.earlier[0].at if state.earlier else start.at
+            older.append(remarked(message, said_at=oldest, cut=True))
+        elif index < state.turn_index or mark.said_at or mark.gap:
+            older.append(message)
+        elif message.get("tool_calls") and state.answer and message.get("content") == state.answer:
+            last.append(remarked(message, spoken=True))
+        else:
+            last.append(without_images(message))
+    return dated(older, start.at), dated(last, start.at)
+
+
+def _lasting(messages: Iterable[Message]) -> list[Message]:
+    return [one for one in messages if not mark_of(one).renewed]
+
+
+def _stays_whole(state: LogState, start: Start, now: datetime) -> bool:
+    if not start.previous or state.compacted or now - start.at > CACHED_FOR:
+        return False
+    since = whole_since(start)
+    turns = sum(one.at >= since for one in start.earlier)
+    whole = [one for one in start.previous if not mark_of(one).alone]
+    return turns < WHOLE_TURNS and len(str(whole)) <= WHOLE_CHARS
+
+
+def _is_current(messages: Sequence[Message], since: datetime) -> bool:
+    """Whether no message has expired, and no cut lacks its notice."""
+    marks = list(map(mark_of, messages))
+    if any(mark.said_at and mark.said_at < since for mark in marks):
+        return False
+    return any(mark.gap for mark in marks) or not any(mark.cut for mark in marks)
+
+
+def _summaries(
+    state: LogState, start: Start, now: datetime, since: datetime
+) -> tuple[TurnSummary, ...]:
+    """Expired and refused turns lose their texts, so that no later row keeps a copy."""
+    recent = [one for one in state.earlier if now - one.at < KEPT_FOR]
+    turns = [*recent, _summary(state, start)][-KEPT_TURNS:]
+    refused = refusals.suspect_turns(turns) or int(state.refused in refusals.OF_CONTENT)
+    return tuple(
+        _without_texts(one, is_expired=one.at < since)
+        if one.at < since or index >= len(turns) - refused
+        else one
+        for index, one in enumerate(turns)
+    )
+
+
+def _summary(state: LogState, start: Start) -> TurnSummary:
+    return TurnSummary(
+        at=start.at,
+        turn_id=state.turn_id,
+        event_ids=tuple(state.event_ids),
+        received=shortened("\n\n".join(state.mail), SUMMARY_CHARS),
+        writes=tuple(
+            replace(write, result=shortened(write.result, SUMMARY_CHARS))
+            for write in state.writes.values()
+        ),
+        answer=None if state.answer is None else shortened(state.answer, SUMMARY_CHARS),
+        refused=state.refused,
+        sent_at=state.sent_at,
+    )
+
+
+def _without_texts(turn: TurnSummary, *, is_expired: bool) -> TurnSummary:
+    """Its ids and digests still prevent a repeated write. A replay needs the results and answer."""
+    writes = [replace(write, arguments=LEFT_OUT) for write in turn.writes]
+    if is_expired:
+        writes = [replace(write, result="") for write in writes]
+        turn = replace(turn, answer=turn.answer and "")
+    return replace(turn, received="", writes=tuple(writes))
+
+
+def _writes(turns: Sequence[TurnSummary], kept: Sequence[Message]) -> list[Message]:
+    """List the writing calls of these turns, except those that `kept` has as successful calls."""
+    told = "\n".join(one["content"] for one in kept if mark_of(one).own)
+    parts = []
+    for turn in turns:
+        untold = (
+            write
+            for write in turn.writes
+            if write.status != "succeeded" or f"{write.tool} {write.arguments}" not in told
+        )
+        if text := writes_text(untold):
+            parts.append(f"# Turn of {turn.at:%Y-%m-%d %H:%M} UTC\n{text}")
+    if not parts:
+        return []
+    mark = Mark(said_at=turns[0].at, own=True, alone=True, renewed=True)
+    return [user_message("\n\n".join([EARLIER, *parts]), mark)]

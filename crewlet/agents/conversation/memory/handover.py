@@ -1,0 +1,71 @@
+"""Starts the log of a pull request with that of the issue for which its branch was made.
+
+Each reader of the pull request can have the seat repeat that log. So a conversation with other
+readers, such as a chat or an item, hands over only its checkout.
+"""
+
+from __future__ import annotations
+
+import re
+from datetime import datetime
+from typing import Final
+
+from msgspec import structs
+
+from crewlet.agents.conversation.memory.folding import next_start
+from crewlet.agents.conversation.memory.kept import MAX_BYTES
+from crewlet.agents.conversation.memory.log_state import LogState
+from crewlet.agents.conversation.rows import Start
+from crewlet.agents.conversation.transcripts.listing import conversations_by_digest
+from crewlet.agents.conversation.transcripts.service import Transcripts
+from crewlet.agents.workspaces.pull_requests import is_branch_of
+from crewlet.agents.workspaces.service import branches_of
+from crewlet.sources.native import TRACKER
+from crewlet.turns.contract.turn import Turn, state_of
+
+PROGRAM_SESSION: Final = "program_session"
+"""The only note that is handed over. The others are about their own conversation."""
+
+PROGRAM_HAS_READ: Final = "program_has_read"
+"""What a `CallCheck` has shown to that session. It is cleared when the session may lack it."""
+
+_IN_REPOSITORY: Final = re.compile(r"((?:github|gitea):.+)#[0-9]+")
+"""Not GitLab, where an issue may be confidential."""
+
+
+async def first_row(
+    logs: Transcripts, turn: Turn, conversation: str, now: datetime, affordable: int = MAX_BYTES
+) -> Start:
+    """Return the row that starts a conversation's new log. Raises StoreUnavailable."""
+    maker = await maker_of_branch(logs, turn, conversation)
+    if not _have_same_readers(maker, conversation):
+        return Start(at=now)
+    state = await read_state(logs, turn.seat.handle, maker)
+    start = next_start(state, now, logs.retention, affordable=affordable)
+    notes = {key: text for key, text in start.notes.items() if key == PROGRAM_SESSION}
+    return structs.replace(start, notes=notes)
+
+
+async def maker_of_branch(logs: Transcripts, turn: Turn, conversation: str) -> str:
+    """Return the other conversation that has made the turn's branch, or ''."""
+    handle = turn.seat.handle
+    workspace = state_of(turn).workspace
+    branch = "" if workspace is None else workspace.branch
+    if not is_branch_of(handle, branch) or branch in branches_of(handle, conversation):
+        return ""
+    item = f"{TRACKER}:{branch.rpartition('/')[2].upper()}"
+    names = await conversations_by_digest(logs, handle, branch.rpartition("-")[2]) or [item]
+    return next((name for name in names if branch in branches_of(handle, name)), "")
+
+
+async def read_state(logs: Transcripts, handle: str, conversation: str) -> LogState:
+    state = LogState()
+    for position, row in await (await logs.reader(handle, conversation)).read():
+        state.apply(position, row)
+    return state
+
+
+def _have_same_readers(one: str, other: str) -> bool:
+    """Whether both conversations are threads of one repository."""
+    first, second = map(_IN_REPOSITORY.fullmatch, (one, other))
+    return first is not None and second is not None and first[1] == second[1]

@@ -1,0 +1,200 @@
+"""The loop's marks on logged messages, and the request that is made of them. No I/O.
+
+A mark is stored under a key of its own in the message and is never sent. A user message without a
+mark may come from strangers, so the request presents it as data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime
+from itertools import groupby
+from typing import Literal
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.agents.conversation.memory.log_state import calls_of, images_of
+from crewlet.agents.conversation.rows import MARK
+from crewlet.agents.limits import Progress
+from crewlet.agents.models.reply import Call, Json
+from crewlet.agents.models.roles import HAS_RESULTS
+from crewlet.agents.prompt import fenced
+
+
+class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What the node knows of a logged message. Each sort of message uses only a few fields:
+
+    | Message                      | `kind`    | Its fields                                    |
+    |------------------------------|-----------|-----------------------------------------------|
+    | mail                         |           | `trusted` or `words`, `insiders`              |
+    | a description or thread      |           | `background`, `trusted` or `words`, `renewed` |
+    | an operator's note           | `note`    |                                               |
+    | the summary of a compaction  | `summary` | `progress`                                    |
+    | what the loop tells a model  | `hint`    | `progress`                                    |
+    | the situation                | `hint`    | `topic`, `at`, `leads`                        |
+    | a hint for later turns too   | `hint`    | `stays`, `insiders`, and one of `own`,        |
+    |                              |           | `refused` or `background` with `renewed`      |
+    | a notice of a gap            | `hint`    | `gap`, `room`                                 |
+    | a model's answer             |           | `progress`, `spoken`, `insiders`              |
+    | a tool's result              |           | `answer`, `failed`, `withheld`, `spoken`      |
+    | a report of the seat's acts  |           | `own`, `insiders`, `renewed`                  |
+
+    A message that outlasts its turn or a compaction may also get `said_at`, `alone` and `cut`.
+    All of this is stored. During a roll, nodes ignore new fields, but fail on a new `kind`.
+    """
+
+    kind: Literal["", "note", "hint", "summary"] = ""
+    progress: Progress | None = None
+    answer: str | None = None
+    """The turn ends with this result, and this is its answer."""
+    topic: str = ""
+    """The part of the situation that the hint tells, as of `at`."""
+    at: datetime | None = None
+    failed: bool = False
+    withheld: bool = False
+    """A `CallCheck` has answered in the tool's place."""
+    leads: bool = False
+    """It is sent ahead of the mail that it follows."""
+    trusted: bool = False
+    """People or schedules wrote all of it, so it is sent without a fence."""
+    words: str = ""
+    """What follows the fence, such as a person's own words in the message."""
+    said_at: datetime | None = None
+    """The start of the message's turn, once that turn is over."""
+    insiders: bool = False
+    """Insiders sent it, or the message that it answers."""
+    own: bool = False
+    """A user message that reports what the seat said or did."""
+    spoken: bool = False
+    """Others have read this result's call, or this text beside calls."""
+    background: bool = False
+    """A description or a thread that the node has read."""
+    renewed: bool = False
+    """A later turn gets it anew, so it is not kept."""
+    stays: bool = False
+    """A hint that later turns need too."""
+    alone: bool = False
+    """It is kept without the calls and results of its turn."""
+    cut: bool = False
+    gap: bool = False
+    """The notice that something is cut or left out."""
+    room: int = 0
+    """On that notice, the bytes that the conversation has outgrown."""
+    refused: str = ""
+    """The text that this hint stands for."""
+
+
+def marked(message: Json, mark: Mark) -> Json:
+    return {**message, MARK: msgspec.to_builtins(mark)}
+
+
+def remarked(message: Json, like: Json | None = None, **fields: object) -> Json:
+    """Add the mark of `like` and these fields to a message's mark. An empty one is removed."""
+    mark = {**message.get(MARK, {}), **(like or {}).get(MARK, {}), **msgspec.to_builtins(fields)}
+    stated = {name: value for name, value in mark.items() if value or name not in fields}
+    return {**message, MARK: stated}
+
+
+def mark_of(message: Json) -> Mark:
+    return msgspec.convert(message.get(MARK, {}), Mark)
+
+
+def user_message(text: str, mark: Mark) -> Json:
+    return marked({"role": "user", "content": text}, mark)
+
+
+def hint(text: str, progress: Progress | None = None) -> Json:
+    """Return a message in which the loop tells the model what to do next."""
+    return user_message(text, Mark(kind="hint", progress=progress))
+
+
+def progress_in(messages: Sequence[Json]) -> Progress | None:
+    """Return the latest progress that these messages record."""
+    found = (mark_of(message).progress for message in reversed(messages))
+    return next((one for one in found if one is not None), None)
+
+
+def request_messages(system: str, messages: Sequence[Json]) -> list[Json]:
+    """Return what is sent to the model. Later messages only add to its end.
+
+    Some servers refuse an empty answer, and a user message after anything but an answer. So user
+    messages are joined, and an answer is put between a tool result and mail. A hint never joins
+    a result, whose text a stranger could imitate; see `roles.alternating`.
+    An empty answer gets no stand-in, because small models would copy it from then on.
+    """
+    sent: list[Json] = [{"role": "system", "content": system}]
+    answer = None
+    for message in _with_mail_last(_in_call_order(messages)):
+        mark = mark_of(message)
+        before = sent[-1]
+        if message["role"] != "user":
+            answer = mark.answer or (answer if message["role"] == "tool" else None)
+            if message["role"] == "tool" or text_of(message) or message.get("tool_calls"):
+                sent.append(_as_sent(message))
+            continue
+        text = user_text(message)
+        if before["role"] == "user":
+            before["content"] += f"\n\n{text}"
+            continue
+        if before["role"] == "tool" and (mark.kind != "hint" or mark.leads):
+            sent.append({"role": "assistant", "content": answer or HAS_RESULTS})
+        sent.append({"role": "user", "content": text})
+    return sent
+
+
+def user_text(message: Json) -> str:
+    """A user message as it is sent: fenced, unless the node or the company's people wrote it."""
+    mark = mark_of(message)
+    if mark.trusted or mark.kind in ("note", "hint"):
+        return str(message["content"])
+    return "\n\n".join(filter(None, [fenced(message["content"]), mark.words]))
+
+
+def is_mail(message: Json) -> bool:
+    return message["role"] == "user" and not mark_of(message).kind
+
+
+def _with_mail_last(messages: Iterable[Json]) -> list[Json]:
+    """A model answers what it has read last, but the situation is logged after the task."""
+    ordered: list[Json] = []
+    for message in messages:
+        if ordered and is_mail(ordered[-1]) and mark_of(message).leads:
+            ordered.insert(-1, message)
+        else:
+            ordered.append(message)
+    return ordered
+
+
+def _as_sent(message: Json) -> Json:
+    sent = {key: value for key, value in message.items() if key != MARK}
+    return {**sent, "images": images} if (images := images_of(message)) else sent
+
+
+def text_of(answer: Json) -> str:
+    """The text of a model's message; empty if it is blank, or the model copied HAS_RESULTS."""
+    text: str = answer.get("content") or ""
+    return "" if text.strip() in ("", HAS_RESULTS) else text
+
+
+def rounds_in(messages: Sequence[Json]) -> Iterator[list[tuple[Call, str]]]:
+    """Yield the calls of each answer that have a result, with that result."""
+    calls: dict[str, Call] = {}
+    for are_results, group in groupby(messages, lambda one: one["role"] == "tool"):
+        if are_results:
+            results = ((calls.get(one["tool_call_id"]), one["content"]) for one in group)
+            yield [(call, text) for call, text in results if call is not None]
+        else:
+            calls = {call.id: call for message in group for call in calls_of(message)}
+
+
+def _in_call_order(messages: Sequence[Json]) -> Iterator[Json]:
+    """Results are logged as they arrive, but some servers match them to calls by position."""
+    order: dict[str, int] = {}
+    for are_results, group in groupby(messages, lambda one: one["role"] == "tool"):
+        if are_results:
+            yield from sorted(group, key=lambda one: order.get(one["tool_call_id"], 0))
+            continue
+        for message in group:
+            order |= {call.id: n for n, call in enumerate(calls_of(message))}
+            yield message

@@ -1,0 +1,212 @@
+"""Decides what a model keeps of all that was said in a conversation. No I/O.
+
+A long conversation does not fit into each request. Up to a bound, all of it stays. Beyond that the
+room is filled by four ranks, and a notice says that something is missing:
+
+1. The latest messages and answers.
+2. The first message.
+3. The messages of insiders.
+4. The answers to those.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
+from typing import Final
+
+from crewlet.agents.conversation.memory.dialogue import (
+    bytes_of,
+    cut_to,
+    is_of_insiders,
+    is_reaction,
+)
+from crewlet.agents.conversation.memory.history import Mark, mark_of, user_message
+from crewlet.agents.conversation.rows import Message
+
+MAX_BYTES: Final = 64_000
+SHORT_BYTES: Final = 1200
+"""A long message first gets this much, so that one document displaces no short correction."""
+
+LEAST_BYTES: Final = 400
+"""A shorter cut would be little more than its fence."""
+
+CONVERSATION: Final = "conversation"
+"""The name under which `read_more` serves all that is still stored."""
+
+GAP: Final = f"""\
+From here on, some earlier messages and answers are cut or left out. They may have changed the \
+task. If you need them, call read_more(result="{CONVERSATION}", start=0) if you have it, or ask."""
+
+ANSWERED: Final = """\
+The messages above that lack an answer were answered in earlier turns. Do not do them again, \
+unless a later message calls for it."""
+
+
+def kept_of(said: Sequence[Message], room: int, since: datetime | None = None) -> list[Message]:
+    """Return what stays of `said` in `room` bytes, with a notice where the first part is missing.
+
+    Nothing from before `since` stays. The rest stays whole until it outgrows the room. From then
+    on `_chosen` decides, so that a stream of alerts does not fill each request to the bound."""
+    marks = list(map(mark_of, said))
+    recent = {
+        index: said[index]
+        for index, mark in enumerate(marks)
+        if not mark.gap and not (since and mark.said_at and mark.said_at < since)
+    }
+    outgrown = next((mark.room for mark in marks if mark.room), 0)
+    if sum(map(bytes_of, recent.values())) > room:
+        outgrown = max(room, 1)
+    chosen = _chosen(recent, room) if outgrown else recent
+    return _with_notice(said, chosen, gap_notice(outgrown))
+
+
+def gap_notice(room: int = 0) -> Message:
+    return user_message(GAP, Mark(kind="hint", gap=True, room=room, alone=True))
+
+
+def gap_in(messages: Iterable[Message]) -> Mark | None:
+    """The mark of the notice, if these messages lack something that was said."""
+    marks = (mark_of(one) for one in messages if one["role"] == "user")
+    return next((mark for mark in marks if mark.gap), None)
+
+
+class _Room:
+    """Takes messages by their index, while they fit."""
+
+    def __init__(self, said: Mapping[int, Message], free: int) -> None:
+        self.taken: dict[int, Message] = {}
+        self.free = free
+        self._said = said
+
+    def take(self, index: int, max_bytes: float | None = None, *, spare: float = 0) -> bool:
+        """Take a message, or more of it, if `spare` bytes stay free. `max_bytes` cuts it."""
+        message = self._said[index]
+        if max_bytes is not None:
+            message = cut_to(message, max(max_bytes, LEAST_BYTES))
+        more = bytes_of(message) - self.bytes_taken(index)
+        if more <= 0:
+            return True
+        if more > self.free - spare:
+            return False
+        self.taken[index] = message
+        self.free -= more
+        return True
+
+    def bytes_taken(self, index: int) -> int:
+        return bytes_of(self.taken[index]) if index in self.taken else 0
+
+
+def _chosen(said: Mapping[int, Message], size: int) -> dict[int, Message]:
+    """Fill the room rank by rank. Each list has indexes into `said`, the newest first."""
+    marks = {index: mark_of(said[index]) for index in reversed(list(said))}
+    heard = [index for index in marks if not is_reaction(said[index])]
+    running = [index for index in heard if marks[index].said_at is None]
+    first = [index for index in heard if not marks[index].kind][-1:]
+    insiders = [index for index in heard if is_of_insiders(marks[index]) or marks[index].background]
+    answers = [index for index in marks if is_reaction(said[index]) and marks[index].insiders]
+
+    room = _Room(said, size)
+    _take_running_turn(room, running, marks)
+    _take_latest(room, marks)
+    _take_first(room, first)
+    _take_insiders(room, first, insiders, remarks=[one for one in answers if marks[one].stays])
+    _take_answers(room, answers, heard)
+    _lengthen_cuts(room, [*running, *first, *insiders])
+    return room.taken
+
+
+def _take_running_turn(room: _Room, running: Sequence[int], marks: Mapping[int, Mark]) -> None:
+    """Before all ranks, in a compaction: the model must still know what it is working on.
+
+    An operator's notes go first. A text that is too long leaves a third for the others."""
+    for index in sorted(running, key=lambda index: marks[index].kind != "note"):
+        if not marks[index].background and not room.take(index):
+            room.take(index, room.free * 2 / 3)
+
+
+def _take_latest(room: _Room, newest_first: Iterable[int]) -> None:
+    """Rank 1, in up to a third of the room: the next message most likely refers to these."""
+    spare = room.free * 2 / 3
+    for index in newest_first:
+        if not (room.take(index, spare=spare) or room.take(index, SHORT_BYTES, spare=spare)):
+            break
+
+
+def _take_first(room: _Room, first: Sequence[int]) -> None:
+    """Rank 2: the first message usually is the task. It leaves half for its corrections."""
+    for index in first:
+        room.take(index, room.free / 2)
+
+
+def _take_insiders(
+    room: _Room, first: Sequence[int], insiders: Sequence[int], remarks: Sequence[int]
+) -> None:
+    """Rank 3: any insider's message may be a correction, so all get a start before one gets more.
+
+    A remark, such as that a turn did not finish, changes what its message means."""
+    for index in sorted([*insiders, *remarks], reverse=True):
+        room.take(index, SHORT_BYTES)
+    for index in (*first, *insiders):
+        room.take(index)
+
+
+def _take_answers(room: _Room, answers: Sequence[int], heard: Sequence[int]) -> None:
+    """Rank 4: the answers to those. They come last, because the model can write them anew."""
+    for index in answers:
+        if _cause_of(index, heard) in room.taken:
+            room.take(index)
+
+
+def _lengthen_cuts(room: _Room, wanted: Iterable[int]) -> None:
+    """What is left of the room goes to the messages that did not fit whole."""
+    for index in wanted:
+        if index in room.taken:
+            room.take(index, room.bytes_taken(index) + room.free)
+
+
+def _cause_of(index: int, heard: Sequence[int]) -> int | None:
+    return next((earlier for earlier in heard if earlier < index), None)
+
+
+def _with_notice(
+    said: Sequence[Message], chosen: Mapping[int, Message], notice: Message
+) -> list[Message]:
+    """An answer is left out with its message: servers refuse one that follows no input."""
+    kept: list[Message] = []
+    gaps: list[int] = []
+    has_cause = False
+    for index, message in enumerate(said):
+        mark = mark_of(message)
+        form = chosen.get(index)
+        if not is_reaction(message):
+            has_cause = has_cause if mark.gap else form is not None
+        elif not has_cause or kept[-1]["role"] == message["role"] == "assistant":
+            form = None
+        if form is not message or mark.cut:
+            gaps.append(len(kept))
+        if form is not None:
+            kept.append(form)
+    if not gaps:
+        return kept
+    if end := _end_of_unanswered(said, kept):
+        answered = user_message(ANSWERED, Mark(kind="hint", gap=True, alone=True))
+        kept.insert(max(end, gaps[0]), answered)
+    kept.insert(gaps[0], notice)
+    return kept
+
+
+def _end_of_unanswered(said: Sequence[Message], kept: Sequence[Message]) -> int:
+    """The index in `kept` after the last insider's message that has lost its answers, or 0.
+
+    Such a message looks like an open task. The messages of one turn share their `said_at`."""
+    lost = {mark_of(one).said_at for one in said if is_reaction(one)}
+    for index, message in enumerate(said):
+        if message["content"] == ANSWERED and mark_of(message).gap:  # an earlier turn lost these
+            lost |= {mark_of(one).said_at for one in said[:index]}
+    lost -= {None, *(mark_of(one).said_at for one in kept if is_reaction(one))}
+    for end in range(len(kept), 0, -1):
+        mark = mark_of(kept[end - 1])
+        if mark.said_at in lost and is_of_insiders(mark) and not (mark.kind or mark.background):
+            return end
+    return 0

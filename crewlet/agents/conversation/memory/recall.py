@@ -1,0 +1,47 @@
+"""Reads what was said in the stored turns of a conversation, for the tool `read_more`."""
+
+from __future__ import annotations
+
+from contextlib import aclosing
+from typing import Final
+
+from crewlet.agents.conversation.log_store import Numbered
+from crewlet.agents.conversation.memory.dialogue import as_text
+from crewlet.agents.conversation.memory.folding import UNFINISHED, said_in_turn
+from crewlet.agents.conversation.memory.log_state import LogState
+from crewlet.agents.conversation.memory.refusals import OF_CONTENT
+from crewlet.agents.conversation.rows import Message, Replaced, Start
+from crewlet.agents.conversation.transcripts.listing import turns_back
+from crewlet.agents.conversation.transcripts.service import Transcripts
+
+MAX_TURNS: Final = 1000
+MAX_CHARS: Final = 4_000_000
+
+ALL: Final = "The stored turns of this conversation, without any that it took over, oldest first:"
+LATEST: Final = "Earlier turns are left out. The latest ones, oldest first:"
+
+
+async def stored_text(logs: Transcripts, handle: str, conversation: str) -> str:
+    """Raises StoreUnavailable."""
+    texts: list[str] = []
+    heading = ALL
+    async with aclosing(turns_back(logs, handle, conversation)) as turns:
+        async for turn in turns:
+            if len(texts) == MAX_TURNS or sum(map(len, texts)) > MAX_CHARS:
+                heading = LATEST
+                break
+            text = as_text(_said(turn.decoded()))
+            is_running = not texts
+            texts.append(text.removesuffix(UNFINISHED) if is_running else text)
+    return "\n\n".join([heading, *reversed(texts)])
+
+
+def _said(rows: Numbered) -> list[Message]:
+    """Play one turn without the turns before it, and without its compactions."""
+    state = LogState()
+    for position, row in rows:
+        if not isinstance(row, Replaced):
+            state.apply(position, Start(at=row.at) if isinstance(row, Start) else row)
+    if state.refused not in OF_CONTENT:
+        state.refused = ""  # its size was the only known fault, and pages are short
+    return said_in_turn(state)

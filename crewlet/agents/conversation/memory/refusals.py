@@ -1,0 +1,91 @@
+"""Keeps a text that a provider has refused from failing the later turns too. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import takewhile
+from typing import Final
+
+from crewlet.agents.conversation.memory.dialogue import cut_to, said_in
+from crewlet.agents.conversation.memory.history import Mark, mark_of, remarked, user_message
+from crewlet.agents.conversation.memory.kept import SHORT_BYTES, gap_notice
+from crewlet.agents.conversation.rows import Message, TurnSummary
+
+OF_CONTENT: Final = ("declined", "blocked")
+
+TOLERATED: Final = 3
+"""A person may well send this many messages in a row that are each refused for their own text."""
+
+WITHHELD: Final = """\
+Messages are left out here, because the model's provider or a guardrail refused a request with \
+them. If you need them, ask for other words."""
+
+KEPT_TEXTS: Final = 5
+KEPT_CHARS: Final = 20_000
+"""The marks of the latest notices hold the refused texts, so that no thread brings them back."""
+
+
+def without_refused(turn: Sequence[Message], kind: str) -> list[Message]:
+    """Leave out or cut what the provider had not accepted in an earlier round of this turn."""
+    if not kind:
+        return list(turn)
+    rounds = [index + 1 for index, one in enumerate(turn) if one["role"] != "user"]
+    accepted = 0 if kind == "blocked" else max(rounds, default=0)
+    new = said_in(turn[accepted:])
+    if new and kind in OF_CONTENT:
+        return [*turn[:accepted], _notice(new)]
+    return [*turn[:accepted], *(cut_to(one, SHORT_BYTES) for one in new)]
+
+
+def may_be_old_text(turns: Sequence[TurnSummary]) -> bool:
+    """Whether a refusal after these turns also casts doubt on what was only read again."""
+    return suspect_turns(turns) >= TOLERATED - 1
+
+
+def suspect_turns(turns: Sequence[TurnSummary]) -> int:
+    """How many of the latest turns are left out, because refusals have followed each other.
+
+    From the second on, those turns are. From the fourth refusal of content on, the cause is likely
+    in an older text, so 1, 4 and then 16 turns before them go too. An unexplained refusal may
+    be the server's fault, and never costs a turn that was answered."""
+    kinds = (turn.refused for turn in reversed(turns))
+    in_a_row = list(takewhile(lambda kind: kind not in ("", "too_long"), kinds))
+    if len(in_a_row) < 2:
+        return 0
+    beyond = sum(kind in OF_CONTENT for kind in in_a_row) - TOLERATED
+    older: int = 4 ** (beyond - 1) if beyond > 0 else 0
+    return min(len(in_a_row) + older, len(turns))
+
+
+def without_suspects(said: Sequence[Message], turns: Sequence[TurnSummary]) -> list[Message]:
+    """Leave out what was said in the `suspect_turns`; everything, if all known turns are."""
+    count = suspect_turns(turns)
+    rest: list[Message] = []
+    suspects: list[Message] = []
+    for one in said:
+        mark = mark_of(one)
+        is_late = count > 0 and (mark.said_at or turns[-1].at) >= turns[-count].at
+        is_suspect = (is_late or count == len(turns)) and mark.kind != "hint"
+        (suspects if is_suspect else rest).append(one)
+    if suspects:
+        notice = _notice(suspects)
+        if turns[-1].refused not in OF_CONTENT:  # after a server's fault, an item is read again
+            notice = remarked(notice, refused="")
+        rest += [gap_notice(), notice]
+    notices = [index for index, one in enumerate(rest) if mark_of(one).refused]
+    for index in notices[:-KEPT_TEXTS]:
+        rest[index] = remarked(rest[index], refused="")
+    return rest
+
+
+def _notice(messages: Sequence[Message]) -> Message:
+    share = KEPT_CHARS // len(messages)
+    mark = Mark(
+        kind="hint",
+        stays=True,
+        alone=True,
+        insiders=True,
+        said_at=mark_of(messages[0]).said_at,
+        refused="\n".join(one["content"][:share] for one in messages),
+    )
+    return user_message(WITHHELD, mark)

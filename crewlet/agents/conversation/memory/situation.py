@@ -1,0 +1,73 @@
+"""Decides when a model is told what changes between turns, such as the time. No I/O.
+
+These texts are logged after the history, so that they never change a request's cached start.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+from crewlet.agents.conversation.memory.history import Mark, is_mail, mark_of, user_message
+from crewlet.agents.models.reply import Json
+
+TIME: Final = "time"
+NOTES: Final = "notes"
+ANSWER: Final = "answer"
+
+NOTES_HEADING: Final = "Your briefing:"
+CHANGED: Final = "What you were told earlier about your {topic} no longer holds."
+
+STALE_AFTER: Final = timedelta(hours=1)
+"""Without new mail, a changed text is told only after this time, so retries add few messages."""
+
+BEFORE_CALLS: Final = "\nThat was the state before your latest calls ran; their results are newer."
+
+
+def news(
+    messages: Sequence[Json], situation: Mapping[str, str], now: datetime, *, resumed: bool = False
+) -> list[Json]:
+    """Return a message for each topic whose text in `messages` is missing or out of date.
+
+    `resumed`: calls that had waited, such as an approved push, ran after `situation` was read.
+    """
+    told = latest_by_topic(messages)
+    found = []
+    if told and not _is_due(messages[max(told.values()) :], now):
+        return []
+    leads = bool(messages) and is_mail(messages[-1])
+    for topic, text in situation.items():
+        update = _update(topic, text) if topic in told else text
+        caveat = BEFORE_CALLS if resumed and text and topic not in (TIME, ANSWER) else ""
+        same = (text, update, text + caveat, update + caveat)
+        if topic in told and messages[told[topic]]["content"] in same:
+            continue
+        if update:
+            mark = Mark(kind="hint", topic=topic, at=now, leads=leads)
+            found.append(user_message(update + caveat, mark))
+    return found
+
+
+def latest_by_topic(messages: Sequence[Json]) -> dict[str, int]:
+    """The index of each topic's latest message."""
+    topics = ((n, mark_of(one).topic) for n, one in enumerate(messages) if one["role"] == "user")
+    return {topic: n for n, topic in topics if topic}
+
+
+def withdrawal(topic: str) -> str:
+    """The sentence that ends what a model was told on a topic."""
+    if topic == NOTES:
+        return "Your earlier briefing no longer holds."
+    return CHANGED.format(topic=topic)
+
+
+def _update(topic: str, text: str) -> str:
+    if topic == TIME:
+        return text
+    return f"{withdrawal(topic)}\n{text}".strip()
+
+
+def _is_due(since: Sequence[Json], now: datetime) -> bool:
+    has_mail = any(map(is_mail, since))
+    return has_mail or now - (mark_of(since[0]).at or now) >= STALE_AFTER

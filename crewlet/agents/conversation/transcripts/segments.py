@@ -1,0 +1,128 @@
+"""The finished turns of one conversation: values of one key, each naming the one before it."""
+
+from __future__ import annotations
+
+import asyncio
+import zlib
+from collections.abc import AsyncIterator
+from datetime import datetime, timedelta
+from typing import Final
+
+import msgspec
+from msgspec import Raw, Struct
+from msgspec.structs import replace
+
+from crewlet.agents.conversation.log_store import PART_BYTES, encoded, parts_of
+from crewlet.agents.conversation.transcripts.span import Span
+from crewlet.broker.coordination.archive import TRANSCRIPTS, Archive
+from crewlet.broker.coordination.store import Entry
+
+PARTS: Final = "parts"
+
+LEAST_AGE: Final = timedelta(hours=1)
+"""A segment must outlast the open rows from which it was made."""
+
+MARGIN: Final = timedelta(minutes=1)
+"""By this much a segment outlasts the one before it, also if the nodes' clocks differ a little."""
+
+_rows: Final = msgspec.json.Decoder(tuple[Raw, ...])
+
+
+class Label(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The first line of a segment. The rest is its rows as JSON under zlib, unless it has `parts`.
+
+    `previous` and `parts` are places. `at` is the turn's start, and `until` the segment's expiry.
+    """
+
+    conversation: str
+    log_id: str
+    first: int
+    last: int
+    at: datetime
+    until: datetime
+    previous: int = 0
+    parts: tuple[int, ...] = ()
+
+
+class Segment(Struct, frozen=True):
+    label: Label
+    revision: int
+    data: bytes = b""
+
+
+def segment_of(entry: Entry) -> Segment:
+    line, _, data = entry.value.partition(b"\n")
+    return Segment(msgspec.json.decode(line, type=Label), entry.revision, data)
+
+
+class Segments:
+    """`key` is `HANDLE.DIGEST`. Every method raises StoreUnavailable."""
+
+    def __init__(self, store: Archive, key: str) -> None:
+        self._store = store
+        self._key = key
+        self._parts_key = f"{key.partition('.')[0]}.{PARTS}"
+
+    async def last(self) -> Segment | None:
+        entry = await self._store.get(TRANSCRIPTS, self._key)
+        return None if entry is None else segment_of(entry)
+
+    async def back_from(self, segment: Segment | None) -> AsyncIterator[Segment]:
+        """The segment and those before it that have not expired."""
+        while segment is not None:
+            yield segment
+            entry = await self._at(self._key, segment.label.previous)
+            segment = None if entry is None else segment_of(entry)
+
+    async def rows_of(self, segment: Segment) -> Span | None:
+        """None if its parts have expired."""
+        label = segment.label
+        parts = [segment.data]
+        for place in label.parts:
+            if (part := await self._at(self._parts_key, place)) is None:
+                return None
+            parts.append(part.value)
+        data = b"".join(parts)
+        text = await asyncio.to_thread(zlib.decompress, data) if label.parts else None
+        rows = _rows.decode(text or zlib.decompress(data))
+        return Span(
+            conversation=label.conversation, log_id=label.log_id, first=label.first, rows=rows
+        )
+
+    async def append(
+        self, turn: Span, after: Segment | None, until: datetime, now: datetime
+    ) -> Segment:
+        """Store a turn. Raises Conflict unless `after` is the last segment."""
+        # If it expired first, an earlier segment would become the last one again.
+        until = max(until, now + LEAST_AGE, *([after.label.until] if after else []))
+        if after is not None and until < after.label.until + MARGIN:
+            age = until + MARGIN - now
+        else:
+            age = until - now
+        store = self._store
+        bucket = replace(TRANSCRIPTS, age_s=age.total_seconds())
+        text = msgspec.json.encode(turn.rows)
+        large = len(text) > PART_BYTES
+        data = await asyncio.to_thread(zlib.compress, text) if large else zlib.compress(text)
+        parts = parts_of(data) if len(data) > PART_BYTES else []
+        lasting = replace(bucket, age_s=(age + LEAST_AGE).total_seconds())
+        places = [store.place_of(await store.put(lasting, self._parts_key, one)) for one in parts]
+        continues = after is not None and after.label.log_id == turn.log_id
+        label = Label(
+            conversation=turn.conversation,
+            log_id=turn.log_id,
+            first=turn.first,
+            last=turn.last,
+            at=turn.starts[-1][1],
+            until=until,
+            previous=store.place_of(after.revision) if after and continues else 0,
+            parts=tuple(places),
+        )
+        value = b"%s\n%s" % (encoded(label), b"" if parts else data)
+        if after is None:
+            return Segment(label, await store.create(bucket, self._key, value))
+        return Segment(label, await store.update(bucket, self._key, value, after.revision))
+
+    async def _at(self, key: str, place: int) -> Entry | None:
+        entry = await self._store.following(TRANSCRIPTS, key, place) if place else None
+        return entry if entry and self._store.place_of(entry.revision) == place else None

@@ -1,0 +1,170 @@
+"""A node's conversation logs: opens them, and folds finished turns in the background."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable
+from datetime import timedelta
+from functools import partial
+from itertools import islice
+from typing import Final
+
+import structlog
+
+from actors.fleet.lease import Fence
+from actors.ports import Clock
+from actors.tasks import Tasks
+from crewlet.agents.conversation.log_store import Numbered, StoredLog
+from crewlet.agents.conversation.rows import Row
+from crewlet.agents.conversation.transcripts.transcript import (
+    ERASE_AFTER_S,
+    Erasure,
+    Keeping,
+    Transcript,
+    key_of,
+)
+from crewlet.agents.services import AgentServices
+from crewlet.broker.coordination.plain_archive import archive_of
+from crewlet.broker.coordination.store import Conflict, Store
+from crewlet.errors import StoreUnavailable
+
+FOLD_AFTER_S: Final = 3.0
+"""The notes of a posted answer follow the turn's end, and should be in the same segment."""
+
+AT_ONCE: Final = 16
+
+log = structlog.get_logger(__name__)
+
+
+class _Announced:
+    """A `StoredLog` that calls `announce` after each write."""
+
+    def __init__(self, stored: StoredLog, announce: Callable[[], None]) -> None:
+        self._stored = stored
+        self._announce = announce
+
+    @property
+    def log_id(self) -> str:
+        return self._stored.log_id
+
+    @property
+    def last(self) -> int:
+        return self._stored.last
+
+    async def read(self) -> Numbered:
+        return await self._stored.read()
+
+    async def append(self, *rows: Row) -> None:
+        await self._stored.append(*rows)
+        self._announce()
+
+
+class Transcripts:
+    """A fold or an erasure that fails or is interrupted is left to the `Sweeper`.
+
+    `on_rows` gets the handle of a seat whose turn has stored rows."""
+
+    def __init__(
+        self,
+        store: Store,
+        clock: Clock,
+        retention: timedelta = timedelta(days=30),
+        on_rows: Callable[[str], None] | None = None,
+    ) -> None:
+        self._on_rows = on_rows
+        self.store = store
+        self.retention = retention
+        self._clock = clock
+        self.keeping = Keeping(archive_of(store), clock, retention)
+        self._ended: dict[str, tuple[float, Transcript]] = {}
+        self._erasures: deque[tuple[float, Erasure]] = deque()
+        self._tasks = Tasks()
+        self._running: set[str] = set()
+        self._stopped = False
+
+    async def open(self, handle: str, conversation: str, fence: Fence | None) -> StoredLog:
+        """The log for one attempt."""
+        # Otherwise each turn of a busy conversation would read all that wait for their fold.
+        if (due := self._ended.pop(key_of(handle, conversation), None)) is not None:
+            await self._fold(due[1])
+        stored = Transcript(self.keeping, handle, conversation, fence, on_end=self._fold_soon)
+        return _Announced(stored, partial(self._on_rows, handle)) if self._on_rows else stored
+
+    async def reader(self, handle: str, conversation: str) -> Transcript:
+        """The log, for reading on any node."""
+        return Transcript(self.keeping, handle, conversation)
+
+    def erase_later(self, erasures: list[Erasure]) -> None:
+        due = self._clock.monotonic() + ERASE_AFTER_S
+        self._erasures.extend((due, one) for one in erasures)
+        self._ensure("erase", self._erase_due)
+
+    @property
+    def backlog(self) -> int:
+        """The number of folds and erasures that wait."""
+        return len(self._ended) + len(self._erasures)
+
+    async def idle(self) -> None:
+        """Return when no fold and no erasure waits or runs."""
+        while self._tasks:
+            await asyncio.wait(list(self._tasks))
+
+    async def stop(self) -> None:
+        self._stopped = True
+        await self._tasks.stop(0)
+
+    def _fold_soon(self, transcript: Transcript) -> None:
+        self._ended.pop(transcript.key, None)
+        self._ended[transcript.key] = (self._clock.monotonic() + FOLD_AFTER_S, transcript)
+        self._ensure("fold", self._fold_due)
+
+    def _ensure(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
+        async def run() -> None:
+            try:
+                await work()
+            finally:
+                self._running.discard(name)
+
+        if name not in self._running and not self._stopped:
+            self._running.add(name)
+            self._tasks.start(run())
+
+    async def _fold_due(self) -> None:
+        while self._ended:
+            now = self._clock.monotonic()
+            due = [key for key, (at, _) in islice(self._ended.items(), AT_ONCE) if at <= now]
+            if not due:
+                await asyncio.sleep(FOLD_AFTER_S / 3)
+            await asyncio.gather(*(self._fold(self._ended.pop(key)[1]) for key in due))
+
+    async def _fold(self, transcript: Transcript) -> None:
+        try:
+            try:
+                self.erase_later(await transcript.fold())
+            except Conflict:
+                self.erase_later(await transcript.copy().refold())
+        except (Conflict, StoreUnavailable) as error:
+            log.info("fold_postponed", key=transcript.key, reason=str(error))
+
+    async def _erase_due(self) -> None:
+        while self._erasures:
+            now = self._clock.monotonic()
+            due = [one for at, one in islice(self._erasures, AT_ONCE) if at <= now]
+            if not due:
+                await asyncio.sleep(max(1.0, self._erasures[0][0] - now))
+            await asyncio.gather(*map(self._erase, due))
+            for _ in due:
+                self._erasures.popleft()
+
+    async def _erase(self, erasure: Erasure) -> None:
+        try:
+            await self.keeping.store.erase(erasure.bucket, erasure.selection, erasure.through)
+        except StoreUnavailable as error:
+            log.info("fold_postponed", key=erasure.selection, reason=str(error))
+
+
+def logs_of(agents: AgentServices) -> Transcripts:
+    """Return the conversation logs of a node."""
+    logs = agents.transcripts
+    return logs if isinstance(logs, Transcripts) else Transcripts(agents.store, agents.clock)

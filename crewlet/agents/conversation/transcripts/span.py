@@ -1,0 +1,70 @@
+"""Consecutive rows of a log, and how they are cut into turns. No I/O."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from datetime import datetime
+from itertools import pairwise
+from typing import Final
+
+import msgspec
+from msgspec import Raw, Struct
+from msgspec.structs import replace
+
+from crewlet.agents.conversation.log_store import Numbered, decoded, started_at
+
+_END: Final = re.compile(rb'{"row": ?"end"')
+
+
+class Span(Struct, frozen=True, kw_only=True):
+    """Rows from the position `first`. They stay encoded, so those of later versions are kept."""
+
+    conversation: str
+    log_id: str
+    first: int
+    rows: tuple[Raw, ...]
+
+    @property
+    def last(self) -> int:
+        return self.first + len(self.rows) - 1
+
+    @property
+    def starts(self) -> list[tuple[int, datetime]]:
+        """The position and time of each `start` row."""
+        times = enumerate((started_at(bytes(row)) for row in self.rows), self.first)
+        return [(position, at) for position, at in times if at is not None]
+
+    @property
+    def ended(self) -> bool:
+        """Whether the span has an `end` row."""
+        return any(_END.match(row) for row in self.rows)
+
+    def between(self, first: int, end: int | None = None) -> Span:
+        rows = self.rows[first - self.first : None if end is None else end - self.first]
+        return replace(self, first=first, rows=rows)
+
+    def decoded(self) -> Numbered:
+        return decoded(self.first, map(bytes, self.rows))
+
+
+span_decoder: Final = msgspec.json.Decoder(Span)
+
+
+def raw(values: Iterable[bytes]) -> tuple[Raw, ...]:
+    return tuple(map(Raw, values))
+
+
+def joined(before: Span | None, after: Span) -> Span:
+    """Both spans if the second continues the first, else the second."""
+    if before is None or (before.log_id, before.last + 1) != (after.log_id, after.first):
+        return after
+    return replace(before, rows=before.rows + after.rows)
+
+
+def turns_of(span: Span | None) -> list[Span]:
+    """One span for each `start` row. Rows before the first one are left with its turn."""
+    if span is None or not (starts := span.starts):
+        return []
+    edges = [span.first, *(position for position, _ in starts[1:]), span.last + 1]
+    return [span.between(*pair) for pair in pairwise(edges)]

@@ -1,0 +1,101 @@
+"""Folds the logs that no turn has folded: after a crash, and of unfinished turns."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Collection
+from datetime import datetime
+from typing import Final
+
+import msgspec
+import structlog
+
+from actors.ports import Unavailable
+from crewlet.agents.conversation.log_store import LOST, FencedValues
+from crewlet.agents.conversation.transcripts.interrupted import erase_ended_copies, ids_in
+from crewlet.agents.conversation.transcripts.service import Transcripts
+from crewlet.agents.conversation.transcripts.span import Span, span_decoder
+from crewlet.agents.conversation.transcripts.transcript import Keeping, Transcript, positions_in
+from crewlet.broker.coordination.archive import OPEN_TURNS, Archive
+from crewlet.broker.coordination.plain_archive import archive_of
+from crewlet.broker.coordination.store import Conflict, Store
+from crewlet.errors import StoreUnavailable
+
+FIRST_S: Final = 5.0
+EVERY_S: Final = 300.0
+"""Open rows that have not changed between two sweeps are folded."""
+
+log = structlog.get_logger(__name__)
+
+
+class Sweeper:
+    """`owner_of` returns a seat's node as this node last heard."""
+
+    def __init__(
+        self,
+        transcripts: Transcripts,
+        node_id: str,
+        owner_of: Callable[[str], str | None],
+    ) -> None:
+        self._transcripts = transcripts
+        self._node_id = node_id
+        self._owner_of = owner_of
+        self._seen: dict[str, int] = {}
+
+    async def run(self) -> None:
+        await asyncio.sleep(FIRST_S)
+        while True:
+            await _tolerantly(self.sweep())
+            await asyncio.sleep(EVERY_S)
+
+    async def sweep(self) -> None:
+        keeping = self._transcripts.keeping
+        before = self._seen
+        self._seen = await open_logs(keeping.store, "")
+        for key, position in self._seen.items():
+            owner = self._owner_of(key.partition(".")[0])
+            if before.get(key) == position and owner in (None, self._node_id):
+                await _tolerantly(self._fold(keeping, key, position))
+
+    async def _fold(self, keeping: Keeping, key: str, position: int) -> None:
+        entry = await keeping.store.get(OPEN_TURNS, f"{key}.{position}")
+        if entry is not None and (span := await open_span(keeping.store, key, position)):
+            found = Transcript(keeping, key.partition(".")[0], span.conversation)
+            self._transcripts.erase_later(await found.refold(entry.revision))
+
+
+async def _tolerantly(work: Awaitable[None]) -> None:
+    """The next sweep repeats what fails, and one unreadable log must not hold up the others."""
+    try:
+        await work
+    except (Conflict, StoreUnavailable, Unavailable) as error:
+        log.info("fold_postponed", reason=str(error))
+    except msgspec.MsgspecError as error:
+        log.warning("conversation_log_unreadable", error=str(error))
+
+
+async def erase_ended_turns(store: Store, open_ids: Collection[str], now: datetime) -> set[str]:
+    """Erase the copies of interrupted turns whose work has ended. Raises StoreUnavailable.
+
+    Return the ids in the turns that a later turn may still continue."""
+    store = archive_of(store)
+    ids: set[str] = set()
+    for key in await store.names(OPEN_TURNS, ""):  # first, because a fold moves them to a copy
+        for position in positions_in([key]):
+            span = await open_span(store, key.rpartition(".")[0], position)
+            ids |= set() if span is None else ids_in(span)
+    return ids | await erase_ended_copies(store, open_ids, now)
+
+
+async def open_logs(store: Archive, prefix: str) -> dict[str, int]:
+    """For each log with open rows, its key and the position of its last write."""
+    keys: dict[str, list[str]] = defaultdict(list)
+    for key in await store.names(OPEN_TURNS, prefix):
+        keys[key.rpartition(".")[0]].append(key)
+    return {key: found[-1] for key, some in keys.items() if (found := positions_in(some))}
+
+
+async def open_span(store: Archive, key: str, position: int) -> Span | None:
+    value = await FencedValues(store, OPEN_TURNS).read(f"{key}.{position}")
+    return None if value is None or value == LOST else span_decoder.decode(value)

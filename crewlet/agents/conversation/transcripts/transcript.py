@@ -1,0 +1,216 @@
+"""One conversation's log: reading, fenced writing and folding."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import AsyncIterator, Callable, Iterable
+from datetime import datetime, timedelta
+from typing import Final
+
+from msgspec import Struct
+
+from actors.failpoints import reached
+from actors.fleet.lease import Fence
+from actors.ports import Clock
+from crewlet.agents.conversation.log_store import (
+    LOST,
+    FencedValues,
+    Numbered,
+    digest_of,
+    encoded,
+)
+from crewlet.agents.conversation.rows import Row
+from crewlet.agents.conversation.transcripts.interrupted import Copies
+from crewlet.agents.conversation.transcripts.segments import Segment, Segments
+from crewlet.agents.conversation.transcripts.span import Span, joined, raw, span_decoder, turns_of
+from crewlet.broker.coordination.archive import OPEN_TURNS, Archive
+from crewlet.broker.coordination.store import Bucket
+from crewlet.errors import StoreUnavailable
+
+ERASE_AFTER_S: Final = 60.0
+"""Folded rows stay this long. A reader may have read the last segment just before the fold, or from
+a leader that was deposed seconds ago; it then still finds the rows."""
+
+FRESH_S: Final = ERASE_AFTER_S / 2
+"""A read must end within this time. For as long after it, a write needs no read of its key: the
+broker refuses a second write of a key for at least a minute."""
+
+SHORT: Final = 10
+
+
+class Keeping(Struct, frozen=True):
+    """Where logs are stored, and for how long after a turn was folded."""
+
+    store: Archive
+    clock: Clock
+    retention: timedelta
+
+
+class Erasure(Struct, frozen=True):
+    """Arguments of `Archive.erase`, for rows that are folded."""
+
+    bucket: Bucket
+    selection: str
+    through: int
+
+
+def key_of(handle: str, conversation: str) -> str:
+    """The digest has two tokens, so that a log can be found by the digest in a branch's name."""
+    digest = digest_of(conversation.encode(errors="replace"))
+    return f"{handle}.{digest[:SHORT]}.{digest[SHORT:]}"
+
+
+def positions_in(keys: Iterable[str]) -> list[int]:
+    """The positions of open keys, ascending. Parts of large values have none."""
+    return sorted(int(name) for key in keys if (name := key.rpartition(".")[2]).isdecimal())
+
+
+class Transcript:
+    """Implements `StoredLog`.
+
+    `on_end` is called after each write that leaves the latest turn ended.
+    """
+
+    def __init__(
+        self,
+        keeping: Keeping,
+        handle: str,
+        conversation: str,
+        fence: Fence | None = None,
+        *,
+        on_end: Callable[[Transcript], None] = lambda transcript: None,
+    ) -> None:
+        self._keeping = keeping
+        self._store = store = keeping.store
+        self._conversation = conversation
+        self._on_end = on_end
+        self.key = key_of(handle, conversation)
+        self._segments = Segments(store, self.key)
+        self._copies = Copies(store, self.key)
+        self._open = FencedValues(store, OPEN_TURNS, fence)
+        self._folded: Segment | None = None
+        self._known: Span | None = None
+        """The rows from the start of the last folded turn on."""
+        self._last_key = ""
+        self._ended = False
+        self._fresh_until = 0.0
+        self.log_id = secrets.token_hex(12)
+        self.last = 0
+
+    def copy(self) -> Transcript:
+        """Another object for the same log. It has read nothing and does not write rows."""
+        handle = self.key.partition(".")[0]
+        return Transcript(self._keeping, handle, self._conversation)
+
+    async def read(self) -> Numbered:
+        """Read the rows from the latest `start`. Raises StoreUnavailable."""
+        await self._load()
+        latest = turns_of(self._known)[-1:]
+        self._ended = any(turn.ended for turn in latest)
+        return [row for turn in latest for row in turn.between(turn.starts[0][0]).decoded()]
+
+    async def _load(self) -> None:
+        self._fresh_until = self._keeping.clock.monotonic() + FRESH_S
+        self._folded = folded = await self._segments.last()
+        known = await self._rows_before_open()
+        listed: list[int] = []
+        if known is None:
+            naming = self._store.names(OPEN_TURNS, f"{self.key}.")
+            names, copies = await asyncio.gather(naming, self._copies.read())
+            listed = positions_in(names)
+            known = copies[-1] if copies and folded is None else None
+        self.last = known.last if known else folded.label.last if folded else 0
+        while known or listed:
+            key = f"{self.key}.{self.last + 1}"
+            value = await self._open.read(key)
+            if value is not None and value != LOST:
+                known = joined(known, span_decoder.decode(value))
+                self.last = known.last
+                self._last_key = key
+            elif later := [one for one in listed if one > self.last + 1]:
+                self.last = later[0] - 1  # the rows before them have expired
+            elif value is None:
+                break
+            else:
+                known = None
+                self.last = self.last + 1
+        if self._keeping.clock.monotonic() >= self._fresh_until:
+            raise StoreUnavailable("the conversation log took too long to read; try again")
+        # Without a `start` row the log has expired, and a new id starts anew.
+        self._known = known if known and known.last == self.last and known.starts else None
+        if self._known is not None:
+            self.log_id = self._known.log_id
+
+    async def _rows_before_open(self) -> Span | None:
+        return None if self._folded is None else await self._segments.rows_of(self._folded)
+
+    async def append(self, *rows: Row) -> None:
+        """Write the next rows together. Raises Fenced, or StoreUnavailable if that is unknown."""
+        span = Span(
+            conversation=self._conversation,
+            log_id=self.log_id,
+            first=self.last + 1,
+            rows=raw(map(encoded, rows)),
+        )
+        key = f"{self.key}.{span.first}"
+        now = self._keeping.clock.monotonic()
+        await self._open.create(key, encoded(span), free=now < self._fresh_until)
+        self._fresh_until = now + FRESH_S
+        self._known = joined(self._known, span)
+        self.last = span.last
+        self._last_key = key
+        self._ended = span.ended or (self._ended and not span.starts)
+        if self._ended:
+            self._on_end(self)
+
+    async def turns(self) -> AsyncIterator[Span]:
+        """The turns that have not expired, the latest first. Raises StoreUnavailable."""
+        await self._load()
+        if self._known is None:
+            return
+        for turn in reversed(turns_of(self._known)):
+            yield turn
+        before = self._known.first
+        async for segment in self._segments.back_from(self._folded):
+            # A turn that got more rows after its fold is also in the next segment.
+            if segment.label.log_id == self.log_id and segment.label.first < before:
+                if (rows := await self._segments.rows_of(segment)) is None:
+                    return
+                before = rows.first
+                yield rows
+
+    async def fold(self) -> list[Erasure]:
+        """Fold the rows that this object has read or written. Raises Conflict or StoreUnavailable.
+
+        After a Conflict, another object has folded some: `refold` does the rest."""
+        known = self._known
+        key = self._last_key
+        await self._fold_rows(known)
+        entry = await self._store.get(OPEN_TURNS, key) if key else None
+        return [] if entry is None else [Erasure(OPEN_TURNS, f"{self.key}.", entry.revision)]
+
+    async def refold(self, through: int = 0) -> list[Erasure]:
+        """Read the log and fold it. `through` is a revision of an open row, read before."""
+        await self._load()
+        erasures = await self.fold()
+        if through and not erasures:
+            erasures.append(Erasure(OPEN_TURNS, f"{self.key}.", through))
+        return erasures
+
+    async def _fold_rows(self, known: Span | None) -> None:
+        keeping = self._keeping
+        for turn in turns_of(known):
+            await self._fold_turn(turn, keeping.clock.now() + keeping.retention)
+
+    def _lacks(self, span: Span) -> bool:
+        """Whether the span reaches beyond the last segment."""
+        return self._folded is None or self._folded.label.last < span.last
+
+    async def _fold_turn(self, turn: Span, until: datetime) -> None:
+        if self._lacks(turn):
+            await self._copies.follow(turn)
+            reached("fold_before_segment")
+            now = self._keeping.clock.now()
+            self._folded = await self._segments.append(turn, self._folded, until, now)
+            reached("fold_after_segment")

@@ -1,0 +1,158 @@
+"""Moves the conversation logs of storage format 2, which had a key for each row.
+
+| key in `conversations`           | value                                                    |
+|----------------------------------|----------------------------------------------------------|
+| `HANDLE.head.DIGEST`             | the log's id, and the position of its latest `start` row |
+| `HANDLE.rows.LOG.POSITION`       | a row; positions count from 1 without gaps               |
+| `HANDLE.rows.LOG.POSITION-HASH`  | a part of a row that is too large for one value          |
+
+Releases 0.3.0 to 0.9.1 moved a log in the background, so it may go on in the later format.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Final
+
+import msgspec
+import structlog
+from msgspec import Struct
+from msgspec.structs import replace
+
+from crewlet.agents.conversation.log_store import FencedValues, started_at
+from crewlet.agents.conversation.transcripts.span import Span, raw
+from crewlet.agents.conversation.transcripts.transcript import Keeping, Transcript
+from crewlet.broker.coordination.plain_archive import archive_of
+from crewlet.broker.coordination.store import CONVERSATIONS, Entry, Store
+from crewlet.broker.upgrade import Step, Upgrade
+
+READ_AHEAD: Final = 16
+
+log = structlog.get_logger(__name__)
+
+
+class Head(Struct, frozen=True, kw_only=True):
+    """Where a log's latest turn starts, and when."""
+
+    conversation: str
+    log_id: str
+    start: int
+    at: datetime
+
+
+class OldLog:
+    """Reads the rows of one log. Its methods raise StoreUnavailable."""
+
+    def __init__(self, store: Store, handle: str, head: Head) -> None:
+        self._rows = FencedValues(store, CONVERSATIONS)
+        self._head = head
+        self.prefix = f"{handle}.rows.{head.log_id}."
+
+    async def latest(self) -> Span | None:
+        """The rows from the head on; None if they have expired."""
+        head = self._head
+        rows = raw([one async for one in self.scan(head.start)])
+        span = Span(conversation=head.conversation, log_id=head.log_id, first=head.start, rows=rows)
+        return span if rows else None
+
+    async def value_at(self, position: int) -> bytes | None:
+        return await self._rows.read(f"{self.prefix}{position}")
+
+    async def scan(self, first: int) -> AsyncIterator[bytes]:
+        """Read the encoded rows up to the first gap."""
+        while True:
+            positions = range(first, first + READ_AHEAD)
+            for value in await asyncio.gather(*map(self.value_at, positions)):
+                if value is None:
+                    return
+                yield value
+            first += READ_AHEAD
+
+
+class _Moved(Transcript):
+    """A log that begins with old rows. `latest` has those from their head on."""
+
+    def __init__(self, keeping: Keeping, handle: str, old: OldLog, latest: Span) -> None:
+        super().__init__(keeping, handle, latest.conversation)
+        self._old = old
+        self._latest = latest
+
+    async def _rows_before_open(self) -> Span | None:
+        known = await super()._rows_before_open()
+        old = self._latest
+        is_behind = known is None or (known.log_id == old.log_id and known.last < old.last)
+        return old if is_behind else known
+
+    async def _fold_rows(self, known: Span | None) -> None:
+        old = self._latest
+        if self._lacks(old):
+            label = self._folded.label if self._folded else None
+            first = label.first if label and label.log_id == old.log_id else 0
+            async for turn in _turns(self._old, old, first):
+                await self._fold_turn(turn, turn.starts[-1][1] + self._keeping.retention)
+        await super()._fold_rows(known)
+
+
+async def _turns(log: OldLog, like: Span, first: int) -> AsyncIterator[Span]:
+    """The turns from the position `first`, or from the oldest row that has not expired."""
+    low = max(1, first)
+    high = like.first
+    if low < high and await log.value_at(low) is None:
+        while low < high:
+            middle = (low + high) // 2
+            found = await log.value_at(middle) is not None
+            low, high = (low, middle) if found else (middle + 1, high)
+    values: list[bytes] = []
+    started = False
+    while low + len(values) <= like.last:
+        async for value in log.scan(low + len(values)):
+            if started_at(value) is not None:
+                if started:
+                    yield replace(like, first=low, rows=raw(values))
+                    low = low + len(values)
+                    values = []
+                started = True
+            values.append(value)
+        if low + len(values) <= like.last:  # a row has expired meanwhile, and those before it
+            low = low + len(values) + 1
+            values = []
+            started = False
+    if started:
+        yield replace(like, first=low, rows=raw(values))
+
+
+async def _move(keeping: Keeping, entry: Entry) -> None:
+    """The head goes last, so that the next run finds a log whose move was cut off."""
+    store = keeping.store
+    handle = entry.key.partition(".")[0]
+    try:
+        old = OldLog(store, handle, msgspec.json.decode(entry.value, type=Head))
+        if (latest := await old.latest()) is not None:
+            await _Moved(keeping, handle, old, latest).refold()  # the sweeper erases open rows
+            if last := await store.get(CONVERSATIONS, f"{old.prefix}{latest.last}"):
+                await store.erase(CONVERSATIONS, old.prefix, last.revision)
+    except msgspec.MsgspecError as error:  # it must not keep the node from starting
+        log.warning("conversation_log_unreadable", key=entry.key, error=str(error))
+        return
+    await store.erase(CONVERSATIONS, entry.key, entry.revision)
+
+
+async def _move_logs(upgrade: Upgrade) -> None:
+    store = archive_of(upgrade.store)
+    keeping = Keeping(store, upgrade.clock, timedelta(hours=upgrade.settings.log_retention_hours))
+    heads: list[Entry] = []
+
+    async def read(key: str) -> None:
+        if (entry := await store.get(CONVERSATIONS, key)) is not None:
+            heads.append(entry)
+
+    keys = [key for key in await store.names(CONVERSATIONS, "") if key.split(".")[1:2] == ["head"]]
+    await upgrade.each(keys, read, at_once=READ_AHEAD)
+    # In the order of their use: a listing goes by it, and the broker reads each file once.
+    await upgrade.each(sorted(heads, key=lambda one: one.revision), partial(_move, keeping))
+
+
+MOVE_LOGS: Final = Step("conversation logs", _move_logs)

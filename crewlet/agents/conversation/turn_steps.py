@@ -1,0 +1,185 @@
+"""Presents one turn's rows of a conversation log as the steps that a person follows. No I/O."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final, Literal
+
+from msgspec import Struct, structs
+
+from crewlet.agents.builtin_tools import REPLY
+from crewlet.agents.conversation.memory.history import mark_of, text_of
+from crewlet.agents.conversation.memory.log_state import calls_of, shortened
+from crewlet.agents.conversation.rows import (
+    Begun,
+    End,
+    Events,
+    Message,
+    Output,
+    Result,
+    Row,
+    Said,
+    Start,
+    Status,
+)
+from crewlet.common.redaction import known_secrets, redacted
+
+MAX_CHARS: Final = 100_000
+PAGE_CHARS: Final = 1_000_000
+PAGE_STEPS: Final = 500
+
+CHANGES: Final = "changes"
+"""The tool of the step that names the commits and files of a program's turn."""
+
+CHECK: Final = "check"
+"""The tool of the step with the output of `workspace.check`."""
+
+
+class Step(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One step of a turn. A `call` has its arguments as `text`, and its `result` the same `call`.
+
+    `status` is known if the call writes or has failed. Steps of one row share its `position`.
+    A command with an `exit_code` has failed. An `answer` has the node's line as `work`."""
+
+    position: int
+    kind: Literal["input", "note", "text", "call", "result", "answer"]
+    text: str
+    tool: str = ""
+    call: str = ""
+    status: Status | None = None
+    exit_code: int = 0
+    work: str = ""
+    work_failed: bool = False
+
+
+def steps_of(rows: Iterable[tuple[int, Row]], turn_id: str, events: Collection[str]) -> list[Step]:
+    """The steps of all attempts. A replay has the `events` of the turn that it continues."""
+    steps: list[Step] = []
+    own_calls: set[str] = set()
+    calls = _Calls()
+    is_own = False
+    for position, row in rows:
+        match row:
+            case Start():
+                calls = _Calls()
+                is_own = False
+            case Events():
+                is_own = row.turn_id == turn_id or any(id in events for id in row.ids)
+        found = list(calls.steps(position, row))
+        # A call that waited for an approval may get its result in a later turn.
+        if found and (is_own or found[0].call in own_calls):
+            own_calls.update(one.call for one in found if one.call)
+            if found[0].kind == "answer":
+                _drop_repetition(steps, found[0].text)
+            steps += found
+        is_own = is_own and not isinstance(row, End)
+    return steps
+
+
+def _drop_repetition(steps: list[Step], answer: str) -> None:
+    """The answer is usually the last text."""
+    last = next((one for one in reversed(steps) if one.tool not in (CHANGES, CHECK)), None)
+    if last is not None and (last.kind, last.text) == ("text", answer):
+        steps.remove(last)
+
+
+def page_of(steps: Iterable[Step], after: int) -> tuple[list[Step], bool]:
+    """The steps of whole rows after this position, without secrets, and whether more follow."""
+    # Arguments are JSON, in which a secret may be escaped.
+    known = known_secrets()
+    secrets = {*known, *(json.dumps(one)[1:-1] for one in known)}
+    longest_first = sorted(secrets, key=len, reverse=True)
+    page: list[Step] = []
+    chars = 0
+    for step in (one for one in steps if one.position > after):
+        is_full = chars >= PAGE_CHARS or len(page) >= PAGE_STEPS
+        if is_full and step.position > page[-1].position:
+            return page, True
+        text = shortened(redacted(step.text, longest_first), MAX_CHARS)
+        page.append(structs.replace(step, text=text))
+        chars += len(text)
+    return page, False
+
+
+class _Calls:
+    """Joins the two records of a model's write: its messages, and `begun` with `result`."""
+
+    def __init__(self) -> None:
+        self._open: dict[str, Step] = {}
+        self._begun: dict[int, Step] = {}
+        self._statuses: dict[str, Status] = {}
+        self._exit_codes: dict[str, int] = {}
+        self._of_program: dict[str, Step] = {}
+
+    def steps(self, position: int, row: Row) -> Iterator[Step]:
+        match row:
+            case Events():
+                yield Step(position=position, kind="input", text=row.text)
+            case Said():
+                yield from self._message(position, row.message)
+            case Begun():
+                yield from self._begin(position, row)
+            case Result() if (call := self._begun.get(row.begun)) is not None:
+                self._statuses[call.call] = "failed" if row.exit_code else row.status
+                self._exit_codes[call.call] = row.exit_code
+                if call.position == row.begun:  # else the model's message has the result
+                    yield self._result(position, call, row.text)
+            case Output():
+                yield from self._output(position, row)
+            case End() if row.answer:
+                yield Step(
+                    position=position,
+                    kind="answer",
+                    text=row.answer,
+                    work=row.work,
+                    work_failed=row.work_failed,
+                )
+
+    def _output(self, position: int, row: Output) -> Iterator[Step]:
+        if row.kind == "call":
+            self._of_program[row.call] = _call(position, 0, row.tool, row.text)
+            yield self._of_program[row.call]
+        elif row.kind != "result":
+            yield Step(position=position, kind=row.kind, text=row.text)
+        elif (call := self._of_program.pop(row.call, None)) is not None:
+            yield structs.replace(self._result(position, call, row.text), status=row.status)
+
+    def _begin(self, position: int, row: Begun) -> Iterator[Step]:
+        waiting = (one for one in self._open.values() if one.call not in self._statuses)
+        call = next((one for one in waiting if one.tool == row.tool), None)
+        if call is None:
+            call = _call(position, 0, row.tool, row.arguments)
+            yield call
+        self._begun[position] = call
+
+    def _message(self, position: int, message: Message) -> Iterator[Step]:
+        match message.get("role"):
+            case "assistant":
+                if text := text_of(message):
+                    yield Step(position=position, kind="text", text=text)
+                self._open = {
+                    one.id: _call(position, index, one.name, one.arguments)
+                    for index, one in enumerate(calls_of(message))
+                    if one.name != REPLY
+                }
+                yield from self._open.values()
+            case "tool" if (call := self._open.pop(message["tool_call_id"], None)) is not None:
+                if mark_of(message).failed:
+                    self._statuses.setdefault(call.call, "failed")
+                yield self._result(position, call, str(message["content"]))
+            case "user" if mark_of(message).kind == "note":
+                yield Step(position=position, kind="note", text=str(message["content"]))
+
+    def _result(self, position: int, call: Step, text: str) -> Step:
+        status = self._statuses.get(call.call)
+        code = self._exit_codes.get(call.call, 0)
+        return structs.replace(
+            call, position=position, kind="result", text=text, status=status, exit_code=code
+        )
+
+
+def _call(position: int, index: int, tool: str, arguments: str) -> Step:
+    """Some servers give the calls of every answer the same ids, so a call gets its own."""
+    id = f"{position}.{index}"
+    return Step(position=position, kind="call", text=arguments, tool=tool, call=id)
