@@ -25,10 +25,10 @@ from benchmarks.rounds import compare, in_turns
 from crewlet import Node, Turn
 from crewlet.events import Event, Trace, encode, types
 from crewlet.events.ids import new_id
-from crewlet.storage.record.day_files import DayFiles
-from crewlet.storage.record.rows import Filter
-from crewlet.storage.record.schema import COLUMNS
-from crewlet.storage.record.store import EventStore
+from crewlet.storage.event_store.day_files import DayFiles
+from crewlet.storage.event_store.rows import Filter
+from crewlet.storage.event_store.schema import COLUMNS
+from crewlet.storage.event_store.store import EventStore
 
 BARE: Final = "bare SQLite"
 WITHOUT: Final = "crewlet without a store"

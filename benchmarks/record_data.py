@@ -16,15 +16,15 @@ from typing import Any, Final
 import apsw
 
 from actors.system import SystemClock
+from crewlet.storage.event_store.day_files import DayFiles
+from crewlet.storage.event_store.rows import Filter, Key, micros
+from crewlet.storage.event_store.schema import DAY, HOUR, MINUTE, TABLES
+from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.history.arguments import SpendArgs
 from crewlet.storage.history.coverage import Member
 from crewlet.storage.history.local import LocalHistory
 from crewlet.storage.history.reader import FleetHistory
 from crewlet.storage.history.scatter import Scatter
-from crewlet.storage.record.day_files import DayFiles
-from crewlet.storage.record.rows import Filter, Key, micros
-from crewlet.storage.record.schema import DAY, HOUR, MINUTE, TABLES
-from crewlet.storage.record.store import EventStore
 
 SEATS: Final = 3000
 BODY_BYTES: Final = 600

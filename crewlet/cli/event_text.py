@@ -7,7 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.events import Event, types
-from crewlet.storage.record.rows import row_of
+from crewlet.storage.event_store.rows import row_of
 
 ANSWER_SHOWN: Final = 300
 """Characters of an answer in the table. `-o json` has all of it."""

@@ -33,8 +33,8 @@ from crewlet.framework.todo import Todo
 from crewlet.inbound.disabled import DisabledSeats, whom_to_ask
 from crewlet.inbound.refusals import Refusals
 from crewlet.inbound.router import ReadRetained
+from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.history.reader import FleetHistory
-from crewlet.storage.record.store import EventStore
 from crewlet.storage.statelog.service import StateLogService
 from crewlet.turns.context import Asks
 from crewlet.turns.contract.tool_source import ToolSource

@@ -11,14 +11,14 @@ from crewlet import topics
 from crewlet.node.core import NodeCore
 from crewlet.node.data_folder import DataFolder
 from crewlet.node.record import has_handed_over
+from crewlet.storage.event_store.rows import micros
+from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.history.coverage import Member
 from crewlet.storage.history.local import LocalHistory
 from crewlet.storage.history.reader import FleetHistory
 from crewlet.storage.history.roster import Departures
 from crewlet.storage.history.scatter import Scatter
 from crewlet.storage.history.wire import SECOND
-from crewlet.storage.record.rows import micros
-from crewlet.storage.record.store import EventStore
 
 DEPARTURES: Final = "departures.json"
 

@@ -17,13 +17,13 @@ from actors.system import VirtualTime
 from actors.tasks import cancel_and_wait
 from crewlet.broker.retained import Retaining
 from crewlet.node.core import NodeCore
-from crewlet.storage.record.copies import FOLDER as FOLDER
-from crewlet.storage.record.copies import take_restored
-from crewlet.storage.record.custody import Custody, CustodyReader
-from crewlet.storage.record.custody_handover import Handover
-from crewlet.storage.record.custody_staging import StagingFolder, StagingInMemory
-from crewlet.storage.record.refill import Refill
-from crewlet.storage.record.store import EventStore
+from crewlet.storage.event_store.copies import FOLDER as FOLDER
+from crewlet.storage.event_store.copies import take_restored
+from crewlet.storage.event_store.custody import Custody, CustodyReader
+from crewlet.storage.event_store.custody_handover import Handover
+from crewlet.storage.event_store.custody_staging import StagingFolder, StagingInMemory
+from crewlet.storage.event_store.refill import Refill
+from crewlet.storage.event_store.store import EventStore
 
 HANDS_OVER: Final = "hands_over_events"
 """The fact in a leaf's session row."""

@@ -6,9 +6,9 @@ from datetime import timedelta
 from actors.system import run_virtual
 from crewlet.features.monitoring.alarms.facts import NodeFacts
 from crewlet.features.monitoring.alarms.rules import node_alarms
+from crewlet.storage.event_store.rows import moment
 from crewlet.storage.history.arguments import TurnsArgs
 from crewlet.storage.history.coverage import Member
-from crewlet.storage.record.rows import moment
 from tests.history.fleets import Fleet
 
 

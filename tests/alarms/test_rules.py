@@ -17,7 +17,7 @@ from crewlet.features.monitoring.alarms.facts import (
     Refusal,
 )
 from crewlet.features.monitoring.alarms.rules import dated, fleet_alarms, node_alarms
-from crewlet.storage.record.rows import EventRow, Gap, RecordHealth
+from crewlet.storage.event_store.rows import EventRow, Gap, RecordHealth
 from crewlet.storage.statelog.status import CopyStatus
 from crewlet.turns.outage import Outage
 from crewlet.turns.running import RunningTurn

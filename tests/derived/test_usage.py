@@ -15,7 +15,7 @@ from crewlet.features.spending.usage import counting
 from crewlet.features.spending.usage.feature import SPEC
 from crewlet.features.spending.usage.publisher import UsagePublisher
 from crewlet.features.spending.usage.table import UsageTable
-from crewlet.storage.record.store import EventStore
+from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.statelog.derived import MAX_RECORD_BYTES, DerivedCopy, DerivedLog
 from tests.node.operated import COMPANY
 from tests.statelog.served import on_fleet

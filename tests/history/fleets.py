@@ -11,12 +11,12 @@ import msgspec
 from actors.system import LoopClock
 from crewlet.events import Event, Trace, types
 from crewlet.events.phases import Round, Spend
+from crewlet.storage.event_store.rows import micros, moment
+from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.history.coverage import Member
 from crewlet.storage.history.local import LocalHistory
 from crewlet.storage.history.reader import FleetHistory
 from crewlet.storage.history.scatter import Scatter
-from crewlet.storage.record.rows import micros, moment
-from crewlet.storage.record.store import EventStore
 
 SECOND = 1_000_000
 SEATS = ("dev", "ops")

@@ -14,13 +14,13 @@ from actors.admin import Refused
 from actors.system import run_virtual
 from crewlet.events import types
 from crewlet.node.verbs.history import READS
+from crewlet.storage.event_store.rows import Key
 from crewlet.storage.history import arguments
 from crewlet.storage.history.arguments import ById, EventsArgs, TurnsArgs
 from crewlet.storage.history.coverage import Member
 from crewlet.storage.history.cursor import cursor_of, key_of
 from crewlet.storage.history.roster import Departures
 from crewlet.storage.history.wire import KEPT, VERSION
-from crewlet.storage.record.rows import Key
 from tests.history.fleets import SECOND, Fleet
 from tests.node.operated import Operated, on_nodes
 

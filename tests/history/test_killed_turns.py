@@ -5,9 +5,9 @@ from msgspec.structs import replace
 
 from actors.system import run_virtual
 from crewlet.events import types
+from crewlet.storage.event_store.writer import KILLED
 from crewlet.storage.history.arguments import ById, TurnsArgs
 from crewlet.storage.history.coverage import Member
-from crewlet.storage.record.writer import KILLED
 from tests.history.fleets import SECOND, Fleet
 
 pytestmark = pytest.mark.certifies(2288)

@@ -10,6 +10,7 @@ import pytest
 
 from actors.system import run_virtual
 from crewlet.events import types
+from crewlet.storage.event_store.rows import Key, micros, moment, row_of
 from crewlet.storage.history.arguments import (
     ById,
     ConversationsArgs,
@@ -20,7 +21,6 @@ from crewlet.storage.history.arguments import (
 )
 from crewlet.storage.history.merge import merge_pages
 from crewlet.storage.history.wire import MAX_REPLY_BYTES, NO_BODY
-from crewlet.storage.record.rows import Key, micros, moment, row_of
 from tests.history.fleets import SECOND, Fleet, random_attempts, random_events, walk
 
 SEEDS = pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from msgspec import UNSET
 
 from crewlet.events import Event, Trace, types
 from crewlet.events.phases import Spend
-from crewlet.storage.record.rows import row_of
+from crewlet.storage.event_store.rows import row_of
 from crewlet.turns.condition import Condition
 from crewlet.web.live.frames import LiveSeat, Point
 from crewlet.web.live.projection import Projection

@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet.storage.record import store
+from crewlet.storage.event_store import store
 
 
 @pytest.fixture(autouse=True)

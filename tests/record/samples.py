@@ -3,7 +3,7 @@
 from datetime import UTC, datetime, timedelta
 
 from crewlet.events import Event, Trace, types
-from crewlet.storage.record.rows import Filter
+from crewlet.storage.event_store.rows import Filter
 
 NOON = datetime(2026, 12, 24, 12, tzinfo=UTC)
 

@@ -11,9 +11,9 @@ import msgspec
 import pytest
 
 from crewlet.events import Event, Trace, bodies, decode, phases, types
-from crewlet.storage.record.deliveries import masked
-from crewlet.storage.record.rows import SEAT_FIELDS, Filter, row_of
-from crewlet.storage.record.store import EventStore
+from crewlet.storage.event_store.deliveries import masked
+from crewlet.storage.event_store.rows import SEAT_FIELDS, Filter, row_of
+from crewlet.storage.event_store.store import EventStore
 from crewlet.turns.runs.events import said
 from tests.inbound.test_router import delivery, with_router
 from tests.record.samples import NOON, SetClock, event, walk

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from crewlet.events import encode
-from crewlet.storage.record.store import EventStore
+from crewlet.storage.event_store.store import EventStore
 from tests.record.samples import SetClock, event
 
 

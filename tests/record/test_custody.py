@@ -23,14 +23,14 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, Trace, encode, types
 from crewlet.events.ids import new_id
 from crewlet.node import Node
+from crewlet.storage.event_store import custody_handover
+from crewlet.storage.event_store.custody import Custody, read_batch
+from crewlet.storage.event_store.custody_handover import Batch, Handover
+from crewlet.storage.event_store.custody_staging import StagingFolder, StagingInMemory
+from crewlet.storage.event_store.gaps import Gaps
+from crewlet.storage.event_store.rows import Filter
+from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.history.arguments import EventsArgs, SeriesArgs, SpendArgs
-from crewlet.storage.record import custody_handover
-from crewlet.storage.record.custody import Custody, read_batch
-from crewlet.storage.record.custody_handover import Batch, Handover
-from crewlet.storage.record.custody_staging import StagingFolder, StagingInMemory
-from crewlet.storage.record.gaps import Gaps
-from crewlet.storage.record.rows import Filter
-from crewlet.storage.record.store import EventStore
 from tests.broker.cluster import free_ports
 from tests.end_to_end import test_leaf_node as real
 from tests.end_to_end.commands import node_file

@@ -15,8 +15,8 @@ import pytest
 from actors.system import SystemClock
 from benchmarks import record_data
 from benchmarks.record import median_ms
-from crewlet.storage.record.rows import Filter
-from crewlet.storage.record.store import EventStore
+from crewlet.storage.event_store.rows import Filter
+from crewlet.storage.event_store.store import EventStore
 from tests.clocks import within
 
 EVENTS = 10_000_000

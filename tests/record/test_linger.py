@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet.storage.record.backlog import LINGER_S, further_wait_s
+from crewlet.storage.event_store.backlog import LINGER_S, further_wait_s
 
 
 @pytest.mark.parametrize(("events", "span_s"), [(0, 0.05), (6, 0.05), (24, 0.05), (300, 1.0)])

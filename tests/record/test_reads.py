@@ -9,9 +9,9 @@ from datetime import timedelta
 import pytest
 
 from crewlet.events import Trace, decode, encode, types
-from crewlet.storage.record import reader
-from crewlet.storage.record import store as store_module
-from crewlet.storage.record.rows import (
+from crewlet.storage.event_store import reader
+from crewlet.storage.event_store import store as store_module
+from crewlet.storage.event_store.rows import (
     NANO,
     Filter,
     Key,
@@ -21,7 +21,7 @@ from crewlet.storage.record.rows import (
     micros,
     row_of,
 )
-from crewlet.storage.record.store import EventStore
+from crewlet.storage.event_store.store import EventStore
 from tests.record.samples import NOON, SetClock, event, walk
 
 KINDS = (

@@ -9,9 +9,9 @@ import pytest
 from actors.system import SystemClock
 from crewlet.broker.server.space import space_of
 from crewlet.events import decode, types
-from crewlet.storage.record.rows import Filter
-from crewlet.storage.record.store import EventStore
-from crewlet.storage.record.writer import FULL, KILLED, needed
+from crewlet.storage.event_store.rows import Filter
+from crewlet.storage.event_store.store import EventStore
+from crewlet.storage.event_store.writer import FULL, KILLED, needed
 from tests.broker.test_full_disk import small_disk  # noqa: F401
 from tests.end_to_end.harness import Company, comment, until
 from tests.record.samples import walk

@@ -6,10 +6,10 @@ from datetime import timedelta
 import pytest
 
 from crewlet.events import types
-from crewlet.storage.record import reader, spend
-from crewlet.storage.record import store as store_module
-from crewlet.storage.record.rows import ReadTooSlow, Sum, micros
-from crewlet.storage.record.schema import DAY
+from crewlet.storage.event_store import reader, spend
+from crewlet.storage.event_store import store as store_module
+from crewlet.storage.event_store.rows import ReadTooSlow, Sum, micros
+from crewlet.storage.event_store.schema import DAY
 from tests.record.samples import NOON, event
 from tests.record.test_reads import run
 

@@ -22,10 +22,10 @@ from crewlet.events import encode, types
 from crewlet.events.ids import derived_id
 from crewlet.node import Node
 from crewlet.queue import Publisher
+from crewlet.storage.event_store import backlog, inserts, writer
+from crewlet.storage.event_store.rows import Filter, NotCommitted
+from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.history.arguments import EventsArgs
-from crewlet.storage.record import backlog, inserts, writer
-from crewlet.storage.record.rows import Filter, NotCommitted
-from crewlet.storage.record.store import EventStore
 from tests.node.operated import COMPANY
 from tests.record.samples import NOON, SetClock, event, walk
 

@@ -8,7 +8,7 @@ from typing import Literal, TypeAlias
 from msgspec import Raw, Struct
 
 from crewlet.events.phases import Round, Spend, ToolUse
-from crewlet.storage.record.rows import EventRow
+from crewlet.storage.event_store.rows import EventRow
 
 Reason: TypeAlias = Literal[
     "", "no_answer", "version", "unreadable", "read_failed", "no_event_store", "gone", "gaps", "cut"

@@ -11,9 +11,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from crewlet.events import types
+from crewlet.storage.event_store.rows import micros, moment
 from crewlet.storage.history.answers import Coverage, NodeCoverage
 from crewlet.storage.history.wire import Question, Reply
-from crewlet.storage.record.rows import micros, moment
 
 UNRETAINED: Final = (types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION, types.TURN_COMPLETED)
 """Recorded types that go only to mailboxes, so the broker does not retain them."""

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from actors.admin import Refused
-from crewlet.storage.record.rows import Key
+from crewlet.storage.event_store.rows import Key
 
 CHECK_BYTES: Final = 6
 """The checksum detects a damaged cursor. It is not a secret: a cursor grants no access."""

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
+from crewlet.storage.event_store.rows import StoredEvent
 from crewlet.storage.history.merge import without_middle
 from crewlet.storage.history.wire import NO_BODY
-from crewlet.storage.record.rows import StoredEvent
 
 
 def size(item: object) -> int:

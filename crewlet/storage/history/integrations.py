@@ -6,8 +6,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 
 from crewlet.sources.native import is_native
+from crewlet.storage.event_store.rows import Tally, moment
 from crewlet.storage.history.answers import Dropped, IntegrationRow
-from crewlet.storage.record.rows import Tally, moment
 
 
 def rows_of(tallies: Iterable[Tally], configured: Iterable[str]) -> Iterator[IntegrationRow]:

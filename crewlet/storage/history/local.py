@@ -13,6 +13,18 @@ from msgspec.structs import replace
 
 from crewlet.errors import CrewletError
 from crewlet.events import types
+from crewlet.storage.event_store.rows import (
+    MAX_ROWS,
+    EventRow,
+    Filter,
+    Key,
+    NoEventStore,
+    ReadTooSlow,
+    StoredEvent,
+    Tally,
+    micros,
+    moment,
+)
 from crewlet.storage.history import spend, turns
 from crewlet.storage.history.cuts import fitting, lightened, size
 from crewlet.storage.history.merge import merge_pages, without_middle
@@ -27,21 +39,9 @@ from crewlet.storage.history.wire import (
     Reply,
     Versioned,
 )
-from crewlet.storage.record.rows import (
-    MAX_ROWS,
-    EventRow,
-    Filter,
-    Key,
-    NoEventStore,
-    ReadTooSlow,
-    StoredEvent,
-    Tally,
-    micros,
-    moment,
-)
 
 if TYPE_CHECKING:
-    from crewlet.storage.record.store import EventStore
+    from crewlet.storage.event_store.store import EventStore
 
 MAX_GAPS: Final = 50
 

@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
+from crewlet.storage.event_store.rows import MAX_ROWS, Bucket, Key, StoredEvent, moment
 from crewlet.storage.history.answers import Bar
 from crewlet.storage.history.wire import NO_BODY, SECOND, Reply
-from crewlet.storage.record.rows import MAX_ROWS, Bucket, Key, StoredEvent, moment
 
 T = TypeVar("T")
 

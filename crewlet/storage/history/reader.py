@@ -11,6 +11,14 @@ from msgspec.structs import asdict, replace
 
 from actors.admin import Refused
 from crewlet.events import types
+from crewlet.storage.event_store.rows import (
+    EventRow,
+    Filter,
+    Key,
+    StoredEvent,
+    micros,
+    moment,
+)
 from crewlet.storage.history import answers, integrations, merge, spend, turn_detail, turns
 from crewlet.storage.history.answers import Coverage, EventDetail
 from crewlet.storage.history.arguments import (
@@ -27,14 +35,6 @@ from crewlet.storage.history.coverage import Missing
 from crewlet.storage.history.cursor import cursor_of, key_of
 from crewlet.storage.history.scatter import FIRST_OF_TWO_S, Scatter
 from crewlet.storage.history.wire import NO_BODY, SECOND, Reply
-from crewlet.storage.record.rows import (
-    EventRow,
-    Filter,
-    Key,
-    StoredEvent,
-    micros,
-    moment,
-)
 
 MAX_BARS: Final = 1500
 DAY: Final = 86400 * SECOND

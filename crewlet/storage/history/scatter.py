@@ -13,6 +13,9 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from actors.ports import BrokerError, Clock
+from crewlet.storage.event_store import custody_handover, writer
+from crewlet.storage.event_store.rows import KEEP_DAYS, micros, moment
+from crewlet.storage.event_store.schema import DAY
 from crewlet.storage.history.answers import Coverage, Reason
 from crewlet.storage.history.coverage import (
     Member,
@@ -23,9 +26,6 @@ from crewlet.storage.history.coverage import (
 )
 from crewlet.storage.history.local import LocalHistory
 from crewlet.storage.history.wire import SECOND, VERSION, Name, Question, Reply, Versioned
-from crewlet.storage.record import custody_handover, writer
-from crewlet.storage.record.rows import KEEP_DAYS, micros, moment
-from crewlet.storage.record.schema import DAY
 
 BUDGET_S: Final = 2.0
 

@@ -8,8 +8,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from crewlet.storage.event_store.rows import NANO, Sum
 from crewlet.storage.history.answers import SpendGroup
-from crewlet.storage.record.rows import NANO, Sum
 
 OTHER: Final = "(other)"
 MAX_GROUPS: Final = 500

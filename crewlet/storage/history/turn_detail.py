@@ -10,9 +10,9 @@ from typing import Final
 from crewlet.common.wording import ASK_RECEIPT
 from crewlet.events import Event, types
 from crewlet.events.phases import Round, Spend, ToolUse
+from crewlet.storage.event_store.rows import StoredEvent
 from crewlet.storage.history.answers import Phase, TurnInput
 from crewlet.storage.history.turns import opened
-from crewlet.storage.record.rows import StoredEvent
 
 MAX_INPUTS: Final = 50
 

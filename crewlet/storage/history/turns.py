@@ -13,9 +13,9 @@ from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode, types
 from crewlet.events.bodies import WorkItem
 from crewlet.events.phases import Spend
+from crewlet.storage.event_store.rows import Filter, Key, StoredEvent, micros, moment
 from crewlet.storage.history.answers import ConversationRow, TurnRow
 from crewlet.storage.history.wire import SECOND, ConversationShare, Mark
-from crewlet.storage.record.rows import Filter, Key, StoredEvent, micros, moment
 
 RUNNING: Final = "running"
 INTERRUPTED: Final = "interrupted"

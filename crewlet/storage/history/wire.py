@@ -7,8 +7,7 @@ from typing import Final, Literal, TypeAlias
 from msgspec import Raw, Struct, field
 
 from crewlet.events.phases import Spend
-from crewlet.storage.history.answers import Reason
-from crewlet.storage.record.rows import (
+from crewlet.storage.event_store.rows import (
     KEEP_DAYS,
     Bucket,
     EventRow,
@@ -19,6 +18,7 @@ from crewlet.storage.record.rows import (
     Sum,
     Tally,
 )
+from crewlet.storage.history.answers import Reason
 
 VERSION: Final = 1
 """Raise it when a question changes its meaning. A node answers only its own version."""

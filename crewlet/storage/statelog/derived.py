@@ -28,7 +28,7 @@ from crewlet.broker.logs import (
     StateLogs,
 )
 from crewlet.common.wording import argument
-from crewlet.storage.record.rows import micros
+from crewlet.storage.event_store.rows import micros
 from crewlet.storage.statelog.answers import Level
 from crewlet.storage.statelog.refusals import BadParams, ReadRefused
 from crewlet.storage.statelog.register import DomainSpec

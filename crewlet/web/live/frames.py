@@ -11,8 +11,8 @@ from msgspec import UNSET, Struct, UnsetType, field
 from crewlet.common.remedies import Remedy
 from crewlet.events.phases import Spend
 from crewlet.features.monitoring.alarms.alarm import Alarm
+from crewlet.storage.event_store.rows import EventRow
 from crewlet.storage.history.answers import Coverage
-from crewlet.storage.record.rows import EventRow
 
 
 class LiveSeat(Struct, frozen=True, kw_only=True):

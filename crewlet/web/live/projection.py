@@ -14,8 +14,8 @@ from crewlet import topics
 from crewlet.events import Event, types
 from crewlet.events.phases import Spend
 from crewlet.features.monitoring.alarms.alarm import Alarm
+from crewlet.storage.event_store.rows import EventRow, row_of
 from crewlet.storage.history.answers import Coverage
-from crewlet.storage.record.rows import EventRow, row_of
 from crewlet.web.live.frames import Counts, Delta, LiveSeat, Point, Snapshot
 
 FEED: Final = 400

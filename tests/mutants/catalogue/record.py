@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from crewlet.storage.record import writer
-from crewlet.storage.record.gaps import Gaps
+from crewlet.storage.event_store import writer
+from crewlet.storage.event_store.gaps import Gaps
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("record")

@@ -10,7 +10,7 @@ from crewlet.broker.queue.publisher import Publisher
 from crewlet.inbound.direct import QueuedKeys
 from crewlet.inbound.followers import Followers
 from crewlet.inbound.recent_deliveries import RecentDeliveries
-from crewlet.storage.record import backlog
+from crewlet.storage.event_store import backlog
 from crewlet.storage.statelog.applier import Applier
 from crewlet.storage.statelog.store import Store
 from crewlet.turns.ledger_keys import LedgerKeys

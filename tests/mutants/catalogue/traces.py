@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 
 from crewlet.features.monitoring.telemetry.tracing import EventIds
-from crewlet.storage.record.custody import Custody
+from crewlet.storage.event_store.custody import Custody
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("traces")

@@ -25,8 +25,8 @@ from crewlet.sources import fields, github_rules, registry
 from crewlet.sources.body import Unreadable, field_of, is_form
 from crewlet.sources.fields import Payload
 from crewlet.sources.github import GitHub
+from crewlet.storage.event_store.rows import KEEP_DAYS
 from crewlet.storage.history.arguments import EventsArgs
-from crewlet.storage.record.rows import KEEP_DAYS
 
 ARRIVES_S: Final = 10.0
 """The time for which a new change is left to its webhook."""

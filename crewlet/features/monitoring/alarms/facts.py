@@ -8,8 +8,8 @@ from datetime import datetime
 from msgspec import Struct, field
 
 from crewlet.broker.health import Trouble
+from crewlet.storage.event_store.rows import EventRow, RecordHealth
 from crewlet.storage.history.coverage import Missing
-from crewlet.storage.record.rows import EventRow, RecordHealth
 from crewlet.storage.statelog.status import CopyStatus
 from crewlet.turns.outage import Outage
 from crewlet.turns.running import RunningTurn

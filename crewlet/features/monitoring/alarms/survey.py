@@ -29,7 +29,7 @@ from crewlet.features.monitoring.alarms.facts import (
 from crewlet.features.monitoring.alarms.rules import UNPOSTED, may_stall
 from crewlet.framework.feature import Host
 from crewlet.inbound.refusals import UNKNOWN_SOURCE
-from crewlet.storage.record.rows import EventRow, Filter
+from crewlet.storage.event_store.rows import EventRow, Filter
 from crewlet.turns.outage import Outage
 
 Mail: TypeAlias = Mapping[Mailbox, MailboxState]

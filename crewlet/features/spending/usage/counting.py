@@ -22,8 +22,8 @@ from crewlet.features.spending.usage.records import (
     add_to,
     largest,
 )
-from crewlet.storage.record.added import Added
-from crewlet.storage.record.rows import NANO
+from crewlet.storage.event_store.added import Added
+from crewlet.storage.event_store.rows import NANO
 
 KNOWLEDGE_READ: Final = "knowledge_read"
 SKILL_USED: Final = "skill_used"

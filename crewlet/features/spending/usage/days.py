@@ -8,8 +8,8 @@ from typing import Final
 from zoneinfo import ZoneInfo
 
 from crewlet.features.spending.usage.records import KEEP_DAYS
-from crewlet.storage.record.rows import micros, moment
-from crewlet.storage.record.schema import DAY
+from crewlet.storage.event_store.rows import micros, moment
+from crewlet.storage.event_store.schema import DAY
 
 ONE_DAY: Final = timedelta(days=1)
 

@@ -18,10 +18,10 @@ from crewlet.broker.logs import LogEntry
 from crewlet.features.spending.usage.counting import COUNTED, SeatCount
 from crewlet.features.spending.usage.days import Calendar
 from crewlet.features.spending.usage.records import KEEP_DAYS, PROGRESS, Entries, Progress, SeatDay
-from crewlet.storage.record.added import Cursor
-from crewlet.storage.record.rows import micros
-from crewlet.storage.record.schema import DAY
-from crewlet.storage.record.store import EventStore
+from crewlet.storage.event_store.added import Cursor
+from crewlet.storage.event_store.rows import micros
+from crewlet.storage.event_store.schema import DAY
+from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.statelog.derived import MAX_RECORD_BYTES, DerivedLog
 
 OPEN_DAYS: Final = 3

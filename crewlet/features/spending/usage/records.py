@@ -10,8 +10,8 @@ from typing import Final, Generic, TypeAlias, TypeVar
 from msgspec import Struct, field
 from msgspec.structs import astuple
 
+from crewlet.storage.event_store.added import Cursor
 from crewlet.storage.history.spend import OTHER
-from crewlet.storage.record.added import Cursor
 
 KEEP_DAYS: Final = 181
 MAX_ENTRIES: Final = 200

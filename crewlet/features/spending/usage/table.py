@@ -22,8 +22,8 @@ from crewlet.features.spending.usage.records import (
     add_to,
     largest,
 )
+from crewlet.storage.event_store.rows import NANO
 from crewlet.storage.history.spend import MAX_GROUPS
-from crewlet.storage.record.rows import NANO
 
 STEP_BYTES: Final = 200_000
 """A sum lets the node's other work run after this much of the records: about 5 ms."""

@@ -45,10 +45,10 @@ from crewlet.framework.domains.seats import is_agent
 from crewlet.framework.feature import Host
 from crewlet.framework.todo import Todo, has_lost_its_seat, open_requests
 from crewlet.framework.unfinished import UnfinishedStore
+from crewlet.storage.event_store.rows import micros
 from crewlet.storage.history.answers import Coverage
 from crewlet.storage.history.arguments import EventsArgs, SpendArgs
 from crewlet.storage.history.wire import NO_BODY
-from crewlet.storage.record.rows import micros
 from crewlet.turns.runs.publication import MERGE
 
 PART_S: Final = 10.0

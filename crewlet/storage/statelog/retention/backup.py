@@ -17,7 +17,7 @@ from crewlet.broker import snapshots
 from crewlet.broker.snapshots import StreamCopy
 from crewlet.common import disk
 from crewlet.errors import CrewletError, NodeRefused
-from crewlet.storage.record import copies
+from crewlet.storage.event_store import copies
 from crewlet.storage.sqlite import CORRUPT
 from crewlet.storage.statelog import store
 from crewlet.storage.statelog.broker_time import moment

@@ -17,9 +17,9 @@ from crewlet import topics
 from crewlet.errors import CrewletError
 from crewlet.events import Event, types
 from crewlet.events.ids import new_id
-from crewlet.storage.record.backlog import MAX_BYTES, MAX_EVENTS
-from crewlet.storage.record.gaps import Gaps
-from crewlet.storage.record.rows import micros
+from crewlet.storage.event_store.backlog import MAX_BYTES, MAX_EVENTS
+from crewlet.storage.event_store.gaps import Gaps
+from crewlet.storage.event_store.rows import micros
 
 BATCH_EVENTS: Final = 1000
 BATCH_BYTES: Final = 512 * 1024

@@ -17,9 +17,9 @@ from typing import Any, Final, NamedTuple
 
 import apsw
 
-from crewlet.storage.record.day_files import day_name
-from crewlet.storage.record.rows import NANO, Sum
-from crewlet.storage.record.schema import DAY, SUMS
+from crewlet.storage.event_store.day_files import day_name
+from crewlet.storage.event_store.rows import NANO, Sum
+from crewlet.storage.event_store.schema import DAY, SUMS
 
 KEPT_PERIODS: Final = 16
 KEPT_GROUPS: Final = 100_000

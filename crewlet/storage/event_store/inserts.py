@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import apsw
 
-from crewlet.storage.record.schema import SUMS, TALLIES, Entry, columns_of
+from crewlet.storage.event_store.schema import SUMS, TALLIES, Entry, columns_of
 
 _SIZES: Final = (256, 64, 16, 4, 1)
 """Rows of one statement. Each statement gives up the interpreter lock, and a busy event loop takes

@@ -12,10 +12,10 @@ from typing import Any, Final, TypeVar
 import structlog
 
 from crewlet.events import Event
-from crewlet.storage.record.gaps import Gaps
-from crewlet.storage.record.rows import micros
-from crewlet.storage.record.schema import entry_of
-from crewlet.storage.record.writer import RETRY_S, Writer
+from crewlet.storage.event_store.gaps import Gaps
+from crewlet.storage.event_store.rows import micros
+from crewlet.storage.event_store.schema import entry_of
+from crewlet.storage.event_store.writer import RETRY_S, Writer
 
 T = TypeVar("T")
 

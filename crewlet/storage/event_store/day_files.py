@@ -14,9 +14,9 @@ from typing import Final
 import apsw
 
 from crewlet.storage import sqlite
-from crewlet.storage.record.read_pool import ReadPool
-from crewlet.storage.record.rows import moment
-from crewlet.storage.record.schema import DAY, TABLES, VERSION
+from crewlet.storage.event_store.read_pool import ReadPool
+from crewlet.storage.event_store.rows import moment
+from crewlet.storage.event_store.schema import DAY, TABLES, VERSION
 
 OPEN_DAYS: Final = 3
 CHECKPOINT_PAGES: Final = 100

@@ -12,7 +12,7 @@ from msgspec import Raw, Struct
 from crewlet.events import Event, types
 from crewlet.events.bodies import WorkItem
 from crewlet.events.phases import Round, Spend
-from crewlet.storage.record.rows import EventRow, StoredEvent, micros, moment, row_of
+from crewlet.storage.event_store.rows import EventRow, StoredEvent, micros, moment, row_of
 
 VERSION: Final = 1
 MINUTE: Final = 60_000_000

@@ -16,12 +16,18 @@ import structlog
 
 from actors.ports import Clock
 from crewlet.broker.server.space import MIB, Space, space_of
-from crewlet.storage.record import inserts
-from crewlet.storage.record.day_files import CORRUPT, FAILURES, DayFiles, DaysInMemory, day_name
-from crewlet.storage.record.gaps import Gaps
-from crewlet.storage.record.retention import Retention
-from crewlet.storage.record.rows import KEEP_DAYS, RecordState, micros
-from crewlet.storage.record.schema import DAY, MINUTE, Entry
+from crewlet.storage.event_store import inserts
+from crewlet.storage.event_store.day_files import (
+    CORRUPT,
+    FAILURES,
+    DayFiles,
+    DaysInMemory,
+    day_name,
+)
+from crewlet.storage.event_store.gaps import Gaps
+from crewlet.storage.event_store.retention import Retention
+from crewlet.storage.event_store.rows import KEEP_DAYS, RecordState, micros
+from crewlet.storage.event_store.schema import DAY, MINUTE, Entry
 
 RETRY_S: Final = 30.0
 TIDY_S: Final = 1.0

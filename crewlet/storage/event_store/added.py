@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 import apsw
 import msgspec
 
-from crewlet.storage.record.schema import uncompressed
+from crewlet.storage.event_store.schema import uncompressed
 
 STEP_ROWS: Final = 1000
 STEP_BYTES: Final = 4 * 2**20

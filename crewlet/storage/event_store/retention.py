@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from crewlet.storage.record.rows import KEEP_DAYS
-from crewlet.storage.record.schema import DAY, MINUTE
+from crewlet.storage.event_store.rows import KEEP_DAYS
+from crewlet.storage.event_store.schema import DAY, MINUTE
 
 JUMP: Final = 10 * MINUTE
 TRUST_AFTER_START_S: Final = 3600.0

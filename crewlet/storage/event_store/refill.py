@@ -18,10 +18,10 @@ from crewlet.broker.subjects import matches
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event
 from crewlet.events.envelope import at, read_wire
-from crewlet.storage.record.rows import NotCommitted, micros, moment
-from crewlet.storage.record.schema import MINUTE
-from crewlet.storage.record.store import EventStore
-from crewlet.storage.record.writer import OVERLAP, RETRY_S
+from crewlet.storage.event_store.rows import NotCommitted, micros, moment
+from crewlet.storage.event_store.schema import MINUTE
+from crewlet.storage.event_store.store import EventStore
+from crewlet.storage.event_store.writer import OVERLAP, RETRY_S
 
 AFTER_TROUBLE_S: Final = 2.0
 BETWEEN_PAGES_S: Final = 0.02

@@ -13,8 +13,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from crewlet.common import disk
-from crewlet.storage.record.rows import Gap, micros, moment
-from crewlet.storage.record.schema import MINUTE
+from crewlet.storage.event_store.rows import Gap, micros, moment
+from crewlet.storage.event_store.schema import MINUTE
 
 MAX_GAPS: Final = 50
 JOIN_WITHIN: Final = 5 * MINUTE

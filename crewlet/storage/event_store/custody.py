@@ -23,9 +23,9 @@ from crewlet import topics
 from crewlet.broker.coordination.store import CUSTODY, Conflict, Store
 from crewlet.broker.port import CompanyBroker
 from crewlet.errors import CrewletError, StoreUnavailable
-from crewlet.storage.record.custody_handover import Batch
-from crewlet.storage.record.custody_staging import Staging
-from crewlet.storage.record.store import EventStore
+from crewlet.storage.event_store.custody_handover import Batch
+from crewlet.storage.event_store.custody_staging import Staging
+from crewlet.storage.event_store.store import EventStore
 
 AT_ONCE: Final = 4
 FETCH_S: Final = 5.0

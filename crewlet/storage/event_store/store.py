@@ -17,12 +17,12 @@ import structlog
 from actors.ports import Clock
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode, encode, types
-from crewlet.storage.record.added import AddedPage, Cursor
-from crewlet.storage.record.backlog import Backlog
-from crewlet.storage.record.day_files import DayFiles, DaysInMemory
-from crewlet.storage.record.gaps import Gaps
-from crewlet.storage.record.reader import Reader
-from crewlet.storage.record.rows import (
+from crewlet.storage.event_store.added import AddedPage, Cursor
+from crewlet.storage.event_store.backlog import Backlog
+from crewlet.storage.event_store.day_files import DayFiles, DaysInMemory
+from crewlet.storage.event_store.gaps import Gaps
+from crewlet.storage.event_store.reader import Reader
+from crewlet.storage.event_store.rows import (
     KEEP_DAYS,
     MAX_ROWS,
     Bucket,
@@ -37,9 +37,9 @@ from crewlet.storage.record.rows import (
     Tally,
     micros,
 )
-from crewlet.storage.record.schema import entry_of
-from crewlet.storage.record.spend import Periods
-from crewlet.storage.record.writer import Writer
+from crewlet.storage.event_store.schema import entry_of
+from crewlet.storage.event_store.spend import Periods
+from crewlet.storage.event_store.writer import Writer
 from crewlet.storage.threads import run_in
 
 T = TypeVar("T")

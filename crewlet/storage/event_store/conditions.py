@@ -7,8 +7,8 @@ from typing import Any, Final
 from msgspec import Struct
 
 from crewlet.events import types
-from crewlet.storage.record.rows import Filter, Key, micros
-from crewlet.storage.record.schema import packed
+from crewlet.storage.event_store.rows import Filter, Key, micros
+from crewlet.storage.event_store.schema import packed
 
 LATEST: Final = 2**62
 

@@ -14,10 +14,10 @@ import msgspec
 from msgspec.structs import replace
 
 from crewlet.events import decode, types
-from crewlet.storage.record.added import AddedPage, Cursor, added, last_row
-from crewlet.storage.record.conditions import LATEST, Conditions, conditions_of, span_of
-from crewlet.storage.record.day_files import FAILURES, DayFiles
-from crewlet.storage.record.rows import (
+from crewlet.storage.event_store.added import AddedPage, Cursor, added, last_row
+from crewlet.storage.event_store.conditions import LATEST, Conditions, conditions_of, span_of
+from crewlet.storage.event_store.day_files import FAILURES, DayFiles
+from crewlet.storage.event_store.rows import (
     Bucket,
     EventRow,
     Filter,
@@ -28,8 +28,8 @@ from crewlet.storage.record.rows import (
     Sum,
     Tally,
 )
-from crewlet.storage.record.schema import COLUMNS, DAY, TALLIES, packed, read_event, read_row
-from crewlet.storage.record.spend import Change, Period, Periods
+from crewlet.storage.event_store.schema import COLUMNS, DAY, TALLIES, packed, read_event, read_row
+from crewlet.storage.event_store.spend import Change, Period, Periods
 
 T = TypeVar("T")
 
