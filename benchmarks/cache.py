@@ -18,7 +18,7 @@ CASES: Final = ("second round", "second turn", "second item", "second seat")
 def run(*, quick: bool = False) -> Report:
     # By name, because the tests have no types.
     cache = importlib.import_module("tests.doubles.cache")
-    company = importlib.import_module("tests.workspaces.first_requests")
+    company = importlib.import_module("tests.agents.workspaces.first_requests")
     report = Report("cache")
     for protocol in ["chat"] if quick else company.MODELS:
         with TemporaryDirectory() as folder:

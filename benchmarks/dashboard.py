@@ -37,7 +37,7 @@ def run(*, quick: bool) -> Report:
     if not all(map(importlib.util.find_spec, ("playwright", "pytest", "tests"))):
         report.missing(OURS, "it needs a checkout and the extra `test`")
         return report
-    from tests.dashboard import browser, two_nodes
+    from tests.web.dashboard import browser, two_nodes
 
     if browser.chromium_path() is None:
         report.missing(OURS, "there is no chromium on PATH")

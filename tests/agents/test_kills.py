@@ -18,9 +18,9 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.agents.handlers.model_server import Models, calls, text
 from tests.end_to_end.commands import crewlet, nats_server, node_file
 from tests.end_to_end.harness import Company, until
-from tests.handlers.model_server import Models, calls, text
 
 pytestmark = pytest.mark.long
 

@@ -24,8 +24,8 @@ from crewlet.node import Node
 from crewlet.turn import Suspend
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.tool import ToolsUnavailable
+from tests.agents.handlers.model_server import Models, calls, text
 from tests.agents.sessions import COMPANY, Board, call, calling
-from tests.handlers.model_server import Models, calls, text
 from tests.node.operated import on_nodes
 from tests.node.suspended import CHAT, holds, say, until, values
 from tests.node.test_stop_running import placed

@@ -12,7 +12,7 @@ from benchmarks import learning_gain
 from benchmarks.learning_gain import RULES, issues_of
 from benchmarks.report import MISSING, Report
 from tests.doubles import Failure, Vendor
-from tests.learning.school import text_of
+from tests.features.knowledge.learning.school import text_of
 
 pytestmark = pytest.mark.real
 

@@ -10,8 +10,8 @@ from benchmarks.report import Report
 from benchmarks.task_counts import count_checks, measure_flushes
 from crewlet.agents.workspaces import durable
 from crewlet.common import disk
-from tests.checks.shop import make_repository
-from tests.workspaces.conftest import needs_bwrap, sh
+from tests.agents.workspaces.conftest import needs_bwrap, sh
+from tests.features.landing.checks.shop import make_repository
 
 pytestmark = [pytest.mark.real, needs_bwrap]
 

@@ -40,10 +40,10 @@ WRITES = {"before_write_begun", "after_write_begun", "after_write_called", "afte
 """Reached only in a writing tool call (tests/agents/test_kills.py)."""
 
 UPLOADS = {"after_artifact_bytes", "after_artifact_staged"}
-"""Reached only when an artifact is published (tests/domains/artifacts/test_real_node.py)."""
+"""Reached only when an artifact is published (tests/features/artifacts/test_real_node.py)."""
 
 MERGES = {"before_merge_pushed", "after_merge_pushed"}
-"""Reached only when the node merges a branch (tests/checks)."""
+"""Reached only when the node merges a branch (tests/features/landing/checks)."""
 
 MIGRATION = {
     name for name in failpoints.NAMES if name.startswith(("migration_", "fold_", "memory_"))

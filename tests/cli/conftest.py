@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from actors.admin import Caller, Refused, Verb
 from actors.admin.protocol import AnyVerb
-from tests.admin.served import Served, served
+from tests.actors.admin.served import Served, served
 from tests.cli.operated import Running
 from tests.cli.operated import operated as running_node
 

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from crewlet.features.landing.checks.git.own_checkout import checkouts_of
+from tests.agents.workspaces.conftest import needs_bwrap
 from tests.cli.test_init_workspace import MAKEFILE, commit, examined, key
 from tests.cli.test_start import company, crewlet, git, plain_machine
-from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.certifies(1804), pytest.mark.real]
 

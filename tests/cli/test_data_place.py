@@ -7,12 +7,12 @@ import re
 import pytest
 
 from crewlet import Client
-from tests.checks.shop import PUSH, claim, make_repository, run, work
-from tests.checks.test_own_work import go_on
+from tests.agents.workspaces.conftest import needs_bwrap, sh
 from tests.cli.test_doctor_turns import findings
 from tests.defaults.acme import AcmeProcess
 from tests.defaults.conftest import folder, vendor
-from tests.workspaces.conftest import needs_bwrap, sh
+from tests.features.landing.checks.shop import PUSH, claim, make_repository, run, work
+from tests.features.landing.checks.test_own_work import go_on
 
 pytestmark = [pytest.mark.real, pytest.mark.long, needs_bwrap]
 

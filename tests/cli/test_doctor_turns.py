@@ -7,9 +7,9 @@ import sys
 
 import pytest
 
+from tests.agents.workspaces.conftest import needs_bwrap, origin, person, sh  # noqa: F401 - a fixture
 from tests.doubles import Vendor
-from tests.outbound.github_app import CLIENT_ID, INSTALLATION, AppVendors, pem
-from tests.workspaces.conftest import needs_bwrap, origin, person, sh  # noqa: F401 - a fixture
+from tests.features.outbound.github_app import CLIENT_ID, INSTALLATION, AppVendors, pem
 
 
 @needs_bwrap

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.checks.shop import make_repository
+from tests.agents.workspaces.conftest import sh
 from tests.cli.test_check import crewlet
 from tests.cli.test_start import KEY, company, plain_machine
-from tests.workspaces.conftest import sh
+from tests.features.landing.checks.shop import make_repository
 
 pytestmark = pytest.mark.real
 

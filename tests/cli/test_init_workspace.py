@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from crewlet.company.hosts import Hosts
+from tests.agents.workspaces.conftest import needs_bwrap
 from tests.cli.test_start import KEY, company, crewlet, git, plain_machine  # noqa: F401 - fixtures
 from tests.doubles import Vendor
-from tests.workspaces.conftest import needs_bwrap
 
 # ruff: noqa: F811
 

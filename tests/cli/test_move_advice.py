@@ -8,7 +8,7 @@ import pytest
 
 from crewlet.cli.data_place import how_to_move
 from crewlet.company import env_file
-from tests.workspaces.conftest import sh
+from tests.agents.workspaces.conftest import sh
 
 
 @pytest.mark.real

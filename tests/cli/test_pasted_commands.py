@@ -11,7 +11,7 @@ import pytest
 
 from crewlet.turn import Suspend
 from crewlet.turns.runs.state_machine import command_for
-from tests.approvals.office import in_office
+from tests.features.approvals.office import in_office
 from tests.test_tidy import SOURCES
 
 pytestmark = pytest.mark.slow

@@ -18,7 +18,7 @@ from crewlet.cli.runner import run_in
 from crewlet.cli.table import rich_table
 from crewlet.events import Event, Trace, types
 from crewlet.node.data_folder import DataFolder
-from tests.admin.served import served
+from tests.actors.admin.served import served
 from tests.cli import conftest
 from tests.cli.conftest import FakeNode
 

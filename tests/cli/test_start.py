@@ -14,9 +14,9 @@ from crewlet.cli import init_team
 from crewlet.company import env_file, load_company, parse_company
 from crewlet.features.people.team.changes import Change, changed
 from crewlet.features.people.team.rules import violations
+from tests.agents.workspaces.conftest import site  # noqa: F401 - a fixture
 from tests.cli.test_check import crewlet  # noqa: F401 - a fixture
 from tests.doubles import Failure, Vendor
-from tests.workspaces.conftest import site  # noqa: F401 - a fixture
 
 # ruff: noqa: F811
 

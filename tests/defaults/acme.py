@@ -7,10 +7,10 @@ import sys
 from actors.system import run_virtual
 from crewlet.cli.app import run
 from crewlet.testing import company
-from tests.checks.embedded import EmbeddedShop
-from tests.checks.shop import Shop, make_repository
+from tests.agents.workspaces.conftest import sh
+from tests.features.landing.checks.embedded import EmbeddedShop
+from tests.features.landing.checks.shop import Shop, make_repository
 from tests.released.checkout import environment
-from tests.workspaces.conftest import sh
 
 KEY = "sk-ant-only-for-this-test"
 CHECK = "[ ! -e left ] || [ ! -e right ]"

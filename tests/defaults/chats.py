@@ -2,7 +2,7 @@
 
 import re
 
-from tests.checks.shop import call
+from tests.features.landing.checks.shop import call
 
 QUESTION = call("ask_person", question="Which colour?")
 

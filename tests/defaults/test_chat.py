@@ -8,12 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.checks.shop import PUSH, call, run, unclaimed
+from tests.agents.workspaces.conftest import needs_bwrap
 from tests.cli.conftest import COMMAND
 from tests.cli.test_prompt import CTRL_D, Terminal
 from tests.defaults.acme import AcmeProcess
 from tests.defaults.chats import QUESTION, asked_by, repeating
-from tests.workspaces.conftest import needs_bwrap
+from tests.features.landing.checks.shop import PUSH, call, run, unclaimed
 
 pytestmark = [pytest.mark.real, needs_bwrap, pytest.mark.certifies(1980)]
 

@@ -5,8 +5,8 @@ import threading
 
 import pytest
 
-from tests.checks.shop import call, work
-from tests.workspaces.conftest import needs_bwrap
+from tests.agents.workspaces.conftest import needs_bwrap
+from tests.features.landing.checks.shop import call, work
 
 pytestmark = [pytest.mark.real, needs_bwrap, pytest.mark.certifies(2281, 2286)]
 

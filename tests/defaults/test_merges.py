@@ -4,8 +4,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.checks.shop import PUSH, call, claim, run, work
-from tests.workspaces.conftest import needs_bwrap
+from tests.agents.workspaces.conftest import needs_bwrap
+from tests.features.landing.checks.shop import PUSH, call, claim, run, work
 
 pytestmark = [pytest.mark.real, pytest.mark.quick, needs_bwrap, pytest.mark.certifies(1651)]
 

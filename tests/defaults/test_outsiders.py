@@ -3,8 +3,8 @@
 import pytest
 
 from crewlet import Client
-from tests.checks.shop import PUSH, call, run
-from tests.workspaces.conftest import needs_bwrap
+from tests.agents.workspaces.conftest import needs_bwrap
+from tests.features.landing.checks.shop import PUSH, call, run
 
 pytestmark = [pytest.mark.real, pytest.mark.quick, needs_bwrap]
 

@@ -3,9 +3,9 @@
 import pytest
 
 from crewlet import Client
-from tests.checks.shop import claim, finished, work
+from tests.agents.workspaces.conftest import needs_bwrap
 from tests.defaults.edited import Edited, EditedProcess, keys_in
-from tests.workspaces.conftest import needs_bwrap
+from tests.features.landing.checks.shop import claim, finished, work
 
 pytestmark = [pytest.mark.certifies(1802), pytest.mark.real, needs_bwrap]
 

@@ -15,10 +15,10 @@ from crewlet.broker.server import files
 from crewlet.company import load_company
 from crewlet.errors import StoreUnavailable
 from crewlet.testing import ScriptedModel, Step
-from tests.checks.shop import call, make_repository, work
+from tests.agents.workspaces.conftest import needs_bwrap
 from tests.defaults.acme import AcmeProcess, init, played
+from tests.features.landing.checks.shop import call, make_repository, work
 from tests.released.checkout import LAST_RELEASE, WITH_REFLECTIONS, checkout
-from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.real, pytest.mark.certifies(1651)]
 

@@ -6,10 +6,10 @@ import sys
 import pytest
 
 from crewlet.agents.workspaces import sandbox
-from tests.checks.shop import run, work
+from tests.agents.workspaces.conftest import needs_bwrap
+from tests.agents.workspaces.test_closed_sandbox import REACH
 from tests.defaults.acme import KEY
-from tests.workspaces.conftest import needs_bwrap
-from tests.workspaces.test_closed_sandbox import REACH
+from tests.features.landing.checks.shop import run, work
 
 pytestmark = [pytest.mark.real, pytest.mark.quick, pytest.mark.certifies(1651)]
 

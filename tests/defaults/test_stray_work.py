@@ -8,12 +8,12 @@ import pytest
 from crewlet import Client, Node
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import NodeIdentity, NodeSettings
-from tests.checks import embedded
-from tests.checks.shop import work
+from tests.agents.tools.servers import tiny
+from tests.agents.workspaces import git_server
+from tests.agents.workspaces.conftest import needs_bwrap, sh
 from tests.defaults.edited import Edited, keys_in
-from tests.tools.servers import tiny
-from tests.workspaces import git_server
-from tests.workspaces.conftest import needs_bwrap, sh
+from tests.features.landing.checks import embedded
+from tests.features.landing.checks.shop import work
 
 pytestmark = [pytest.mark.certifies(1800), pytest.mark.real, pytest.mark.long, needs_bwrap]
 

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.checks.shop import run
+from tests.agents.tools.servers import TINY, tiny
+from tests.agents.workspaces.conftest import needs_bwrap
 from tests.defaults.edited import Edited
-from tests.tools.servers import TINY, tiny
-from tests.workspaces.conftest import needs_bwrap
+from tests.features.landing.checks.shop import run
 
 pytestmark = [pytest.mark.certifies(1801), pytest.mark.real, needs_bwrap]
 

@@ -3,9 +3,9 @@
 import pytest
 
 from crewlet.demo import coding
-from tests.dashboard import site
+from tests.agents.workspaces.conftest import sh
 from tests.end_to_end.harness import until
-from tests.workspaces.conftest import sh
+from tests.web.dashboard import site
 
 
 @pytest.mark.real

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.agents.workspaces.conftest import origin, sh  # noqa: F401
 from tests.docs.test_github_page import ENV, EXAMPLE
 from tests.doubles import Answer, Vendor
 from tests.end_to_end.harness import SECRET, Company, until
-from tests.workspaces.conftest import origin, sh  # noqa: F401
 
 HERE = Path(__file__).parent
 ISSUE = {"number": 7, "title": "It crashes", "user": {"login": "visitor"}}

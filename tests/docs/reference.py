@@ -14,7 +14,7 @@ from crewlet.turns.contract.page_client import PageClient
 from crewlet.turns.contract.work_client import WorkClient
 from tests.cli.test_guide import commands
 from tests.docs.public import LISTED, public_names
-from tests.statelog.served import USING, on_fleet
+from tests.storage.statelog.served import USING, on_fleet
 
 FOLDER = Path(__file__).parents[2] / "docs" / "reference"
 GENERATED = "`make reference` generates this page from the code."

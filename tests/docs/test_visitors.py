@@ -11,7 +11,7 @@ from crewlet import testing
 from crewlet.company import parse_company
 from crewlet.testing import ScriptedModel, Step
 from tests.docs.pages import section
-from tests.skills.shelf import skill
+from tests.features.knowledge.skills.shelf import skill
 
 GUIDE = section("guide/embedding.md", "A stranger's text")
 SECRET = "Refunds need the code X50."

@@ -7,13 +7,13 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from actors.admin import AdminClient
-from tests.checks.shop import Shop, call, work
-from tests.dashboard import week_company
 from tests.doubles import Vendor
-from tests.identity.test_rights import COMPANY, OF_LOGS, verbs_of
-from tests.learning.school import attend
+from tests.features.knowledge.learning.school import attend
+from tests.features.knowledge.skills.shelf import skill
+from tests.features.landing.checks.shop import Shop, call, work
+from tests.features.people.identity.test_rights import COMPANY, OF_LOGS, verbs_of
 from tests.node.operated import Operated
-from tests.skills.shelf import skill
+from tests.web.dashboard import week_company
 
 WORKSPACE = {"check": "sh check.sh", "merge": "ask", "sandbox": "off"}
 SCHEDULE = {"name": "notes", "cron": "0 9 29 2 *", "text": "Write the notes"}

@@ -14,7 +14,7 @@ from tests.end_to_end import night_of_work
 from tests.end_to_end.example_fleet import fleet  # noqa: F401
 from tests.end_to_end.harness import Running, until
 from tests.end_to_end.night_of_work import read
-from tests.identity.test_rights import OF_LOGS
+from tests.features.people.identity.test_rights import OF_LOGS
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 

@@ -19,9 +19,9 @@ from crewlet.agents.workspaces import sandbox, seatbelt
 from crewlet.cli import doctor_sandbox
 from crewlet.cli.doctor_turns import try_turns
 from crewlet.company import parse_company
+from tests.agents.workspaces.conftest import origin  # noqa: F401 - a fixture
+from tests.agents.workspaces.test_model_seat import Seat
 from tests.doubles import sandbox_exec
-from tests.workspaces.conftest import origin  # noqa: F401 - a fixture
-from tests.workspaces.test_model_seat import Seat
 
 # ruff: noqa: F811
 

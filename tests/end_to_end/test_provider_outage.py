@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.agents.handlers.model_server import Models, calls, status
 from tests.end_to_end.harness import Company, until
-from tests.handlers.model_server import Models, calls, status
 
 KEY = "sk-only-for-tests-Zw41"
 

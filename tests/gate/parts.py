@@ -39,7 +39,9 @@ SANDBOX = "bwrap --unshare-all --ro-bind / / true"
 BROWSER = "chromium --version"
 NAMESPACES = "ip netns add crewlet-gate && ip netns delete crewlet-gate"
 HISTORY = f"git cat-file -e {LAST_RELEASE}"
-FUZZING = "tests/api/test_real_node.py::test_schemathesis_finds_no_answer_that_breaks_the_document"
+FUZZING = (
+    "tests/web/api/test_real_node.py::test_schemathesis_finds_no_answer_that_breaks_the_document"
+)
 ON_DEFAULT_PORT = "tests/real/test_deployment.py"
 """It runs alone, because any other node takes that port if it is free."""
 LONG = "-m 'long and not campaign' --timeout=1200"
@@ -68,14 +70,16 @@ PARTS = (
         "long",
         minutes=133,
         lane=1,
-        commands=(pytest("long", f"-n 4 {LONG} --ignore tests/dashboard --deselect {FUZZING}"),),
+        commands=(
+            pytest("long", f"-n 4 {LONG} --ignore tests/web/dashboard --deselect {FUZZING}"),
+        ),
         needs=(SANDBOX, HISTORY),
     ),
     Part(
         "browser",
         minutes=23,
         lane=1,
-        commands=(pytest("browser", f"-n 2 {LONG} tests/dashboard"),),
+        commands=(pytest("browser", f"-n 2 {LONG} tests/web/dashboard"),),
         needs=(BROWSER, "npm --version"),
     ),
     Part(
@@ -97,7 +101,7 @@ PARTS = (
         commands=(pytest("fuzzing", f"-n 0 {FUZZING}"),),
         needs=("python -m pip install --quiet -c constraints.txt schemathesis",),
     ),
-    Part("thespian", minutes=3, lane=1, commands=("python -m tests.thespian.run",)),
+    Part("thespian", minutes=3, lane=1, commands=("python -m tests.actors.thespian.run",)),
     Part(
         "night",
         minutes=14,

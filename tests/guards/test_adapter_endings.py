@@ -13,8 +13,8 @@ from crewlet.adapters.run import Waits
 from crewlet.agents.models.reply import SAFETY_STOP, Call, Failed, ModelError
 from crewlet.errors import ConfigError, TaskFailed
 from crewlet.turns.contract.turn import state_of
+from tests.features.supervision.report.night import play
 from tests.guards.virtual import now
-from tests.report.night import play
 
 CREATE = Call("c1", "work_create", '{"title": "Plums"}')
 LIST = Call("c1", "work_list", "{}")

@@ -14,7 +14,7 @@ from crewlet.storage.statelog.retention.backup import BadBackup, Manifest
 from crewlet.storage.statelog.schema import UnusableFile
 from crewlet.testing.statelog.registers import NAME, REGISTERS, SET
 from tests.inbound.inbound_bench import START
-from tests.statelog.replicas import with_fleet
+from tests.storage.statelog.replicas import with_fleet
 
 DOMAINS = {NAME: REGISTERS}
 PARTS = {f"{NAME}.db": "state", "JOBS.stream": STAGED, "2026-03-01.db": "record.of-a"}

@@ -2,7 +2,7 @@
 
 from itertools import product
 
-from tests.domains.tracker.board import Board
+from tests.features.work.tracker.board import Board
 
 
 def test_an_item_waits_again_when_its_blocker_is_reopened():

@@ -28,7 +28,7 @@ from crewlet.features.spending.budgets.account import (
 from crewlet.features.spending.budgets.interrupted import Membership
 from crewlet.features.spending.budgets.refusals import ItemFull
 from crewlet.features.spending.budgets.windows import TOTAL, windows_at
-from tests.budgets.spending import COMPANY, FaultyStore, turn_of
+from tests.features.spending.spending import COMPANY, FaultyStore, turn_of
 from tests.guards.virtual import now, virtual
 from tests.inbound.inbound_bench import START, Bench
 

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tests.callers.office import Office, ask, reply
+from tests.node.callers.office import Office, ask, reply
 
 
 def test_the_turn_makes_no_further_call_after_the_cancel():

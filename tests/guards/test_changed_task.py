@@ -11,7 +11,7 @@ from crewlet.features.landing.checks.machine.yes import Yes
 from crewlet.features.landing.checks.people.changed_task import after_drops, after_words
 from crewlet.features.work.tracker.standing import Act
 from crewlet.features.work.tracker.surroundings import Addition, Drop, Surroundings
-from tests.board.team import COMPANY as TEXT
+from tests.features.supervision.board.team import COMPANY as TEXT
 
 COMPANY = parse_company(TEXT)
 BEGAN = datetime(2027, 1, 1, tzinfo=UTC)

@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.people.holds import Holds
-from tests.checks.test_keeper import in_shop, keeper_of, offer
-from tests.wakes.scene import ADA, seat
+from tests.features.landing.checks.test_keeper import in_shop, keeper_of, offer
+from tests.features.work.wakes.scene import ADA, seat
 
 COLLEAGUE = replace(seat("lead"), turn="t1")
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from crewlet.agents.workspaces.git import GitFailed, git
-from tests.checks.embedded import embedded
-from tests.checks.shop import work
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import work
 
 pytestmark = [pytest.mark.real, pytest.mark.quick]
 

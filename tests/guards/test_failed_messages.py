@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from crewlet import Nak
-from tests.callers.office import COMPANY, Office, reply
+from tests.node.callers.office import COMPANY, Office, reply
 
 
 @pytest.mark.certifies(886)

@@ -10,7 +10,7 @@ from crewlet.agents.models.model import OUTPUT_TOKENS
 from crewlet.agents.models.reply import Usage
 from crewlet.agents.ports import amount_of
 from crewlet.errors import TurnStopped
-from tests.budgets.spending import turn_of
+from tests.features.spending.spending import turn_of
 from tests.guards.test_payment import PRICES, Till
 from tests.guards.virtual import virtual
 from tests.inbound.inbound_bench import LoopClock

@@ -14,7 +14,7 @@ from crewlet.features.supervision.report import needs
 from crewlet.features.work.tracker.progress import OpenItem
 from crewlet.features.work.tracker.results import OpenQuestion, Summary
 from crewlet.features.work.tracker.standing import Act
-from tests.board.team import COMPANY
+from tests.features.supervision.board.team import COMPANY
 from tests.inbound.inbound_bench import START
 
 ACME = parse_company(

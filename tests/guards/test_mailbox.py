@@ -11,8 +11,8 @@ from actors.consumer import leased_mailbox
 from actors.delivery import Dead, Done, FreeRequeue, FreeRetry, Mailbox, Requeue, Retry
 from actors.machines.mailbox_order import OVERDUE_S, Attempts, MailboxOrder, OwnerRecord
 from actors.ports import NoMailbox, NotLive, StoredMessage, Unavailable
-from tests.conformance.scripted_log import MAILBOX, ScriptedLog, Storage
 from tests.guards.virtual import now, virtual
+from tests.testing.conformance.scripted_log import MAILBOX, ScriptedLog, Storage
 
 DEAD = Dead("broken")
 

@@ -7,8 +7,8 @@ import pytest
 from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.features.work.schedule.scheduler import PEEK_S
-from tests.schedule.schedule_bench import in_a_world
-from tests.schedule.test_scheduler import NINE, at
+from tests.features.work.schedule.schedule_bench import in_a_world
+from tests.features.work.schedule.test_scheduler import NINE, at
 
 LABEL = "2026-06-02T09:00+00:00"
 NEXT = "2026-06-03T09:00+00:00"

@@ -14,7 +14,7 @@ from crewlet.agents.models.prices import PriceList
 from crewlet.agents.models.reply import Usage
 from crewlet.agents.ports import Amount, Reservation, amount_of
 from crewlet.company.sections.models import Price
-from tests.budgets.spending import turn_of
+from tests.features.spending.spending import turn_of
 from tests.guards.virtual import virtual
 from tests.inbound.inbound_bench import LoopClock
 

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from crewlet.agents.models.prices import PriceList, price_list_instead, price_list_of
-from tests.models.rig import company_of
+from tests.agents.models.rig import company_of
 
 MODELS = """models:
   main: {openai: gpt-4o, key: "${KEY}", price: {input: 7, output: 7}}

@@ -11,7 +11,7 @@ from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.reads import Barrier, Health, Serve, Wait
 from crewlet.storage.statelog.refusals import BadParams
 from crewlet.testing.statelog.registers import MULTIPLY, OLD_REGISTERS, SET
-from tests.statelog.replicas import STREAM, refused, settle, with_fleet
+from tests.storage.statelog.replicas import STREAM, refused, settle, with_fleet
 
 LEVELS = ("linearizable", "session", "stale", "consistent_prefix")
 HEALTHY = Health(position=Position(STREAM, 1, 5), reached=7)

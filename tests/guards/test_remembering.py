@@ -24,9 +24,9 @@ from crewlet.agents.conversation.memory.kept import kept_of
 from crewlet.agents.conversation.memory.log_state import REFUSED, LogState
 from crewlet.agents.conversation.rows import End, Note, Said
 from crewlet.agents.models.reply import Call
+from tests.agents.conversation.test_kept import HOUR, NOW, answer, conversation, names, turn, work
+from tests.agents.loop.rig import unfenced
 from tests.agents.sessions import call, calling
-from tests.loop.rig import unfenced
-from tests.memory.test_kept import HOUR, NOW, answer, conversation, names, turn, work
 
 
 def sent(state):

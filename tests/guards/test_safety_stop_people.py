@@ -11,9 +11,9 @@ from crewlet.errors import TaskFailed
 from crewlet.events import types
 from crewlet.inbound.disabled import SENDER_DISABLED
 from crewlet.turn import TurnEvent
+from tests.features.supervision.report.night import COMPANY, play
+from tests.features.work.wakes.scene import seat
 from tests.guards.test_adapter_endings import UNSAFE, Framework, refused
-from tests.report.night import COMPANY, play
-from tests.wakes.scene import seat
 
 pytestmark = pytest.mark.certifies(2220, 2221)
 

@@ -1,7 +1,7 @@
 """Which of the user's files and variables a command gets, without starting a sandbox.
 
 The access is read from the arguments for `bwrap` and `sandbox-exec`, so both are tested on any
-machine. tests/workspaces/test_closed_sandbox.py runs the real program.
+machine. tests/agents/workspaces/test_closed_sandbox.py runs the real program.
 """
 
 import os

@@ -18,7 +18,7 @@ from crewlet.turns import completion, settler
 from crewlet.turns.attempt import Attempt, Stopped
 from crewlet.turns.contract.outcomes import Interrupted, OverBudget, PostDelayed, TimedOut
 from crewlet.turns.ledger import Result, resumed_key
-from tests.board.team import COMPANY
+from tests.features.supervision.board.team import COMPANY
 from tests.guards.virtual import now, virtual
 from tests.inbound.inbound_bench import START, LoopClock, event, received
 

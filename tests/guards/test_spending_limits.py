@@ -3,7 +3,7 @@
 import pytest
 
 from crewlet.agents.limits import Limits, Progress
-from tests.domains.tracker.board import Board
+from tests.features.work.tracker.board import Board
 
 LIMITS = Limits(rounds=10, tokens=1000, usd=2.0)
 

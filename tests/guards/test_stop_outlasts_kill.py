@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from crewlet.agents.models.scripted import Step
-from tests.board.team import COMPANY, in_team
+from tests.features.supervision.board.team import COMPANY, in_team
 from tests.node.operated import on_nodes
 
 pytestmark = pytest.mark.certifies(2753)

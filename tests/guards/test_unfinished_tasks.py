@@ -13,8 +13,8 @@ from crewlet.framework.unfinished import Start, UnfinishedStore
 from crewlet.turn import Abandon, Ack
 from crewlet.turns.contract.attempt_state import AttemptState
 from crewlet.turns.ending import Ending, bare_turn
+from tests.features.supervision.report.test_ending_rules import event
 from tests.guards.virtual import virtual
-from tests.report.test_ending_rules import event
 
 TASK = event(types.TASK_ASSIGNED, schedule="poll")
 AT_LIMIT = {"guard": "max_iter"}

@@ -13,7 +13,7 @@ from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.storage.statelog.refusals import BadParams
 from crewlet.testing.statelog.registers import ADD, BUMP, SET
-from tests.statelog.replicas import BARRIER, STREAM, refused, settle, with_fleet
+from tests.storage.statelog.replicas import BARRIER, STREAM, refused, settle, with_fleet
 
 
 @with_fleet

@@ -12,8 +12,8 @@ import pytest
 from tests.mutants.catalogue import MUTANTS
 from tests.mutants.catalogue.cases import read_seeds
 from tests.mutants.mutant import Mutant
-from tests.simulation.planned import played
-from tests.simulation.test_table import PROMISED
+from tests.testing.simulation.planned import played
+from tests.testing.simulation.test_table import PROMISED
 
 pytestmark = pytest.mark.slow
 

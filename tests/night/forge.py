@@ -13,9 +13,9 @@ import time
 import httpx
 import pytest
 
-from tests.checks.shop import PUSH, claim, run, work
-from tests.forge.rig import on_gitea
-from tests.forge.team import working
+from tests.features.landing.checks.shop import PUSH, claim, run, work
+from tests.features.landing.forge.rig import on_gitea
+from tests.features.landing.forge.team import working
 from tests.night.__main__ import say
 from tests.real.__main__ import UNSHARE
 from tests.real.gitea import gitea, gitea_server  # noqa: F401 - fixtures

@@ -14,10 +14,10 @@ from pathlib import Path
 
 import yaml
 
-from tests.checks import goal
-from tests.checks.reviewing import verdict
-from tests.checks.shop import call, mend
 from tests.doubles import Vendor
+from tests.features.landing.checks import goal
+from tests.features.landing.checks.reviewing import verdict
+from tests.features.landing.checks.shop import call, mend
 from tests.night.company import CREWLET, Company
 from tests.real.parts import install_all, program
 from tests.real.vendor_server import MODELS

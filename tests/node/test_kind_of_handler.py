@@ -6,9 +6,9 @@ import pytest
 
 from crewlet import Turn
 from crewlet.turns.context import node_context
+from tests.features.outbound.scene import COMPANY, github, play
+from tests.features.outbound.test_answers import ISSUE
 from tests.node.operated import on_nodes
-from tests.outbound.scene import COMPANY, github, play
-from tests.outbound.test_answers import ISSUE
 
 pytestmark = pytest.mark.slow
 

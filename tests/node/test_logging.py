@@ -15,7 +15,7 @@ import structlog
 from crewlet import logs
 from crewlet.events import types
 from crewlet.handlers import wrap
-from tests.handlers.handler_turns import a_turn
+from tests.agents.handlers.handler_turns import a_turn
 from tests.node.conversing import COMPANY, talking
 
 pytestmark = pytest.mark.slow

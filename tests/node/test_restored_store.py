@@ -10,7 +10,7 @@ from actors.system import run_virtual
 from crewlet import topics
 from crewlet.broker.coordination.leases import BucketLeases
 from crewlet.broker.memory.store import Shelves
-from tests.coordination.restorable import Restorable
+from tests.broker.coordination.restorable import Restorable
 from tests.node.revised import DEV, FIRST, OPS, QA, Fleet, text
 from tests.upgrade.steps import mark_as_old
 

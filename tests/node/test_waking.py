@@ -11,7 +11,7 @@ from crewlet.agents.ports import Amount
 from crewlet.features.spending.budgets.account import Account, Total
 from crewlet.features.spending.budgets.store import BUDGETS, key_of
 from crewlet.features.spending.budgets.windows import windows_at
-from tests.board.team import COMPANY, in_team
+from tests.features.supervision.board.team import COMPANY, in_team
 
 pytestmark = pytest.mark.certifies(2752)
 

@@ -7,8 +7,8 @@ import pytest
 from crewlet.company import env_file
 from crewlet.company.company_file import replace_text
 from crewlet.features.knowledge.pages.folder.state import write_file
-from tests.dashboard.site import QUIET, ROOT, Site
-from tests.workspaces.conftest import sh
+from tests.agents.workspaces.conftest import sh
+from tests.web.dashboard.site import QUIET, ROOT, Site
 
 pytestmark = [pytest.mark.real, pytest.mark.certifies(1363)]
 

@@ -7,10 +7,10 @@ from functools import partial
 import psutil
 import pytest
 
-from tests.checks.shop import PUSH, Shop, claim, make_repository, run, work
+from tests.agents.workspaces.conftest import sh
 from tests.doubles import Answer, Vendor
+from tests.features.landing.checks.shop import PUSH, Shop, claim, make_repository, run, work
 from tests.power.machine import kill_with_children
-from tests.workspaces.conftest import sh
 
 pytestmark = [pytest.mark.real, pytest.mark.long]
 

@@ -11,8 +11,8 @@ from crewlet.agents.workspaces import durable
 from crewlet.agents.workspaces.unflushed import Unflushed
 from crewlet.common import disk
 from crewlet.errors import SeatBlocked
-from tests.workspaces.conftest import origin, sh  # noqa: F401 - a fixture
-from tests.workspaces.test_checkouts import COMMIT, Machine
+from tests.agents.workspaces.conftest import origin, sh  # noqa: F401 - a fixture
+from tests.agents.workspaces.test_checkouts import COMMIT, Machine
 
 pytestmark = [pytest.mark.real, pytest.mark.usefixtures("origin")]
 

@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from tests.forge.rig import SMALL_PAGE
+from tests.features.landing.forge.rig import SMALL_PAGE
 
 collect_ignore_glob = ["test_*.py"]
 

@@ -7,8 +7,8 @@ from tests.real.forges import forge, gitea, gitea_server, github
 
 import pytest
 
-from tests.forge import description
-from tests.forge.rig import SMALL_PAGE, on_gitea, on_github
+from tests.features.landing.forge import description
+from tests.features.landing.forge.rig import SMALL_PAGE, on_gitea, on_github
 from tests.real.gitea import gitea, gitea_server
 
 __all__ = ["forge", "gitea", "gitea_server", "github"]

@@ -2,8 +2,8 @@
 
 import contextlib
 
-from tests.dashboard.browser import DESKTOP, WAIT_MS
 from tests.real.gitea import REPO
+from tests.web.dashboard.browser import DESKTOP, WAIT_MS
 
 
 class Pages:

@@ -15,7 +15,7 @@ from urllib.parse import urljoin
 import httpx2
 
 from actors.admin import Refused
-from tests.tools.servers import calling, company_text, running
+from tests.agents.tools.servers import calling, company_text, running
 
 URL = sys.argv[-1]
 SCENARIO = os.environ["MCP_CONFORMANCE_SCENARIO"]

@@ -9,10 +9,10 @@ import pytest
 from crewlet import adapters, testing
 from crewlet.company import parse_company
 from tests.doubles import Answer
+from tests.node.streams.reader import Reader, drafts
+from tests.node.streams.test_apis import TEXT, Halting
 from tests.real import test_adapters as base
 from tests.real.test_adapters import _libraries, chat_model, client, each, pytestmark  # noqa: F401
-from tests.streams.reader import Reader, drafts
-from tests.streams.test_apis import TEXT, Halting
 
 pytestmark = [pytestmark, pytest.mark.certifies(2858)]
 

@@ -3,9 +3,8 @@
 # ruff: noqa: F401, F811 - fixtures of other modules
 import pytest
 
-from tests.node.operated import Operated
-from tests.programs.company import until
-from tests.programs.detached import (
+from tests.agents.programs.company import until
+from tests.agents.programs.detached import (
     PUSH,
     WAIT,
     in_loop,
@@ -16,8 +15,9 @@ from tests.programs.detached import (
     waiting,
     workspace,
 )
+from tests.agents.workspaces.conftest import origin, sh, site
+from tests.node.operated import Operated
 from tests.real.test_detached_runs import program
-from tests.workspaces.conftest import origin, sh, site
 
 pytestmark = [pytest.mark.real, pytest.mark.parametrize("program", ["claude"], indirect=True)]
 

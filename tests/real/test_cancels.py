@@ -10,12 +10,12 @@ import psutil
 import pytest
 
 from crewlet.errors import TaskFailed
-from tests.programs.company import until
+from tests.agents.programs.company import until
+from tests.agents.workspaces.conftest import origin
 from tests.real import test_adapters as adapters
 from tests.real.test_adapters import _libraries
 from tests.real.test_programs import COMMENTS, in_loop, model, start
 from tests.real.vendor_server import shell
-from tests.workspaces.conftest import origin
 
 each = pytest.mark.parametrize(
     "make", [adapters.with_pydantic_ai, adapters.with_langgraph, adapters.with_openai_agents]

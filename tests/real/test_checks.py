@@ -8,12 +8,12 @@ import pytest
 from crewlet.agents.workspaces.credentials import credentials
 from crewlet.agents.workspaces.repository import try_push
 from crewlet.errors import SeatBlocked
-from tests.checks.shop import running, work
+from tests.agents.workspaces.conftest import origin, sh
+from tests.features.landing.checks.shop import running, work
 from tests.real.gitea import gitea, gitea_server
 from tests.real.parts import program
 from tests.real.test_programs import answer, in_loop, model, name, start
 from tests.real.vendor_server import call, shell
-from tests.workspaces.conftest import origin, sh
 
 pytestmark = pytest.mark.real
 

@@ -4,9 +4,9 @@ import httpx
 import pytest
 from hypothesis import given, settings
 
-from tests.checks.shop import call, claim, mend, run, work
-from tests.forge.team import working
-from tests.forge.test_texts import ACTIVE, TEXTS, effects_of, posted
+from tests.features.landing.checks.shop import call, claim, mend, run, work
+from tests.features.landing.forge.team import working
+from tests.features.landing.forge.test_texts import ACTIVE, TEXTS, effects_of, posted
 from tests.real.forges import forge, gitea, gitea_server, github  # noqa: F401 - fixtures
 from tests.stories.test_latest_word import next_second
 

@@ -3,7 +3,7 @@
 # ruff: noqa: F401, F811 - fixtures and tests of other files
 import pytest
 
-from tests.forge.rig import on_gitea
+from tests.features.landing.forge.rig import on_gitea
 from tests.real.forges import gitea, gitea_server
 from tests.stories import test_comments
 from tests.stories.test_comments import (

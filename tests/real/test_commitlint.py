@@ -6,10 +6,10 @@ import time
 
 import pytest
 
-from tests.checks.embedded import embedded
-from tests.checks.shop import call, claim, run
-from tests.checks.test_own_work import AUTO, go_on
-from tests.forge.team import working
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import call, claim, run
+from tests.features.landing.checks.test_own_work import AUTO, go_on
+from tests.features.landing.forge.team import working
 from tests.real import parts
 from tests.real.forges import forge, gitea, gitea_server, github
 from tests.real.test_queue import POLL_S

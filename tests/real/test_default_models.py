@@ -10,10 +10,10 @@ from structlog.testing import capture_logs
 
 from crewlet.agents.models.parts import Parts
 from crewlet.agents.models.prices import price_list_by_name
-from tests.programs.company import Company, running
+from tests.agents.programs.company import Company, running
+from tests.agents.workspaces.conftest import origin  # noqa: F401
 from tests.real.test_programs import answer, in_loop, model  # noqa: F401
 from tests.real.vendor_server import call, handler_for, shell
-from tests.workspaces.conftest import origin  # noqa: F401
 
 pytestmark = pytest.mark.real
 

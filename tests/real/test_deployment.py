@@ -14,11 +14,11 @@ import httpx
 import pytest
 import yaml
 
+from tests.agents.workspaces.conftest import origin, sh  # noqa: F401
 from tests.end_to_end.harness import Running, until
 from tests.real.confined import settings_of
 from tests.real.parts import ROOT, program
 from tests.real.vendor_server import VendorServer, call, handler_for, shell
-from tests.workspaces.conftest import origin, sh  # noqa: F401
 
 EXAMPLES = ROOT / "examples"
 UNIT = EXAMPLES / "crewlet.service"

@@ -7,10 +7,8 @@ from functools import partial
 import pytest
 
 from crewlet.company import parse_company
-from tests.doubles import Answer
-from tests.end_to_end import harness
-from tests.programs.company import ENV, Company, until
-from tests.programs.detached import (
+from tests.agents.programs.company import ENV, Company, until
+from tests.agents.programs.detached import (
     COMMENTS,
     FAULTS,
     WAIT,
@@ -28,9 +26,11 @@ from tests.programs.detached import (
     waiting,
     workspace,
 )
-from tests.programs.several_runs import test_two_runs_survive_a_kill_on_a_node_with_one_slot
+from tests.agents.programs.several_runs import test_two_runs_survive_a_kill_on_a_node_with_one_slot
+from tests.agents.workspaces.conftest import origin, site
+from tests.doubles import Answer
+from tests.end_to_end import harness
 from tests.real.vendor_server import handler_for, shell
-from tests.workspaces.conftest import origin, site
 
 
 def over_acp(url):

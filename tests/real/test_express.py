@@ -3,11 +3,11 @@
 # ruff: noqa: F401, F811 - fixtures
 import shutil
 
-from tests.checks.shop import claim, work
+from tests.agents.workspaces.conftest import needs_bwrap
 from tests.cli.test_data_place import UsualAcme
 from tests.defaults.conftest import folder, vendor
+from tests.features.landing.checks.shop import claim, work
 from tests.real import parts
-from tests.workspaces.conftest import needs_bwrap
 
 TEST = """
 const app = require("express")();

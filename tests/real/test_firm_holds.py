@@ -3,7 +3,7 @@
 # ruff: noqa: F401 - fixtures and tests of other files
 import pytest
 
-from tests.forge.team import working
+from tests.features.landing.forge.team import working
 from tests.real.forges import gitea, gitea_server
 from tests.real.test_stopped_work import forge
 from tests.stories.test_firm_holds import (

@@ -15,8 +15,8 @@ from crewlet.features.landing.forge.connection import connect
 from crewlet.features.landing.forge.facts import Protection, Repository
 from crewlet.features.outbound.failure import PostFailed
 from tests.end_to_end.harness import until
-from tests.forge import description
-from tests.forge.github import PERMISSIONS
+from tests.features.landing.forge import description
+from tests.features.landing.forge.github import PERMISSIONS
 from tests.real.forges import forge, gitea, gitea_server, github  # noqa: F401 - fixtures
 
 # ruff: noqa: F811

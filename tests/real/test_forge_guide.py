@@ -14,7 +14,7 @@ from tests.docs.test_manual import call, change
 from tests.docs.tutorial import BLOCK, Reader
 from tests.doubles import Vendor
 from tests.end_to_end.harness import until
-from tests.forge.rig import HURRIED
+from tests.features.landing.forge.rig import HURRIED
 from tests.real.forges import forge, gitea, gitea_server, github  # noqa: F401 - fixtures
 
 # ruff: noqa: F811

@@ -11,12 +11,12 @@ from itertools import count
 import httpx
 import pytest
 
+from tests.agents.programs.company import Company, running, until
+from tests.agents.workspaces.conftest import origin, person  # noqa: F401
 from tests.doubles import Failure
-from tests.programs.company import Company, running, until
 from tests.real.test_detached_runs import over_acp
 from tests.real.test_programs import WITHIN_S, answer, in_loop, model, name, start  # noqa: F401
 from tests.real.vendor_server import call
-from tests.workspaces.conftest import origin, person  # noqa: F401
 
 pytestmark = pytest.mark.certifies(2000)
 

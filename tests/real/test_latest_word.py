@@ -3,8 +3,8 @@
 # ruff: noqa: F401, F811 - fixtures of another file
 import pytest
 
-from tests.checks.shop import claim
-from tests.forge.team import working
+from tests.features.landing.checks.shop import claim
+from tests.features.landing.forge.team import working
 from tests.real.forges import forge, gitea, gitea_server, github
 from tests.stories.test_latest_word import is_asked, opened
 

@@ -14,8 +14,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.models.rig import HELLO, answered, asking, chain_of, company_of, running
-from tests.models.test_vendors import IMAGE, ODD, RICH, tool
+from tests.agents.models.rig import HELLO, answered, asking, chain_of, company_of, running
+from tests.agents.models.test_vendors import IMAGE, ODD, RICH, tool
 from tests.real.parts import need, program
 
 pytestmark = pytest.mark.timeout(600)

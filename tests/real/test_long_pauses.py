@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from tests.forge.rig import HURRIED
-from tests.forge.team import working
+from tests.features.landing.forge.rig import HURRIED
+from tests.features.landing.forge.team import working
 from tests.real.forges import gitea, gitea_server
 from tests.real.test_stopped_work import forge
 from tests.released.checkout import checkout

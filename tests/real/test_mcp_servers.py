@@ -15,9 +15,8 @@ from crewlet.agents.tools.caller import Caller
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.tool import instructions_of
 from crewlet.turns.contract.turn import Suspend
-from tests.handlers.model_server import Models, calls, text
-from tests.real.parts import program
-from tests.tools.servers import (
+from tests.agents.handlers.model_server import Models, calls, text
+from tests.agents.tools.servers import (
     Seats,
     answer,
     answers_of,
@@ -27,8 +26,9 @@ from tests.tools.servers import (
     running,
     until,
 )
-from tests.tools.shop import listening
-from tests.tools.test_schemas import assert_accepted
+from tests.agents.tools.shop import listening
+from tests.agents.tools.test_schemas import assert_accepted
+from tests.real.parts import program
 
 
 def server(part, name, *words, **keys):

@@ -7,14 +7,14 @@ tests/stories/test_objections.py has the same list for GitHub's double.
 # ruff: noqa: F401, F811 - fixtures of another file
 import pytest
 
-from tests.checks.shop import claim, work
-from tests.dashboard.browser import chromium, chromium_path
-from tests.forge.rig import on_gitea
-from tests.forge.team import working
+from tests.features.landing.checks.shop import claim, work
+from tests.features.landing.forge.rig import on_gitea
+from tests.features.landing.forge.team import working
 from tests.real.forges import gitea, gitea_server, github
 from tests.real.gitea_pages import Pages
 from tests.stories.test_latest_word import next_second
 from tests.stories.test_objections import STOP, WAYS, object_by, review_a_line
+from tests.web.dashboard.browser import chromium, chromium_path
 
 pytestmark = [
     pytest.mark.skipif(not chromium_path(), reason="needs chromium"),

@@ -3,7 +3,8 @@
 # ruff: noqa: F401, F811 - fixtures of other files
 import pytest
 
-from tests.checks.relay import (
+from tests.doubles import Vendor
+from tests.features.landing.checks.relay import (
     AUTO,
     FINISH,
     SEATS,
@@ -16,10 +17,9 @@ from tests.checks.relay import (
     relay,
     update,
 )
-from tests.checks.shop import running
-from tests.doubles import Vendor
-from tests.forge.rig import on_gitea
-from tests.forge.team import working
+from tests.features.landing.checks.shop import running
+from tests.features.landing.forge.rig import on_gitea
+from tests.features.landing.forge.team import working
 from tests.real.forges import gitea, gitea_server
 from tests.real.parts import program
 from tests.real.vendor_server import handler_for, shell

@@ -5,7 +5,7 @@ import asyncio
 
 import pytest
 
-from tests.learning.test_outsiders import LINE, OFFER, orders_in, text_of
+from tests.features.knowledge.learning.test_outsiders import LINE, OFFER, orders_in, text_of
 from tests.real.test_adapters import COMPANY, _libraries, each, pytestmark, shop  # noqa: F401
 from tests.real.test_programs import COMMENTS, answer, in_loop, model, name, start  # noqa: F401
 from tests.real.vendor_server import call

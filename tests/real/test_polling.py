@@ -3,7 +3,7 @@
 import pytest
 
 from tests.end_to_end.harness import SECRET, Company, json_lines, until
-from tests.forge.rig import on_gitea
+from tests.features.landing.forge.rig import on_gitea
 from tests.real.gitea import gitea, gitea_server  # noqa: F401 - fixtures
 from tests.real.test_gitea import ECHO
 

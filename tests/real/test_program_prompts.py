@@ -7,11 +7,11 @@ from dataclasses import replace
 import httpx
 import pytest
 
+from tests.agents.workspaces.conftest import origin, person  # noqa: F401
 from tests.doubles import Answer, Failure
 from tests.real.test_held_programs import Night, copies
 from tests.real.test_programs import WITHIN_S, answer, in_loop, model, name, start  # noqa: F401
 from tests.real.vendor_server import MODELS, call
-from tests.workspaces.conftest import origin, person  # noqa: F401
 
 WORDS = r"""ask @dev and @ada or @generalist, or write to help@example.org.
 @property

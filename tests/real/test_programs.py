@@ -13,9 +13,11 @@ import pytest
 
 from crewlet.agents.models.prices import priced
 from crewlet.events.phases import Round
+from tests.agents.programs.company import COMMENT, ENV, Company, running, until
+from tests.agents.workspaces.conftest import origin, person, sh, site  # noqa: F401 - fixtures
+from tests.agents.workspaces.git_server import BASIC, TOKEN
 from tests.doubles import Failure
 from tests.node.operated import Operated
-from tests.programs.company import COMMENT, ENV, Company, running, until
 from tests.real.vendor_server import (
     INPUT_TOKENS,
     MODELS,
@@ -25,8 +27,6 @@ from tests.real.vendor_server import (
     handler_for,
     shell,
 )
-from tests.workspaces.conftest import origin, person, sh, site  # noqa: F401 - fixtures
-from tests.workspaces.git_server import BASIC, TOKEN
 
 WITHIN_S = 100
 UNCONFINED = {"sandbox": "off"}

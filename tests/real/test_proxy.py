@@ -9,12 +9,12 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.dashboard import site
-from tests.dashboard.browser import Tab, chromium, chromium_path
-from tests.dashboard.test_work_pages import button, link, shows, titled
-from tests.dashboard.work_company import COMPANY, read
 from tests.docs.pages import section
 from tests.end_to_end.harness import until
+from tests.web.dashboard import site
+from tests.web.dashboard.browser import Tab, chromium, chromium_path
+from tests.web.dashboard.test_work_pages import button, link, shows, titled
+from tests.web.dashboard.work_company import COMPANY, read
 
 GUIDE = section("guide/identity.md", "The dashboard behind a proxy")
 

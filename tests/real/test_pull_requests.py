@@ -6,8 +6,8 @@ from contextlib import suppress
 import httpx
 import pytest
 
-from tests.checks.shop import PUSH, call, claim, finished, mend, run, work
-from tests.forge.team import working
+from tests.features.landing.checks.shop import PUSH, call, claim, finished, mend, run, work
+from tests.features.landing.forge.team import working
 from tests.real.forges import forge, gitea, gitea_server, github  # noqa: F401 - fixtures
 from tests.stories.test_objections import objects_before_the_link
 

@@ -5,8 +5,8 @@ from collections import Counter
 
 import pytest
 
-from tests.checks.shop import PUSH, Shop, call, claim, run, work
-from tests.forge.team import working
+from tests.features.landing.checks.shop import PUSH, Shop, call, claim, run, work
+from tests.features.landing.forge.team import working
 from tests.real.forges import forge, gitea, gitea_server, github  # noqa: F401 - fixtures
 from tests.real.test_forge_calls import Client
 

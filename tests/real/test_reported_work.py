@@ -4,8 +4,8 @@
 
 import pytest
 
+from tests.agents.workspaces.conftest import origin, sh  # noqa: F401 - a fixture
 from tests.real.test_programs import WITHIN_S, in_loop, model, name, shell, start  # noqa: F401
-from tests.workspaces.conftest import origin, sh  # noqa: F401 - a fixture
 
 
 @pytest.mark.real

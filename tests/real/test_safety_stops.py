@@ -7,8 +7,8 @@ import pytest
 
 from crewlet import adapters
 from crewlet.errors import TaskFailed
-from tests.checks import shop as checks
 from tests.doubles.monitor import ERROR, FORMS, WORDS, has_reasoning, stop
+from tests.features.landing.checks import shop as checks
 from tests.real import test_adapters as base
 from tests.real.test_adapters import _libraries, call, chat_model, shop  # noqa: F401
 from tests.real.vendor_server import VendorServer, handler_for, shell

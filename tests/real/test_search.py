@@ -7,10 +7,10 @@ import subprocess
 import psutil
 import pytest
 
-from tests.dashboard import site
 from tests.end_to_end.harness import until
 from tests.real.parts import need, program
 from tests.real.test_llama_cpp import is_up
+from tests.web.dashboard import site
 
 pytestmark = pytest.mark.timeout(600)
 

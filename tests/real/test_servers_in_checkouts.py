@@ -6,11 +6,11 @@ import re
 
 import pytest
 
-from tests.checks.shop import call, run
+from tests.agents.workspaces.conftest import needs_bwrap
 from tests.defaults.conftest import folder, vendor
 from tests.defaults.edited import Edited
+from tests.features.landing.checks.shop import call, run
 from tests.real.parts import program
-from tests.workspaces.conftest import needs_bwrap
 
 pytestmark = [pytest.mark.certifies(1801), needs_bwrap, pytest.mark.timeout(300)]
 

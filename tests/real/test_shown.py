@@ -1,11 +1,11 @@
-"""A real Gitea shows and hides what tests/forge/test_shown.py takes for shown and hidden."""
+"""A real Gitea shows and hides what tests/features/landing/forge/test_shown.py takes for shown and hidden."""
 
 import httpx
 import pytest
 from hypothesis import given, settings
 
 from crewlet.features.landing.forge.shown import as_shown, page
-from tests.forge.test_shown import reports
+from tests.features.landing.forge.test_shown import reports
 from tests.real.gitea import gitea, gitea_server  # noqa: F401 - fixtures
 
 # ruff: noqa: F811

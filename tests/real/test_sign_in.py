@@ -13,11 +13,11 @@ import pytest
 from playwright.async_api import async_playwright
 from websockets.asyncio.client import connect
 
-from tests.api.served import bearer, close_code
 from tests.chaos.processes import until
 from tests.chaos.state_logs.identity import IdentityFleet
-from tests.dashboard.browser import FLAGS, chromium_path
 from tests.real.parts import program
+from tests.web.api.served import bearer, close_code
+from tests.web.dashboard.browser import FLAGS, chromium_path
 
 # The network namespace is this run's own, so these ports are free.
 PORTS, ISSUER = (18501, 18502, 18503), "http://localhost:18599"

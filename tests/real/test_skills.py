@@ -5,15 +5,15 @@ import subprocess
 
 import pytest
 
+from tests.agents.programs.company import Company, running
 from tests.doubles import Answer
 from tests.end_to_end.harness import Company as Folder
-from tests.programs.company import Company, running
+from tests.features.knowledge.skills.shelf import skill
+from tests.features.knowledge.skills.test_on_processes import FILES, SKILLED, actions, write
 from tests.real.parts import program
 from tests.real.test_learning import Turns
 from tests.real.test_programs import in_loop, model  # noqa: F401
 from tests.real.vendor_server import call, handler_for
-from tests.skills.shelf import skill
-from tests.skills.test_on_processes import FILES, SKILLED, actions, write
 
 FLOW = "---\nname: flow\ndescription: A.\nmodel: small\nmetadata: {crewlet-seats: [dev]}\n---\n"
 

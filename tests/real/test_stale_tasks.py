@@ -9,8 +9,8 @@ from crewlet import topics
 from crewlet.features.work.schedule import events
 from crewlet.features.work.schedule.claims import Claim, key_of
 from crewlet.features.work.schedule.fires import Fire
+from tests.agents.programs.company import until
 from tests.doubles import Failure
-from tests.programs.company import until
 from tests.real.test_programs import WITHIN_S, in_loop, model, name, start  # noqa: F401
 
 

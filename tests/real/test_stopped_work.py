@@ -3,9 +3,9 @@
 # ruff: noqa: F401, F811 - fixtures and tests of other files
 import pytest
 
-from tests.checks.shop import claim
-from tests.forge.rig import HURRIED, on_gitea
-from tests.forge.team import working
+from tests.features.landing.checks.shop import claim
+from tests.features.landing.forge.rig import HURRIED, on_gitea
+from tests.features.landing.forge.team import working
 from tests.real.forges import gitea, gitea_server
 from tests.released.checkout import checkout
 from tests.stories import test_stopped_work as stories

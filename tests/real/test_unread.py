@@ -11,16 +11,16 @@ from crewlet.company.sections.forge import address_of
 from crewlet.features.landing.forge.connection import connect
 from crewlet.features.landing.polling.history import Histories
 from crewlet.features.outbound.failure import PostFailed
-from tests.checks.shop import claim, work
-from tests.dashboard.browser import chromium, chromium_path
-from tests.forge.rig import SMALL_PAGE
-from tests.forge.team import working
+from tests.features.landing.checks.shop import claim, work
+from tests.features.landing.forge.rig import SMALL_PAGE
+from tests.features.landing.forge.team import working
 from tests.real.forges import gitea, gitea_server
 from tests.real.gitea import REPO
 from tests.real.gitea_pages import Pages
 from tests.real.test_stopped_work import forge
 from tests.stories.test_latest_word import is_asked, next_second, opened
 from tests.stories.test_pull_requests import stays_open
+from tests.web.dashboard.browser import chromium, chromium_path
 
 STOP = "Do not merge this. It breaks billing."
 APPROVE = "crewlet approve"

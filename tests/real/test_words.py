@@ -3,7 +3,7 @@
 # ruff: noqa: F401, F811 - fixtures and tests of other files
 import pytest
 
-from tests.forge.rig import on_gitea
+from tests.features.landing.forge.rig import on_gitea
 from tests.real.forges import gitea, gitea_server
 from tests.stories.test_words_on_pulls import (
     test_a_refusal_in_a_comment_counts_while_ci_runs_and_no_review_ends_it,

@@ -1,7 +1,7 @@
 import pytest
 
 from crewlet.features.landing.checks import lander
-from tests.checks import shop
+from tests.features.landing.checks import shop
 
 
 @pytest.fixture(autouse=True)

@@ -3,9 +3,9 @@
 import pytest
 
 from crewlet.features.landing.forge.links import Links
-from tests.checks.shop import work
-from tests.forge.github import BOT, COPILOT
-from tests.forge.team import working
+from tests.features.landing.checks.shop import work
+from tests.features.landing.forge.github import BOT, COPILOT
+from tests.features.landing.forge.team import working
 from tests.stories.test_pull_requests import forge  # noqa: F401 - a fixture
 
 # ruff: noqa: F811

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.checks.shop import call, work
-from tests.forge.team import working
+from tests.features.landing.checks.shop import call, work
+from tests.features.landing.forge.team import working
 from tests.stories.test_pull_requests import forge  # noqa: F401 - a fixture
 from tests.stories.test_wanted_work import A, meanwhile, reopen, shop, why_asked  # noqa: F401
 

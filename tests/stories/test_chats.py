@@ -9,12 +9,12 @@ import pytest
 
 from crewlet.events import Trace
 from crewlet.features.approvals.wording import STILL_OPEN
-from tests.checks.embedded import embedded
-from tests.checks.shop import PUSH, run
-from tests.outbound.scene import slack
-from tests.outbound.vendors import TOKENS, Vendors
+from tests.agents.workspaces.conftest import sh
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import PUSH, run
+from tests.features.outbound.scene import slack
+from tests.features.outbound.vendors import TOKENS, Vendors
 from tests.stories.test_comments import ASK
-from tests.workspaces.conftest import sh
 
 pytestmark = [pytest.mark.real, pytest.mark.certifies(1509)]
 

@@ -6,10 +6,10 @@ import pytest
 
 from crewlet.agents.workspaces.sandbox import why_unavailable
 from crewlet.demo.webhooks import post
-from tests.checks.embedded import embedded
-from tests.checks.shop import PUSH, call, claim, mend, run, work
-from tests.workspaces.conftest import origin, sh  # noqa: F401 - a fixture
-from tests.workspaces.test_model_seat import Seat
+from tests.agents.workspaces.conftest import origin, sh  # noqa: F401 - a fixture
+from tests.agents.workspaces.test_model_seat import Seat
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import PUSH, call, claim, mend, run, work
 
 pytestmark = [pytest.mark.real, pytest.mark.quick]
 

@@ -11,12 +11,12 @@ from crewlet.features.landing.checks import lander
 from crewlet.features.landing.checks.machine.hint import BY_COMMENT, BY_REVIEW, NOT_YET
 from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.framework.domains.calls import operator
-from tests.checks.embedded import embedded
-from tests.checks.shop import call, claim, work
-from tests.forge.team import working
+from tests.agents.workspaces.conftest import sh
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import call, claim, work
+from tests.features.landing.forge.team import working
 from tests.stories.test_latest_word import hide_from_polls, is_asked, next_second, opened
 from tests.stories.test_pull_requests import forge, stays_open
-from tests.workspaces.conftest import sh
 
 pytestmark = pytest.mark.real
 

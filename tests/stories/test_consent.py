@@ -5,9 +5,9 @@ import pytest
 
 from crewlet.features.landing.checks.machine.hint import BY_COMMENT
 from crewlet.features.landing.checks.store import LandingStore
-from tests.checks.embedded import embedded
-from tests.checks.shop import call, claim, mend, work
-from tests.forge.team import working
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import call, claim, mend, work
+from tests.features.landing.forge.team import working
 from tests.stories.test_comments import ASK, ada_says, offered, shop, told
 from tests.stories.test_latest_word import is_asked, next_second, opened
 from tests.stories.test_pull_requests import forge, stays_open

@@ -3,9 +3,9 @@
 import pytest
 
 from crewlet.features.landing.checks import lander
-from tests.checks.embedded import embedded
-from tests.checks.shop import mend
-from tests.checks.test_lander import ASK, offered
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import mend
+from tests.features.landing.checks.test_lander import ASK, offered
 
 pytestmark = [pytest.mark.real, pytest.mark.quick]
 

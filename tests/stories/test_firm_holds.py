@@ -8,9 +8,9 @@ import httpx
 import pytest
 import yaml
 
-from tests.checks.embedded import embedded
-from tests.checks.shop import claim, mend, run, work
-from tests.forge.team import working
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import claim, mend, run, work
+from tests.features.landing.forge.team import working
 from tests.stories.test_comments import told
 from tests.stories.test_holds import AUTO, meanwhile
 from tests.stories.test_latest_word import is_asked, next_second, opened

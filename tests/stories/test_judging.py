@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.checks.embedded import embedded
-from tests.checks.shop import work
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import work
 
 pytestmark = [pytest.mark.real, pytest.mark.quick]
 

@@ -7,8 +7,8 @@ import httpx
 import pytest
 
 from crewlet.features.landing.forge import times
-from tests.checks.shop import claim, finished, unclaimed, work
-from tests.forge.team import working
+from tests.features.landing.checks.shop import claim, finished, unclaimed, work
+from tests.features.landing.forge.team import working
 from tests.stories.test_pull_requests import forge, stays_open
 
 pytestmark = pytest.mark.real

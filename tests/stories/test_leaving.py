@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from tests.forge.team import working
+from tests.features.landing.forge.team import working
 from tests.stories.test_latest_word import is_asked, next_second, opened
 from tests.stories.test_pull_requests import forge
 

@@ -8,8 +8,8 @@ import pytest
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.features.landing.forge.links import LINKS
 from crewlet.features.landing.polling import poller
-from tests.checks.shop import claim, work
-from tests.forge.team import working
+from tests.features.landing.checks.shop import claim, work
+from tests.features.landing.forge.team import working
 from tests.stories.test_latest_word import hide_from_polls, next_second, opened
 from tests.stories.test_pull_requests import forge
 

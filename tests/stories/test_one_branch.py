@@ -5,8 +5,9 @@ import threading
 
 import pytest
 
-from tests.checks.embedded import embedded
-from tests.checks.relay import (
+from tests.doubles import Failure
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.relay import (
     AUTO,
     FINISH,
     SEATS,
@@ -22,8 +23,7 @@ from tests.checks.relay import (
     relay,  # noqa: F401
     update,
 )
-from tests.checks.shop import WITHIN_S
-from tests.doubles import Failure
+from tests.features.landing.checks.shop import WITHIN_S
 
 pytestmark = pytest.mark.real
 

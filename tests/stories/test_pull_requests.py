@@ -7,10 +7,10 @@ import pytest
 
 from crewlet.features.landing.checks.machine import snapshot
 from crewlet.features.landing.forge import times
-from tests.checks.embedded import EmbeddedShop
-from tests.checks.shop import work
-from tests.forge.rig import on_github
-from tests.forge.team import Team, working
+from tests.features.landing.checks.embedded import EmbeddedShop
+from tests.features.landing.checks.shop import work
+from tests.features.landing.forge.rig import on_github
+from tests.features.landing.forge.team import Team, working
 
 pytestmark = [pytest.mark.real, pytest.mark.quick]
 
@@ -23,7 +23,7 @@ class EmbeddedTeam(EmbeddedShop, Team):
 
 @pytest.fixture
 def forge(tmp_path, monkeypatch):
-    monkeypatch.setattr("tests.forge.team.Team", EmbeddedTeam)
+    monkeypatch.setattr("tests.features.landing.forge.team.Team", EmbeddedTeam)
     monkeypatch.setattr(times, "READ_S", 0.5)
     monkeypatch.setattr(times, "HASTENED_S", 0.2)
     monkeypatch.setattr(snapshot, "GREEN_FOR", timedelta(seconds=0.1))

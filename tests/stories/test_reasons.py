@@ -3,8 +3,18 @@
 import pytest
 
 from crewlet.features.landing.checks import lander
-from tests.checks.embedded import embedded
-from tests.checks.shop import FINISH, PUSH, call, claim, finished, run, running, unclaimed, work
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import (
+    FINISH,
+    PUSH,
+    call,
+    claim,
+    finished,
+    run,
+    running,
+    unclaimed,
+    work,
+)
 from tests.stories.test_comments import ada_says
 
 pytestmark = pytest.mark.real

@@ -6,9 +6,9 @@ from datetime import timedelta
 import pytest
 
 from crewlet.features.landing.checks import upkeep
-from tests.checks.shop import claim, work
-from tests.forge import reopening
-from tests.forge.team import working
+from tests.features.landing.checks.shop import claim, work
+from tests.features.landing.forge import reopening
+from tests.features.landing.forge.team import working
 from tests.stories.test_pull_requests import forge
 
 pytestmark = pytest.mark.real

@@ -2,10 +2,16 @@
 
 import pytest
 
-from tests.checks.embedded import embedded
-from tests.checks.reviewing import approves, sends_back
-from tests.checks.shop import call, mend, run, work
-from tests.checks.test_reviewer import SEATS, file, paused_reviewer, question, wait_until_idle
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.reviewing import approves, sends_back
+from tests.features.landing.checks.shop import call, mend, run, work
+from tests.features.landing.checks.test_reviewer import (
+    SEATS,
+    file,
+    paused_reviewer,
+    question,
+    wait_until_idle,
+)
 
 pytestmark = [pytest.mark.real, pytest.mark.quick]
 

@@ -5,9 +5,9 @@ import json
 import pytest
 
 from crewlet.events import Trace
-from tests.checks.embedded import embedded
-from tests.checks.shop import PUSH, claim, run, running, work
 from tests.doubles.monitor import WORDS, stop
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import PUSH, claim, run, running, work
 
 pytestmark = [pytest.mark.real, pytest.mark.certifies(2220, 2221)]
 

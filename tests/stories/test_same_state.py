@@ -4,10 +4,10 @@ import threading
 
 import pytest
 
-from tests.checks.embedded import embedded
-from tests.checks.reviewing import approves
-from tests.checks.shop import call, mend, running, unclaimed, work
-from tests.checks.test_reviewer import SEATS, file
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.reviewing import approves
+from tests.features.landing.checks.shop import call, mend, running, unclaimed, work
+from tests.features.landing.checks.test_reviewer import SEATS, file
 
 pytestmark = pytest.mark.real
 

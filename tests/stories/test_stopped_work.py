@@ -6,9 +6,9 @@ import threading
 import pytest
 
 from crewlet.features.work.tracker.progress import CHASE
-from tests.checks.embedded import embedded
-from tests.checks.shop import WITHIN_S, claim, mend, unclaimed, work
-from tests.forge.team import working
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import WITHIN_S, claim, mend, unclaimed, work
+from tests.features.landing.forge.team import working
 from tests.stories.test_comments import ASK, ada_says, told
 from tests.stories.test_latest_word import is_asked, next_second, opened
 from tests.stories.test_pull_requests import forge, stays_open

@@ -3,8 +3,8 @@
 # ruff: noqa: F401, F811 - fixtures of other files
 import pytest
 
-from tests.checks.shop import call, claim, unclaimed, work
-from tests.forge.team import working
+from tests.features.landing.checks.shop import call, claim, unclaimed, work
+from tests.features.landing.forge.team import working
 from tests.stories.test_latest_word import next_second, opened
 from tests.stories.test_pull_requests import forge, stays_open
 from tests.stories.test_wanted_work import A, meanwhile, shop, why_asked

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.checks.embedded import embedded
-from tests.checks.shop import PUSH, call, claim, run, unclaimed, work
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import PUSH, call, claim, run, unclaimed, work
 from tests.stories.test_wanted_work import AUTO, A
 
 pytestmark = pytest.mark.real

@@ -5,9 +5,9 @@ import json
 import pytest
 
 from crewlet.features.landing.checks import lander
-from tests.checks.embedded import embedded
-from tests.checks.shop import call, run, work
-from tests.forge.team import working
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import call, run, work
+from tests.features.landing.forge.team import working
 from tests.stories.test_pull_requests import forge  # noqa: F401 - a fixture
 
 pytestmark = pytest.mark.real

@@ -10,8 +10,8 @@ from crewlet.features.landing.checks import lander
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.hint import BY_COMMENT
 from crewlet.features.landing.checks.people import chats
-from tests.checks.embedded import embedded
-from tests.checks.shop import FINISH, PUSH, call, claim, finished, run, work
+from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.shop import FINISH, PUSH, call, claim, finished, run, work
 from tests.stories.test_chats import chatting
 from tests.stories.test_comments import ada_says
 from tests.stories.test_wanted_work import AUTO, A, meanwhile, shop, why_asked

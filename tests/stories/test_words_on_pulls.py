@@ -4,8 +4,8 @@
 import pytest
 
 from crewlet.features.landing.checks.machine.hint import BY_COMMENT
-from tests.checks.shop import claim, finished, work
-from tests.forge.team import working
+from tests.features.landing.checks.shop import claim, finished, work
+from tests.features.landing.forge.team import working
 from tests.stories.test_comments import told
 from tests.stories.test_latest_word import is_asked, next_second, opened
 from tests.stories.test_pull_requests import forge, stays_open

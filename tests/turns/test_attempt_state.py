@@ -8,8 +8,8 @@ from msgspec import structs
 from actors.system import run_virtual
 from crewlet.errors import NodeRefused
 from crewlet.turn import Ack, state_of
-from tests.handlers.handler_turns import a_turn
-from tests.models.rig import company_of, running
+from tests.agents.handlers.handler_turns import a_turn
+from tests.agents.models.rig import company_of, running
 
 
 class OwnContext:

@@ -3,7 +3,7 @@
 # ruff: noqa: F811 - a fixture of another file
 import pytest
 
-from tests.checks.relay import (
+from tests.features.landing.checks.relay import (
     AUTO,
     FINISH,
     SEATS,
@@ -16,7 +16,7 @@ from tests.checks.relay import (
     relay,  # noqa: F401
     update,
 )
-from tests.checks.shop import running
+from tests.features.landing.checks.shop import running
 from tests.released.checkout import checkout
 
 pytestmark = [

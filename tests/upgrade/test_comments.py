@@ -6,10 +6,10 @@ from functools import partial
 import httpx
 import pytest
 
-from tests.checks.shop import claim, running, work
-from tests.checks.test_upgrade import ASK, assert_merged_once, offered
-from tests.forge.rig import HURRIED, on_github
-from tests.forge.team import working
+from tests.features.landing.checks.shop import claim, running, work
+from tests.features.landing.checks.test_upgrade import ASK, assert_merged_once, offered
+from tests.features.landing.forge.rig import HURRIED, on_github
+from tests.features.landing.forge.team import working
 from tests.released.checkout import WITH_CALLS, checkout
 from tests.stories.test_latest_word import is_asked
 from tests.upgrade.test_landings import upgrade
@@ -111,7 +111,7 @@ def test_an_answer_that_was_taken_but_not_acked_starts_no_turn(never_acks, text,
 
 
 def test_comments_on_pull_requests(old, tmp_path):
-    hurried_old = {"PYTHONPATH": f"{old / 'tests/forge/hurried'}:{old}"}
+    hurried_old = {"PYTHONPATH": f"{old / 'tests/features/landing/forge/hurried'}:{old}"}
     with on_github(tmp_path) as forge, working(forge, env=hurried_old, **ASK) as team:
         keys = [team.hand_over(*work(f"touch {name}"), *AGAIN)[0] for name in "abcd"]
         early, asked, thanked, approved = keys

@@ -4,10 +4,10 @@ import pytest
 
 from crewlet.features.approvals.wording import STILL_OPEN
 from crewlet.features.landing.checks.machine.sentences import DISCUSSED
-from tests.checks.shop import FINISH, PUSH, run, running, work
-from tests.checks.test_upgrade import ASK, assert_merged_once, offered
-from tests.forge.rig import HURRIED, on_github
-from tests.forge.team import working
+from tests.features.landing.checks.shop import FINISH, PUSH, run, running, work
+from tests.features.landing.checks.test_upgrade import ASK, assert_merged_once, offered
+from tests.features.landing.forge.rig import HURRIED, on_github
+from tests.features.landing.forge.team import working
 from tests.released.checkout import LAST_RELEASE, checkout
 from tests.stories.test_comments import hide_rights
 from tests.stories.test_latest_word import is_asked

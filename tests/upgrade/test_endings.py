@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.checks.shop import call, finished, running, unclaimed
+from tests.features.landing.checks.shop import call, finished, running, unclaimed
 from tests.released.checkout import LAST_RELEASE, WITH_REFLECTIONS, checkout
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]

@@ -8,8 +8,8 @@ import pytest
 from crewlet.broker.coordination.store import FIRES
 from crewlet.features.work.schedule.claims import key_for
 from crewlet.features.work.schedule.upgrade import COPY_CLAIMS
-from tests.schedule.schedule_bench import in_a_world
-from tests.schedule.test_late_fires import COMPANY, FIRST, MINUTE, work
+from tests.features.work.schedule.schedule_bench import in_a_world
+from tests.features.work.schedule.test_late_fires import COMPANY, FIRST, MINUTE, work
 from tests.upgrade.steps import run_step
 
 LABEL = "2026-06-01T09:00+00:00"

@@ -10,10 +10,10 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.features.landing.forge.links import LINKS
 from crewlet.features.landing.forge.upgrade import KEEP_LINKS
 from crewlet.features.landing.polling.upgrade import POLLS
-from tests.forge.rig import HURRIED, on_github
-from tests.forge.scene import played
-from tests.forge.team import working
-from tests.forge.test_long_pauses import DAY, STOP, said, start, stop
+from tests.features.landing.forge.rig import HURRIED, on_github
+from tests.features.landing.forge.scene import played
+from tests.features.landing.forge.team import working
+from tests.features.landing.forge.test_long_pauses import DAY, STOP, said, start, stop
 from tests.released.checkout import LAST_RELEASE, checkout
 from tests.upgrade.samples.forge_links import prepare
 from tests.upgrade.steps import run_step

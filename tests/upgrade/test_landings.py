@@ -17,13 +17,13 @@ from crewlet import topics
 from crewlet.broker import JetStreamBroker
 from crewlet.broker.jetstream.dial import Address
 from tests.broker.real import started
-from tests.checks.reviewing import Pair, approves
-from tests.checks.shop import call, claim, running, unclaimed, work
-from tests.checks.test_own_checkout import WAIT, halfway
-from tests.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.end_to_end.commands import nats_server
-from tests.forge.rig import HURRIED, on_github
-from tests.forge.team import working
+from tests.features.landing.checks.reviewing import Pair, approves
+from tests.features.landing.checks.shop import call, claim, running, unclaimed, work
+from tests.features.landing.checks.test_own_checkout import WAIT, halfway
+from tests.features.landing.checks.test_upgrade import ASK, assert_merged_once, offered
+from tests.features.landing.forge.rig import HURRIED, on_github
+from tests.features.landing.forge.team import working
 from tests.released.checkout import ROOT, WITH_LANDINGS, checkout, environment
 from tests.upgrade.test_agent_data import like
 
@@ -105,7 +105,7 @@ def test_an_open_review_is_finished(old):
 
 
 def test_an_issue_keeps_its_item_and_its_pull_request(old, tmp_path):
-    hurried_old = {"PYTHONPATH": f"{old / 'tests/forge/hurried'}{os.pathsep}{old}"}
+    hurried_old = {"PYTHONPATH": f"{old / 'tests/features/landing/forge/hurried'}{os.pathsep}{old}"}
     with on_github(tmp_path) as forge, working(forge, env=hurried_old, **ASK) as team:
         key, issue = team.hand_over(*work("echo a > a.txt"))
         team.until_waits(key, "CI to start")

@@ -3,10 +3,10 @@
 # ruff: noqa: F401 - these tests run again, on the data of this file's `old`
 import pytest
 
-from tests.checks.shop import claim, work
-from tests.checks.test_upgrade import ASK
-from tests.forge.rig import HURRIED, on_github
-from tests.forge.team import working
+from tests.features.landing.checks.shop import claim, work
+from tests.features.landing.checks.test_upgrade import ASK
+from tests.features.landing.forge.rig import HURRIED, on_github
+from tests.features.landing.forge.team import working
 from tests.released.checkout import (
     LAST_RELEASE,
     WITH_CALLS,
@@ -41,7 +41,7 @@ def old(request, tmp_path_factory):
 
 
 def hurried(code):
-    return {"PYTHONPATH": f"{code / 'tests/forge/hurried'}:{code}"}
+    return {"PYTHONPATH": f"{code / 'tests/features/landing/forge/hurried'}:{code}"}
 
 
 def test_an_ended_yes_stays_ended_and_the_status_comment_stays_one(old, tmp_path):

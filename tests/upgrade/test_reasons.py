@@ -5,10 +5,10 @@ import os
 
 import pytest
 
-from tests.checks.shop import claim, running, unclaimed, work
-from tests.checks.test_upgrade import ASK, assert_merged_once, offered
-from tests.forge.rig import HURRIED, on_github
-from tests.forge.team import working
+from tests.features.landing.checks.shop import claim, running, unclaimed, work
+from tests.features.landing.checks.test_upgrade import ASK, assert_merged_once, offered
+from tests.features.landing.forge.rig import HURRIED, on_github
+from tests.features.landing.forge.team import working
 from tests.upgrade.test_landings import old, upgrade
 
 pytestmark = [
@@ -41,7 +41,7 @@ def test_waiting_approved_and_failed_work_lands_once(old):
 
 
 def test_submitted_work_keeps_its_claim_its_yes_and_its_review(old, tmp_path):
-    hurried_old = {"PYTHONPATH": f"{old / 'tests/forge/hurried'}{os.pathsep}{old}"}
+    hurried_old = {"PYTHONPATH": f"{old / 'tests/features/landing/forge/hurried'}{os.pathsep}{old}"}
     with on_github(tmp_path) as forge, working(forge, env=hurried_old, **AUTO) as team:
         claims = {"a": "done", "b": "review", "c": "review"}
         keys = [team.hand_over(*work(f"touch {name}", claims[name]))[0] for name in claims]

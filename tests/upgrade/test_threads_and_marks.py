@@ -11,12 +11,12 @@ import pytest
 from crewlet.features.landing.checks.machine import stored
 from crewlet.features.landing.forge.links import Link
 from crewlet.features.landing.forge.posts import Wording
-from tests.checks.shop import running, work
-from tests.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.end_to_end.harness import until
 from tests.end_to_end.test_fleet_slips import ALL, fleet
-from tests.forge.rig import HURRIED, on_github
-from tests.forge.team import working
+from tests.features.landing.checks.shop import running, work
+from tests.features.landing.checks.test_upgrade import ASK, assert_merged_once, offered
+from tests.features.landing.forge.rig import HURRIED, on_github
+from tests.features.landing.forge.team import working
 from tests.released.checkout import (
     LAST_RELEASE,
     WITH_CLIENTS,

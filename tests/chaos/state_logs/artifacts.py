@@ -25,7 +25,7 @@ from tests.chaos.state_logs.fleet import TTL_S
 from tests.chaos.state_logs.identity import IdentityFleet
 from tests.chaos.state_logs.run import _crashes
 from tests.chaos.state_logs.seen import Seen
-from tests.domains.artifacts.workload import LOGS, Workload
+from tests.features.artifacts.workload import LOGS, Workload
 
 COMPANY = "name: Company A\nartifacts: true\nhandler: {command: [cat]}\nroles: [{name: Dev}]\n"
 STREAMS = (BLOBS, *(f"CREWLET_{log.upper()}_LOG" for log in LOGS))

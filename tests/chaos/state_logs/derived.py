@@ -14,7 +14,7 @@ from typing import Any
 
 from tests.chaos.processes import NodeProcess
 from tests.chaos.state_logs.fleet import LogFleet
-from tests.derived.endpoint import answer, search_key
+from tests.features.derived.endpoint import answer, search_key
 
 SETTLE_S = 150.0
 SEARCH = {"verb": "page.search", "args": {"query": "object"}}

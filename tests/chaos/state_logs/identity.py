@@ -28,7 +28,7 @@ from tests.chaos.state_logs.faults import OF_NODES, Faults
 from tests.chaos.state_logs.fleet import TTL_S, LogFleet, NotSent
 from tests.chaos.state_logs.run import _crashes
 from tests.chaos.state_logs.seen import Seen
-from tests.identity.workload import COMPANY, Workload
+from tests.features.people.identity.workload import COMPANY, Workload
 from tests.released import any_node
 
 

@@ -11,7 +11,7 @@ from crewlet.features.landing.checks.machine.pull import Comparison, Head, Pull
 from crewlet.features.landing.checks.machine.row import NEVER, Item, Source
 from crewlet.features.landing.checks.machine.rules import step
 from crewlet.features.landing.checks.machine.yes import Pass, Remark, Yes
-from tests.checks.exploration import HOLD, ITEM, START, finding, work
+from tests.features.landing.checks.exploration import HOLD, ITEM, START, finding, work
 
 
 def at(seconds):

@@ -16,7 +16,7 @@ from crewlet.turn import Suspend
 from crewlet.turns.context import fence_of
 from crewlet.turns.contract.turn import state_of
 from crewlet.turns.runs.runs import Runs
-from tests.approvals.office import MERGE, approvals, in_office
+from tests.features.approvals.office import MERGE, approvals, in_office
 
 YES = "crewlet approve"
 

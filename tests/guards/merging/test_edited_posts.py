@@ -7,7 +7,7 @@ from crewlet.company.sections.forge import address_of
 from crewlet.features.landing.forge import links, posts
 from crewlet.features.landing.forge.posts import Wording, unread
 from crewlet.features.landing.polling.deliveries import Delivery
-from tests.forge.test_edits import at
+from tests.features.landing.forge.test_edits import at
 from tests.guards.virtual import virtual
 
 

@@ -23,10 +23,10 @@ from crewlet.features.work.tracker.queries import ItemHistory, start_of
 from crewlet.features.work.tracker.schema import token
 from crewlet.sources.native import POSITION, TRACKER
 from crewlet.turns.runs.request import Verdict
-from tests.checks.exploration import SOURCE
-from tests.checks.test_keeper import in_shop, keeper_of
+from tests.features.landing.checks.exploration import SOURCE
+from tests.features.landing.checks.test_keeper import in_shop, keeper_of
+from tests.features.work.wakes.scene import ADA, ROOT, seat
 from tests.guards.merging.rows import CHAT, PASSED, PULL, REQUEST, UNCLAIMED, YES, at
-from tests.wakes.scene import ADA, ROOT, seat
 
 DEV, LEAD, OPS = (replace(seat(name), turn="t1") for name in ("dev", "lead", "ops"))
 

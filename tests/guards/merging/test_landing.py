@@ -6,7 +6,15 @@ from crewlet.features.landing.checks.machine import inputs, sentences
 from crewlet.features.landing.checks.machine.row import SetState
 from crewlet.features.landing.checks.machine.rules import MAX_MERGES, MAX_STARTS, step
 from crewlet.turns.contract.branch import MergeRecord
-from tests.checks.exploration import HOLD, ITEM, SOURCE, START, answered, finding, work
+from tests.features.landing.checks.exploration import (
+    HOLD,
+    ITEM,
+    SOURCE,
+    START,
+    answered,
+    finding,
+    work,
+)
 from tests.guards.merging.rows import (
     APPROVED,
     CHAT,

@@ -10,7 +10,7 @@ from crewlet.features.landing.checks.machine.snapshot import with_head
 from crewlet.features.landing.checks.machine.transitions import with_check
 from crewlet.features.landing.checks.machine.yes import Taken, objection
 from crewlet.turns.runs.request import Verdict
-from tests.checks.exploration import HOLD, ITEM, SOURCE, answered, work
+from tests.features.landing.checks.exploration import HOLD, ITEM, SOURCE, answered, work
 from tests.guards.merging.rows import (
     APPROVED,
     BY_REVIEW,

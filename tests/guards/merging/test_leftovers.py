@@ -17,8 +17,16 @@ from crewlet.features.landing.checks.people import colleagues
 from crewlet.features.supervision.report import branches
 from crewlet.turns.inquiry import reply_id
 from crewlet.turns.runs.state_machine import Origin
-from tests.checks.exploration import HOLD, ITEM, SOURCE, START, decided, finding, work
-from tests.checks.test_keeper import in_shop, keeper_of
+from tests.features.landing.checks.exploration import (
+    HOLD,
+    ITEM,
+    SOURCE,
+    START,
+    decided,
+    finding,
+    work,
+)
+from tests.features.landing.checks.test_keeper import in_shop, keeper_of
 from tests.guards.merging.rows import (
     APPROVED,
     FAILED,

@@ -14,7 +14,7 @@ from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.row import Move, SetState
 from crewlet.features.landing.checks.machine.transitions import with_check
 from crewlet.features.landing.checks.merge import settings_of
-from tests.checks.exploration import HOLD, work
+from tests.features.landing.checks.exploration import HOLD, work
 from tests.guards.merging.rows import (
     APPROVED,
     BY_REVIEW,

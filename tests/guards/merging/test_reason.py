@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.reason import Facts, Keep, Merge, Offer, ruling
 from crewlet.features.landing.checks.machine.row import PAUSED, Hold, Move
-from tests.checks.exploration import HOLD
+from tests.features.landing.checks.exploration import HOLD
 from tests.guards.merging.rows import (
     APPROVED,
     BY_REVIEW,

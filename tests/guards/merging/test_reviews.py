@@ -9,7 +9,7 @@ from crewlet.features.landing.checks.machine.pull import PullRequest, Review
 from crewlet.features.landing.checks.machine.pull_inputs import Seen
 from crewlet.features.landing.checks.machine.snapshot import with_pull
 from crewlet.features.landing.checks.machine.yes import Pass
-from tests.checks.exploration import ITEM, work
+from tests.features.landing.checks.exploration import ITEM, work
 from tests.guards.merging.rows import (
     BY_REVIEW,
     DONE,

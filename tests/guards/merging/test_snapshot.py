@@ -7,7 +7,7 @@ from crewlet.features.landing.checks.machine.pull_inputs import Seen
 from crewlet.features.landing.checks.machine.row import PAUSED
 from crewlet.features.landing.checks.machine.snapshot import after_reading, with_head, with_pull
 from crewlet.features.landing.checks.machine.transitions import with_check
-from tests.checks.exploration import HOLD, work
+from tests.features.landing.checks.exploration import HOLD, work
 from tests.guards.merging.rows import (
     DECLINED,
     FAILURE,

@@ -11,7 +11,7 @@ from crewlet.features.landing.checks.machine.snapshot import with_pull
 from crewlet.features.landing.checks.machine.thread import Post, Thread, effects
 from crewlet.features.landing.checks.machine.yes import Pass
 from crewlet.features.landing.forge.status_text import of_open
-from tests.checks.exploration import ITEM, answered, work
+from tests.features.landing.checks.exploration import ITEM, answered, work
 from tests.guards.merging.rows import DONE, PASS, PULL, SUBMITTED, YES, at, expect
 
 MOVE = Move(ITEM.key, "dev", at(50), "earlier")

@@ -14,9 +14,9 @@ from crewlet.features.landing.checks.keeper import Keeper
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import IllegalInput
-from tests.checks.exploration import START
-from tests.checks.test_keeper import in_shop, keeper_of, offer, say
-from tests.wakes.scene import ADA, ROOT
+from tests.features.landing.checks.exploration import START
+from tests.features.landing.checks.test_keeper import in_shop, keeper_of, offer, say
+from tests.features.work.wakes.scene import ADA, ROOT
 
 
 async def after(team, row, text, by=ADA):

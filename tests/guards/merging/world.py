@@ -16,7 +16,7 @@ from crewlet.features.landing.checks.bases import Base
 from crewlet.features.landing.checks.git.own_work import OwnWork
 from crewlet.features.landing.checks.git.trial import Tips
 from crewlet.features.landing.checks.machine.rules import step
-from tests.checks.exploration import work
+from tests.features.landing.checks.exploration import work
 from tests.guards.merging.rows import PASS, at
 from tests.guards.virtual import now
 

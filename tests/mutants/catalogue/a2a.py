@@ -93,7 +93,7 @@ def a_closed_channel_swallows_answers(patch: Patches) -> None:
 
 
 DURING_ITEMS = (
-    "tests/callers/test_busy_colleagues.py::"
+    "tests/node/callers/test_busy_colleagues.py::"
     "test_a_chats_question_is_answered_before_the_first_item_ends"
 )
 
@@ -117,7 +117,7 @@ def queued_question_expires(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/callers/test_awaited_requests.py::"
+    "tests/node/callers/test_awaited_requests.py::"
     "test_a_chat_and_its_task_have_their_own_requests_and_no_others",
     lines=(1980,),
 )

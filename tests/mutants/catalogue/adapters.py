@@ -12,7 +12,7 @@ TIER = Tier("adapters")
 
 
 @TIER.fault(
-    "tests/handlers/test_adapter_turns.py::"
+    "tests/agents/handlers/test_adapter_turns.py::"
     "test_a_tripped_guardrail_costs_one_attempt_and_the_next_message_works",
     lines=(2023,),
 )

@@ -10,7 +10,7 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("api")
 
-EVERY_ROUTE = "tests/api/test_access.py::test_every_route_with_every_kind_of_token"
+EVERY_ROUTE = "tests/web/api/test_access.py::test_every_route_with_every_kind_of_token"
 
 
 @TIER.fault(EVERY_ROUTE, lines=(274,))
@@ -25,7 +25,7 @@ def a_token_never_expires(patch: Patches) -> None:
     patch.set(Authenticator, "valid", lambda authenticator, grant: True)
 
 
-PEOPLE = "tests/identity/test_people.py::"
+PEOPLE = "tests/features/people/identity/test_people.py::"
 
 
 @TIER.fault(f"{PEOPLE}test_a_login_never_exceeds_its_persons_role", lines=(760,))
@@ -41,7 +41,8 @@ def every_operator_approves(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/identity/test_sign_in.py::test_a_proxy_is_believed_only_with_its_secret", lines=(764,)
+    "tests/features/people/identity/test_sign_in.py::test_a_proxy_is_believed_only_with_its_secret",
+    lines=(764,),
 )
 def a_proxy_needs_no_secret(patch: Patches) -> None:
     """Any value of the proxy's secret header is accepted."""

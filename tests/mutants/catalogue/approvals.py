@@ -13,9 +13,9 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("approvals")
 
-APPROVALS = "tests/approvals/test_approvals.py::test_"
-TALK = "tests/approvals/test_conversation.py::test_"
-LOOPS = "tests/approvals/test_loop_guard.py::test_"
+APPROVALS = "tests/features/approvals/test_approvals.py::test_"
+TALK = "tests/features/approvals/test_conversation.py::test_"
+LOOPS = "tests/features/approvals/test_loop_guard.py::test_"
 
 
 @TIER.fault(
@@ -49,7 +49,9 @@ def the_loop_guard_counts_nothing(patch: Patches) -> None:
     patch.set(loop_guard, "counted", lambda causes, wakes, limit: ([], True))
 
 
-@TIER.fault("tests/approvals/test_rules.py::test_a_quoted_or_conditional_yes_is_none", lines=(292,))
+@TIER.fault(
+    "tests/features/approvals/test_rules.py::test_a_quoted_or_conditional_yes_is_none", lines=(292,)
+)
 def a_quoted_yes_approves(patch: Patches) -> None:
     """Only the marks of a quote are removed, so its words count as the approver's."""
     patch.set(grammar, "own_and_quoted", lambda said: (said.lstrip("> "), ""))

@@ -9,7 +9,7 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("artifacts")
 
-TESTS = "tests/domains/artifacts"
+TESTS = "tests/features/artifacts"
 
 
 @TIER.fault(

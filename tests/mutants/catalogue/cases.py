@@ -7,17 +7,17 @@ from typing import Final, NamedTuple
 
 def queue(case: str) -> str:
     """Return the id of a queue conformance case on the in-memory broker."""
-    return f"tests/conformance/test_queue_memory.py::test_case[{case}]"
+    return f"tests/testing/conformance/test_queue_memory.py::test_case[{case}]"
 
 
 def memory(case: str) -> str:
     """Return the id of a broker conformance case on the in-memory broker."""
-    return f"tests/conformance/test_memory.py::test_case[{case}]"
+    return f"tests/testing/conformance/test_memory.py::test_case[{case}]"
 
 
 def real(case: str) -> str:
     """Return the id of a broker conformance case on JetStream."""
-    return f"tests/conformance/test_real.py::test_case[external-{case}]"
+    return f"tests/testing/conformance/test_real.py::test_case[external-{case}]"
 
 
 def machines(test: str) -> str:
@@ -45,26 +45,26 @@ def turns(test: str) -> str:
 
 
 def colleagues(test: str) -> str:
-    return f"tests/a2a/test_{test}"
+    return f"tests/features/delegation/test_{test}"
 
 
 def runs(test: str) -> str:
-    return f"tests/runs/test_{test}"
+    return f"tests/turns/runs/test_{test}"
 
 
 def schedule(test: str) -> str:
-    return f"tests/schedule/test_{test}"
+    return f"tests/features/work/schedule/test_{test}"
 
 
 def publisher(test: str) -> str:
-    return f"tests/queue/test_publisher.py::{test}"
+    return f"tests/broker/queue/test_publisher.py::{test}"
 
 
 def jetstream(test: str) -> str:
     return f"tests/broker/test_jetstream_{test}"
 
 
-SIMULATED: Final = "tests/simulation"
+SIMULATED: Final = "tests/testing/simulation"
 SEEDS: Final = f"{SIMULATED}/test_seeds.py::test_keeps"
 
 RARE: Final = ("S4-zombies",)
@@ -74,7 +74,7 @@ fault with the same number is caught with few.
 
 
 def seeds(invariant: str, plan: str, last: int, *, first: int = 1, minutes: int = 1) -> str:
-    """Return the test id for seeds of a simulation profile or a tests/simulation/planned.py plan.
+    """Return the test id for seeds of a simulation profile or a tests/testing/simulation/planned.py plan.
 
     Without the fault all seeds keep every invariant. With it, at least one breaks `invariant`.
     """

@@ -9,10 +9,10 @@ from crewlet.features.landing.checks.people import holds
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("checks")
-NODE_FILES = "tests/checks/test_node_files.py"
-GOAL = "tests/checks/test_goal.py"
-SHORTCUTS = "tests/checks/test_shortcuts.py"
-PROGRAMS = "tests/checks/test_programs.py"
+NODE_FILES = "tests/features/landing/checks/test_node_files.py"
+GOAL = "tests/features/landing/checks/test_goal.py"
+SHORTCUTS = "tests/features/landing/checks/test_shortcuts.py"
+PROGRAMS = "tests/features/landing/checks/test_programs.py"
 TRIES = f"{PROGRAMS}::test_all_tries_of_a_program_share_its_max_cost_usd"
 
 

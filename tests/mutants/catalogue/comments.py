@@ -14,7 +14,7 @@ TIER = Tier("comments")
 STORY = "tests/stories/test_comments.py::test_"
 STOPPED = "tests/stories/test_stopped_work.py::test_"
 WORDS = "tests/stories/test_words.py::test_"
-THREADS = "tests/checks/test_thread.py::test_only_the_command_and_courtesy_are_for_the_node"
+THREADS = "tests/features/landing/checks/test_thread.py::test_only_the_command_and_courtesy_are_for_the_node"
 
 
 @TIER.fault(
@@ -58,7 +58,9 @@ def an_unknown_person_is_a_stranger(patch: Patches) -> None:
     patch.set(holds, "_of_unknown_people", lambda judged: [])
 
 
-@TIER.fault("tests/approvals/test_grammar.py::test_the_whole_comment_decides[words]", lines=(1500,))
+@TIER.fault(
+    "tests/features/approvals/test_grammar.py::test_the_whole_comment_decides[words]", lines=(1500,)
+)
 def a_comment_for_a_colleague_approves(patch: Patches) -> None:
     """The comment "@bob crewlet approve" merges the work."""
     patch.set(grammar, "names_in", lambda said: set())
@@ -66,7 +68,7 @@ def a_comment_for_a_colleague_approves(patch: Patches) -> None:
 
 @TIER.fault(
     f"{STORY}a_yes_that_only_its_request_has_recorded_starts_no_turn",
-    "tests/approvals/test_conversation.py::test_a_verdict_that_is_delivered_again_reaches_no_turn",
+    "tests/features/approvals/test_conversation.py::test_a_verdict_that_is_delivered_again_reaches_no_turn",
     lines=(1508,),
 )
 def an_answer_is_read_twice(patch: Patches) -> None:

@@ -100,7 +100,7 @@ def requeued_messages_keep_the_order_of_their_return(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/loop/test_background.py::"
+    "tests/agents/loop/test_background.py::"
     "test_a_comment_during_the_failing_request_stays_last_and_the_item_gets_one_answer",
     lines=(886,),
 )

@@ -202,7 +202,7 @@ def a_wake_counts_in_every_pass(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/handlers/test_stated_outcomes.py::test_printed_text_is_always_an_answer",
+    "tests/agents/handlers/test_stated_outcomes.py::test_printed_text_is_always_an_answer",
     lines=(275,),
 )
 def stdout_is_parsed_as_an_outcome(patch: Patches) -> None:

@@ -12,7 +12,7 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("dashboard")
 
-MARKUP = "tests/dashboard/test_static.py::test_no_script_turns_text_into_markup_or_code"
+MARKUP = "tests/web/dashboard/test_static.py::test_no_script_turns_text_into_markup_or_code"
 
 
 @TIER.fault(MARKUP, lines=(440,))

@@ -12,7 +12,7 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("dashboard_export")
 
-FORMULA = "tests/dashboard/test_history_pages.py::test_no_cell_of_a_csv_file_is_a_formula"
+FORMULA = "tests/web/dashboard/test_history_pages.py::test_no_cell_of_a_csv_file_is_a_formula"
 
 
 @TIER.fault(FORMULA, lines=(440,))

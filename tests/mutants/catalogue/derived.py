@@ -12,8 +12,8 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("derived")
 
-USAGE = "tests/derived/test_usage.py::test_"
-VECTORS = "tests/derived/test_vectors.py::test_"
+USAGE = "tests/features/derived/test_usage.py::test_"
+VECTORS = "tests/features/derived/test_vectors.py::test_"
 
 
 @TIER.fault(f"{USAGE}a_lost_event_store_erases_nothing_and_later_work_still_counts", lines=[670])

@@ -26,10 +26,10 @@ from crewlet.features.landing.polling import history
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("forge")
-ISSUES = "tests/forge/test_issues.py::test_"
-RULES = "tests/forge/test_rules.py::test_"
-FOLLOWING = "tests/forge/test_following.py::test_"
-SEEN = "tests/forge/test_colleagues.py::test_"
+ISSUES = "tests/features/landing/forge/test_issues.py::test_"
+RULES = "tests/features/landing/forge/test_rules.py::test_"
+FOLLOWING = "tests/features/landing/forge/test_following.py::test_"
+SEEN = "tests/features/landing/forge/test_colleagues.py::test_"
 WORD = "tests/stories/test_latest_word.py::test_"
 REVIEWS = "tests/guards/merging/test_reviews.py::test_"
 MARKDOWN = "test_markdown_mentions_no_person_closes_no_issue_and_loads_nothing"
@@ -132,7 +132,7 @@ def each_read_counts_against_the_limit(patch: Patches) -> None:
     patch.set(api, "CACHE_BYTES", 0)
 
 
-@TIER.fault(f"tests/forge/test_texts.py::{MARKDOWN}", lines=(1372,))
+@TIER.fault(f"tests/features/landing/forge/test_texts.py::{MARKDOWN}", lines=(1372,))
 def bold_words_close_an_issue(patch: Patches) -> None:
     """The node looks for closing words only in the source, where markup hides them."""
     patch.set(inert, "_closes", lambda tokens: False)

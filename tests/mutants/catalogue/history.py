@@ -8,7 +8,7 @@ from tests.mutants.mutant import Patches, Tier
 TIER = Tier("history")
 
 NAMED = (
-    "tests/history/test_coverage.py::"
+    "tests/storage/history/test_coverage.py::"
     "test_every_read_names_silent_old_and_broken_nodes_within_two_seconds"
 )
 

@@ -239,7 +239,7 @@ async def _by_position(store: DeadLetters, delivery: Delivery, reason: str) -> N
 
 
 @TIER.fault(
-    "tests/conformance/test_cluster_real.py"
+    "tests/testing/conformance/test_cluster_real.py"
     "::test_a_reader_that_stops_gets_a_delivery_that_waits_for_its_majority",
     lines=(404,),
 )

@@ -29,10 +29,10 @@ from crewlet.turns.runs.request import Request
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("landings")
-STEP = "tests/checks/test_step.py::test_"
-KEEPER = "tests/checks/test_keeper.py::test_"
-RETRIES = "tests/checks/test_retries.py::test_"
-RULES = "tests/checks/test_rules.py::test_"
+STEP = "tests/features/landing/checks/test_step.py::test_"
+KEEPER = "tests/features/landing/checks/test_keeper.py::test_"
+RETRIES = "tests/features/landing/checks/test_retries.py::test_"
+RULES = "tests/features/landing/checks/test_rules.py::test_"
 YES = f"{STEP}without_a_yes_for_this_change_and_base_only_undoubted_work_of_auto_is_pushed"
 
 
@@ -198,7 +198,7 @@ def a_verdict_expires(patch: Patches) -> None:
     patch.set(store, "LANDINGS", replace(store.LANDINGS, age_s=30 * 86_400.0))
 
 
-REVIEW = "tests/checks/test_reviewer_rules.py::test_"
+REVIEW = "tests/features/landing/checks/test_reviewer_rules.py::test_"
 NO_YES = f"{REVIEW}no_change_goes_on_without_a_yes_and_no_question_outlasts_its_review"
 
 
@@ -225,7 +225,7 @@ def any_end_of_a_review_is_a_yes(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/workspaces/test_following.py::"
+    "tests/agents/workspaces/test_following.py::"
     "test_a_checkout_starts_with_the_work_of_a_done_blocker[done-files0]",
     lines=(851,),
 )
@@ -235,11 +235,13 @@ def a_checkout_lacks_the_work_of_its_blockers(patch: Patches) -> None:
 
 
 IN_DOUBT = (
-    "tests/checks/test_histories.py"
+    "tests/features/landing/checks/test_histories.py"
     "::test_a_yes_that_words_have_put_in_doubt_merges_nothing_once_they_are_read"
 )
-NEW_CLAIM = "tests/checks/test_histories.py::test_auto_needs_a_new_claim_for_a_new_commit"
-HISTORY = "tests/checks/test_histories.py::test_work_is_merged_if_and_only_if_it_has_a_reason"
+NEW_CLAIM = (
+    "tests/features/landing/checks/test_histories.py::test_auto_needs_a_new_claim_for_a_new_commit"
+)
+HISTORY = "tests/features/landing/checks/test_histories.py::test_work_is_merged_if_and_only_if_it_has_a_reason"
 
 
 @TIER.fault(f"{HISTORY}[auto-push]", lines=(1310,))
@@ -254,7 +256,10 @@ def a_claim_outlasts_a_new_commit(patch: Patches) -> None:
     after(patch, inputs.Pushed, lambda old, new: replace(new, claim=old.claim and new.head))
 
 
-@TIER.fault("tests/checks/test_programs.py::test_a_programs_push_is_no_claim", lines=(1312,))
+@TIER.fault(
+    "tests/features/landing/checks/test_programs.py::test_a_programs_push_is_no_claim",
+    lines=(1312,),
+)
 def each_answer_is_a_claim(patch: Patches) -> None:
     """An experiment from a chat is merged."""
     patch.set(review.AnswerReview, "_claim", lambda self: asyncio.sleep(0, "new"))
@@ -291,7 +296,8 @@ def auto_merges_during_a_pause(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/checks/test_yes.py::test_the_flags_have_only_a_claim_and_a_yes_that_stand", lines=(1317,)
+    "tests/features/landing/checks/test_yes.py::test_the_flags_have_only_a_claim_and_a_yes_that_stand",
+    lines=(1317,),
 )
 def a_row_lacks_the_flags(patch: Patches) -> None:
     """A node of the last release takes a lapsed claim for one that stands."""

@@ -11,7 +11,7 @@ TIER = Tier("leaf")
 
 
 @TIER.fault(
-    "tests/conformance/test_leaf_real.py::test_case[a_recalled_fetch_ends_at_once_and_strands_nothing]",
+    "tests/testing/conformance/test_leaf_real.py::test_case[a_recalled_fetch_ends_at_once_and_strands_nothing]",
     lines=(10, 35),
 )
 def young_pull_is_ended_early(patch: Patches) -> None:

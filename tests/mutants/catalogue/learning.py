@@ -12,7 +12,7 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("learning")
 
-PROPOSAL = "tests/learning/test_lessons.py::test_text_of_others_becomes_at_most_a_proposal"
+PROPOSAL = "tests/features/knowledge/learning/test_lessons.py::test_text_of_others_becomes_at_most_a_proposal"
 
 
 @TIER.fault(f"{PROPOSAL}[asked_by_a_colleague]", f"{PROPOSAL}[in_a_result]", lines=(374,))
@@ -28,7 +28,8 @@ def titles_are_trusted(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/learning/test_reflection.py::test_a_redelivery_makes_no_second_request", lines=(160,)
+    "tests/features/knowledge/learning/test_reflection.py::test_a_redelivery_makes_no_second_request",
+    lines=(160,),
 )
 def a_redelivery_reflects_again(patch: Patches) -> None:
     """A turn that has an episode is reflected on once more."""
@@ -41,7 +42,10 @@ def a_redelivery_reflects_again(patch: Patches) -> None:
     patch.set(Episodes, "add", always)
 
 
-@TIER.fault("tests/learning/test_meant.py::test_a_description_teaches_nothing", lines=(1927,))
+@TIER.fault(
+    "tests/features/knowledge/learning/test_meant.py::test_a_description_teaches_nothing",
+    lines=(1927,),
+)
 def a_description_teaches(patch: Patches) -> None:
     """A reminder in one item's description becomes a rule for all work."""
     patch.set(teaching, "OPENINGS", ())

@@ -20,7 +20,7 @@ def _forget_what_is_settled(patch: Patches) -> None:
 
 
 def model(test: str) -> str:
-    return f"tests/conformance/test_leased_model.py::test_{test}"
+    return f"tests/testing/conformance/test_leased_model.py::test_{test}"
 
 
 @TIER.fault(memory("leased_messages_settled_out_of_order_do_not_reach_the_successor"), lines=(284,))

@@ -7,7 +7,7 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("live")
 
-SLOW = "tests/live/test_stream.py::test_a_slow_tab_delays_no_other_and_is_told_what_it_missed"
+SLOW = "tests/web/live/test_stream.py::test_a_slow_tab_delays_no_other_and_is_told_what_it_missed"
 
 
 @TIER.fault(SLOW, lines=(212,))

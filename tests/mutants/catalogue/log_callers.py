@@ -13,7 +13,7 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("log-callers")
 
-_TESTS = "tests/statelog/test_service.py::"
+_TESTS = "tests/storage/statelog/test_service.py::"
 
 
 @TIER.fault(

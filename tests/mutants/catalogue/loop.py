@@ -16,7 +16,7 @@ TIER = Tier("loop")
 
 
 def case(name: str, file: str = "loop") -> str:
-    return f"tests/loop/test_{file}.py::test_{name}"
+    return f"tests/agents/loop/test_{file}.py::test_{name}"
 
 
 @TIER.fault(case("limits_count_all_attempts"), lines=(331,))
@@ -38,7 +38,7 @@ def broken_arguments_become_empty(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/loop/test_compaction.py::test_a_summary_keeps_the_mail_the_notes_and_the_writes",
+    "tests/agents/loop/test_compaction.py::test_a_summary_keeps_the_mail_the_notes_and_the_writes",
     lines=(333,),
 )
 def summary_drops_the_writes(patch: Patches) -> None:
@@ -105,15 +105,16 @@ def a_small_context_is_the_messages_fault(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/statelog/test_placeholders.py::test_placeholders_change_nothing_of_an_item", lines=(338,)
+    "tests/storage/statelog/test_placeholders.py::test_placeholders_change_nothing_of_an_item",
+    lines=(338,),
 )
 def a_placeholder_erases(patch: Patches) -> None:
     """A model that fills unused arguments with null erases an item's fields."""
     patch.set(tools, "without_placeholders", lambda arguments, required, *, writes: arguments)
 
 
-OLD = "tests/memory/test_old_instructions.py::test_"
-LATER = "tests/memory/test_later_turns.py::test_"
+OLD = "tests/agents/conversation/test_old_instructions.py::test_"
+LATER = "tests/agents/conversation/test_later_turns.py::test_"
 
 
 @TIER.fault(f"{LATER}a_correction_during_a_turn_stays_an_order", lines=(1900,))
@@ -161,7 +162,8 @@ def a_thread_brings_a_declined_text_back(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/memory/test_read_again.py::test_a_persons_name_or_text_lifts_no_fence", lines=(1904,)
+    "tests/agents/conversation/test_read_again.py::test_a_persons_name_or_text_lifts_no_fence",
+    lines=(1904,),
 )
 def all_that_is_read_again_is_an_order(patch: Patches) -> None:
     """After a gap, the agent obeys a guest's comment."""
@@ -185,7 +187,7 @@ def old_tasks_look_open(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/memory/test_room.py::test_six_look_ups_finish_after_forty_messages[limit0-120]",
+    "tests/agents/conversation/test_room.py::test_six_look_ups_finish_after_forty_messages[limit0-120]",
     lines=(2203,),
 )
 def the_history_ignores_the_limits(patch: Patches) -> None:

@@ -12,7 +12,7 @@ TIER = Tier("metrics")
 
 
 @TIER.fault(
-    "tests/telemetry/test_metrics.py"
+    "tests/features/monitoring/telemetry/test_metrics.py"
     "::test_a_sum_over_nodes_counts_everything_once_also_after_a_node_has_left",
     lines=(471,),
 )
@@ -26,7 +26,7 @@ def every_node_reports_for_the_fleet(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/alarms/test_fleet.py"
+    "tests/features/monitoring/alarms/test_fleet.py"
     "::test_a_node_that_does_not_answer_is_named_and_a_stopped_one_is_not",
     lines=(470,),
 )

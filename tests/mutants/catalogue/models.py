@@ -11,7 +11,7 @@ TIER = Tier("models")
 
 
 @TIER.fault(
-    "tests/models/test_chain.py"
+    "tests/agents/models/test_chain.py"
     "::test_a_failed_model_is_benched_for_its_retry_after_and_then_asked_again",
     lines=(170,),
 )
@@ -21,7 +21,7 @@ def failed_model_is_not_benched(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/models/test_phases.py"
+    "tests/agents/models/test_phases.py"
     "::test_reported_spend_is_priced_totalled_and_charged_even_past_the_limit",
     lines=(161,),
 )

@@ -21,13 +21,11 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("outbound")
 
-ANSWERS = "tests/outbound/test_answers.py::test_"
-APPS = "tests/outbound/test_github_apps.py::test_"
-ENDINGS = "tests/report/test_endings.py::test_a_bad_ending_reaches_a_person"
-UNANSWERED = (
-    "tests/outbound/test_unanswered.py::test_the_notice_goes_where_the_answer_would_have_gone"
-)
-LOST = "tests/outbound/test_answers.py::test_a_lost_response_leaves_one_post[github]"
+ANSWERS = "tests/features/outbound/test_answers.py::test_"
+APPS = "tests/features/outbound/test_github_apps.py::test_"
+ENDINGS = "tests/features/supervision/report/test_endings.py::test_a_bad_ending_reaches_a_person"
+UNANSWERED = "tests/features/outbound/test_unanswered.py::test_the_notice_goes_where_the_answer_would_have_gone"
+LOST = "tests/features/outbound/test_answers.py::test_a_lost_response_leaves_one_post[github]"
 
 
 @TIER.fault(LOST, lines=(371,))
@@ -72,7 +70,8 @@ def an_apps_token_is_never_renewed(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/outbound/test_as_written.py::test_marks_inside_a_word_stay[24*60*60]", lines=(1929,)
+    "tests/features/outbound/test_as_written.py::test_marks_inside_a_word_stay[24*60*60]",
+    lines=(1929,),
 )
 def a_product_is_posted_in_italics(patch: Patches) -> None:
     """`24*60*60` is posted as `24_60_60`."""

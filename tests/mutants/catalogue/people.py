@@ -12,7 +12,7 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("people")
 
-LEAVING = "tests/identity/test_leaving.py::test_"
+LEAVING = "tests/features/people/identity/test_leaving.py::test_"
 
 
 @TIER.fault(f"{LEAVING}a_message_is_judged_on_arrival", lines=(2040,))
@@ -42,7 +42,7 @@ def disabling_is_not_followed(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/team/test_undoing.py::test_a_start_undoes_what_its_file_lacks[one of two changes]",
+    "tests/features/people/team/test_undoing.py::test_a_start_undoes_what_its_file_lacks[one of two changes]",
     lines=(2046,),
 )
 def edited_file_undoes_in_silence(patch: Patches) -> None:
@@ -51,7 +51,7 @@ def edited_file_undoes_in_silence(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/identity/test_namesakes.py::test_a_namesake_wakes_the_agent_and_matches_its_route[person]",
+    "tests/features/people/identity/test_namesakes.py::test_a_namesake_wakes_the_agent_and_matches_its_route[person]",
     lines=(2047,),
 )
 def namesake_is_the_agent(patch: Patches) -> None:

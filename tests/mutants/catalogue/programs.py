@@ -13,11 +13,11 @@ from crewlet.turns.runs.programs import ProgramRuns
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("programs")
-TURNS = "tests/programs/test_program_turns.py"
-GATEWAY = "tests/programs/test_model_gateway.py"
-DETACHED = "tests/programs/test_detached_runs.py"
-RULES = "tests/programs/test_bad_night.py"
-SESSIONS = "tests/programs/test_sessions.py"
+TURNS = "tests/agents/programs/test_program_turns.py"
+GATEWAY = "tests/agents/programs/test_model_gateway.py"
+DETACHED = "tests/agents/programs/test_detached_runs.py"
+RULES = "tests/agents/programs/test_bad_night.py"
+SESSIONS = "tests/agents/programs/test_sessions.py"
 
 
 @TIER.fault(f"{TURNS}::test_a_program_uses_the_seats_tools_and_gets_no_other_secret", lines=(350,))

@@ -7,8 +7,8 @@ from crewlet.features.landing.forge import results
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("pull_queue")
-QUEUE = "tests/forge/test_queue.py::test_"
-RUNS = "tests/forge/test_ci.py::test_what_the_runs_of_a_workflow_come_to"
+QUEUE = "tests/features/landing/forge/test_queue.py::test_"
+RUNS = "tests/features/landing/forge/test_ci.py::test_what_the_runs_of_a_workflow_come_to"
 
 
 @TIER.fault(f"{QUEUE}eight_merge_with_seven_updates_in_any_order_of_reads[0]", lines=(1400,))
@@ -45,7 +45,7 @@ def a_bots_objection_is_merged(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/forge/test_runs.py::test_a_failure_among_the_unread_runs_needs_a_person[failed]",
+    "tests/features/landing/forge/test_runs.py::test_a_failure_among_the_unread_runs_needs_a_person[failed]",
     lines=(1572,),
 )
 def unread_runs_count_as_green(patch: Patches) -> None:

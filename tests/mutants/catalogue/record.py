@@ -9,7 +9,7 @@ from tests.mutants.mutant import Patches, Tier
 TIER = Tier("record")
 
 FULL = (
-    "tests/record/test_trouble.py::"
+    "tests/storage/event_store/test_trouble.py::"
     "test_on_a_full_disk_the_store_gives_way_first_and_is_refilled_later"
 )
 

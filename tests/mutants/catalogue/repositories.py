@@ -7,7 +7,7 @@ from crewlet.company import proposals
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("repositories")
-MIRRORS = "tests/workspaces/test_mirrors.py"
+MIRRORS = "tests/agents/workspaces/test_mirrors.py"
 CHECKS = "tests/company/test_proposals.py::test_the_check_runs_the_tests_of_each_project"
 
 

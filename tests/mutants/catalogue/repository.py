@@ -12,8 +12,8 @@ from crewlet.features.landing.checks.turn import ownership
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("repository")
-CHANGES = "tests/workspaces/test_own_changes.py"
-WORK = "tests/checks/test_own_work.py"
+CHANGES = "tests/agents/workspaces/test_own_changes.py"
+WORK = "tests/features/landing/checks/test_own_work.py"
 
 
 @TIER.fault(f"{CHANGES}::test_a_setting_in_the_environment_changes_no_commit", lines=(980,))
@@ -29,7 +29,7 @@ def the_changes_of_setup_stay(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/workspaces/test_damaged_clone.py"
+    "tests/agents/workspaces/test_damaged_clone.py"
     "::test_a_checkout_keeps_the_commits_that_the_server_has_lost",
     lines=(982,),
 )
@@ -39,7 +39,8 @@ def a_new_clone_takes_nothing_over(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/checks/test_own_checkout.py::test_an_edit_after_half_a_merge_stays", lines=(983,)
+    "tests/features/landing/checks/test_own_checkout.py::test_an_edit_after_half_a_merge_stays",
+    lines=(983,),
 )
 def half_a_merge_stays(patch: Patches) -> None:
     """After a full disk, the agent's files look like the person's edits."""
@@ -47,7 +48,8 @@ def half_a_merge_stays(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/checks/test_own_checkout.py::test_an_edit_after_half_a_merge_stays", lines=(983,)
+    "tests/features/landing/checks/test_own_checkout.py::test_an_edit_after_half_a_merge_stays",
+    lines=(983,),
 )
 def undoing_a_merge_takes_an_edit(patch: Patches) -> None:
     """The node puts back a file that the person has edited since."""
@@ -57,7 +59,8 @@ def undoing_a_merge_takes_an_edit(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/checks/test_refusals.py::test_a_token_that_only_reads_holds_the_seat[0-0]", lines=(984,)
+    "tests/features/landing/checks/test_refusals.py::test_a_token_that_only_reads_holds_the_seat[0-0]",
+    lines=(984,),
 )
 def no_push_is_tried(patch: Patches) -> None:
     """A night's work is paid for, and none of it can be pushed."""
@@ -101,7 +104,7 @@ def markers_are_merged(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/checks/test_merged_branches.py::test_a_branch_that_is_still_needed_stays[undone]",
+    "tests/features/landing/checks/test_merged_branches.py::test_a_branch_that_is_still_needed_stays[undone]",
     lines=(990,),
 )
 def each_merged_branch_is_deleted(patch: Patches) -> None:

@@ -113,7 +113,7 @@ def no_purge_is_hurried(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/record/test_linger.py::test_at_a_low_rate_a_commit_follows_after_50_ms[6-0.05]",
+    "tests/storage/event_store/test_linger.py::test_at_a_low_rate_a_commit_follows_after_50_ms[6-0.05]",
     lines=(182,),
 )
 def every_commit_waits_long(patch: Patches) -> None:
@@ -122,7 +122,7 @@ def every_commit_waits_long(patch: Patches) -> None:
 
 
 def small(name: str) -> str:
-    return f"tests/statelog/test_small_writes.py::test_{name}"
+    return f"tests/storage/statelog/test_small_writes.py::test_{name}"
 
 
 @TIER.fault(small("the_loop_makes_no_checkpoint_and_the_wal_stays_short"), lines=(690,))

@@ -13,7 +13,7 @@ TIER = Tier("spending")
 
 
 @TIER.fault(
-    "tests/budgets/test_reservations.py"
+    "tests/features/spending/test_reservations.py"
     "::test_three_nodes_never_pass_a_budget_whatever_the_store_does",
     lines=(354,),
 )
@@ -27,7 +27,7 @@ def running_calls_are_not_counted(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/workspaces/test_checkouts.py::test_the_node_runs_no_hook_or_filter_that_a_turn_wrote",
+    "tests/agents/workspaces/test_checkouts.py::test_the_node_runs_no_hook_or_filter_that_a_turn_wrote",
     lines=(356,),
 )
 def the_git_config_of_a_turn_is_kept(patch: Patches) -> None:

@@ -29,7 +29,7 @@ TIER = Tier("statelog")
 def fault(*lines: int):
     def add(plant: Plant) -> Plant:
         name = plant.__name__.replace("_", "-")
-        case = f"tests/statelog/test_simulation.py::test_a_targeted_invariant_holds[{name}]"
+        case = f"tests/storage/statelog/test_simulation.py::test_a_targeted_invariant_holds[{name}]"
         return TIER.fault(case, lines=lines)(plant)
 
     return add

@@ -14,8 +14,8 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("toolbox")
 
-TESTS = "tests/tools/test_"
-FAULTS = "tests/tools/test_server_faults.py::"
+TESTS = "tests/agents/tools/test_"
+FAULTS = "tests/agents/tools/test_server_faults.py::"
 
 
 @TIER.fault(f"{FAULTS}test_a_server_that_hangs_is_replaced", lines=(316,))

@@ -12,7 +12,8 @@ TIER = Tier("traces")
 
 
 @TIER.fault(
-    "tests/telemetry/test_tracing.py::test_the_collector_gets_the_tree_of_the_events", lines=(206,)
+    "tests/features/monitoring/telemetry/test_tracing.py::test_the_collector_gets_the_tree_of_the_events",
+    lines=(206,),
 )
 def random_span_ids(patch: Patches) -> None:
     """Exported spans get random ids, so their children name parents that do not exist."""
@@ -23,7 +24,10 @@ def random_span_ids(patch: Patches) -> None:
     patch.set(EventIds, "generate_span_id", random)
 
 
-@TIER.fault("tests/record/test_custody.py::test_each_event_ends_in_exactly_one_store", lines=(196,))
+@TIER.fault(
+    "tests/storage/event_store/test_custody.py::test_each_event_ends_in_exactly_one_store",
+    lines=(196,),
+)
 def unclaimed_batch(patch: Patches) -> None:
     """Every node that receives a batch inserts it, so a repeated batch is counted twice."""
 

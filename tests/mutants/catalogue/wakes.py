@@ -17,7 +17,7 @@ TIER = Tier("wakes")
 
 
 @TIER.fault(
-    "tests/wakes/test_routing.py::test_a_turn_starts_at_once_with_its_trigger_as_the_floor",
+    "tests/features/work/wakes/test_routing.py::test_a_turn_starts_at_once_with_its_trigger_as_the_floor",
     lines=(121, 245),
 )
 def trigger_does_not_raise_the_floor(patch: Patches) -> None:
@@ -26,7 +26,7 @@ def trigger_does_not_raise_the_floor(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/wakes/test_feed.py::test_a_successor_that_publishes_again_starts_no_second_turn",
+    "tests/features/work/wakes/test_feed.py::test_a_successor_that_publishes_again_starts_no_second_turn",
     lines=(121,),
 )
 def repeated_wake_gets_a_new_id(patch: Patches) -> None:
@@ -38,7 +38,7 @@ def repeated_wake_gets_a_new_id(patch: Patches) -> None:
     patch.set(router, "_occurrence_parts", parts)
 
 
-ENDING = "tests/board/test_ending.py::test_"
+ENDING = "tests/features/supervision/board/test_ending.py::test_"
 
 
 @TIER.fault(f"{ENDING}a_running_turn_begins_no_further_write", lines=(860,))
@@ -61,7 +61,7 @@ def a_stop_is_not_written_on_the_item(patch: Patches) -> None:
     patch.set(Watch, "_record_stop", unrecorded)
 
 
-GOAL = "tests/board/test_goal.py::test_"
+GOAL = "tests/features/supervision/board/test_goal.py::test_"
 
 
 @TIER.fault(f"{GOAL}the_steps_of_a_part_do_not_wake_the_lead", lines=(1070,))
@@ -78,7 +78,10 @@ def the_lead_reads_a_part_before_its_answer(patch: Patches) -> None:
     patch.set(parts, "ANSWER_S", 0.0)
 
 
-@TIER.fault("tests/board/test_questions.py::test_no_agent_answers_for_a_person", lines=(1074,))
+@TIER.fault(
+    "tests/features/supervision/board/test_questions.py::test_no_agent_answers_for_a_person",
+    lines=(1074,),
+)
 def an_agent_answers_for_a_person(patch: Patches) -> None:
     """A question to a person counts as one to a colleague."""
     patch.set(operations, "is_person", lambda company, handle: False)

@@ -19,10 +19,12 @@ TIER = Tier("wanted_work")
 STORIES = "tests/stories/test_wanted_work.py"
 STOPS = "tests/stories/test_stops.py"
 REOPENED = "tests/stories/test_reopened.py"
-SQUASH = "tests/checks/test_after_a_squash.py"
+SQUASH = "tests/features/landing/checks/test_after_a_squash.py"
 
 
-@TIER.fault("tests/checks/test_undoing.py::test_a_slip_is_found[ours]", lines=(1340,))
+@TIER.fault(
+    "tests/features/landing/checks/test_undoing.py::test_a_slip_is_found[ours]", lines=(1340,)
+)
 def only_whole_files_are_undone(patch: Patches) -> None:
     """`git checkout --ours` takes back a person's line, and no person is asked."""
     patch.set(undoing, "takes_back", lambda work, backwards, earlier_text, written: False)
@@ -72,7 +74,7 @@ def a_merge_by_hand_goes_unseen(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/checks/test_undoing.py::test_an_equal_file_of_the_agent_is_no_rename[empty]",
+    "tests/features/landing/checks/test_undoing.py::test_an_equal_file_of_the_agent_is_no_rename[empty]",
     lines=(1340,),
 )
 def an_equal_file_is_a_rename(patch: Patches) -> None:
@@ -121,7 +123,7 @@ def a_yes_outlasts_its_branch(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/checks/test_histories.py::test_work_is_merged_if_and_only_if_it_has_a_reason[ask-forge]",
+    "tests/features/landing/checks/test_histories.py::test_work_is_merged_if_and_only_if_it_has_a_reason[ask-forge]",
     lines=(1532,),
 )
 def a_review_of_unclaimed_work_does_nothing(patch: Patches) -> None:
@@ -139,7 +141,10 @@ def an_edited_line_goes_unread(patch: Patches) -> None:
     patch.set(posts, "_edited_at", lambda wording, last, now: None)
 
 
-@TIER.fault("tests/forge/test_edits.py::test_a_reply_on_gitea_is_its_authors_word", lines=(1534,))
+@TIER.fault(
+    "tests/features/landing/forge/test_edits.py::test_a_reply_on_gitea_is_its_authors_word",
+    lines=(1534,),
+)
 def a_reply_is_a_part_of_its_review(patch: Patches) -> None:
     """An objection below a comment on a line is never read on Gitea."""
     patch.set(other_posts, "is_reply", lambda line, entry: False)

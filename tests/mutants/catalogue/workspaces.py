@@ -16,11 +16,11 @@ from crewlet.node.verbs import callers
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("workspaces")
-FOLLOWING = "tests/workspaces/test_following.py"
-CLOSED = "tests/workspaces/test_closed_sandbox.py"
-RULES = "tests/workspaces/test_gateway_rules.py"
-RUNAWAY = "tests/workspaces/test_runaway.py"
-MODEL = "tests/workspaces/test_model_seat.py"
+FOLLOWING = "tests/agents/workspaces/test_following.py"
+CLOSED = "tests/agents/workspaces/test_closed_sandbox.py"
+RULES = "tests/agents/workspaces/test_gateway_rules.py"
+RUNAWAY = "tests/agents/workspaces/test_runaway.py"
+MODEL = "tests/agents/workspaces/test_model_seat.py"
 
 
 @TIER.fault(
@@ -54,7 +54,7 @@ def a_model_runs_commands_unconfined(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/workspaces/test_environments.py::test_a_key_that_is_used_by_default_reaches_no_command",
+    "tests/agents/workspaces/test_environments.py::test_a_key_that_is_used_by_default_reaches_no_command",
     lines=(361,),
 )
 def only_named_keys_are_secrets(patch: Patches) -> None:
@@ -65,7 +65,8 @@ def only_named_keys_are_secrets(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/workspaces/test_sandboxed_turns.py::test_no_node_serves_a_sandboxed_turn", lines=(362,)
+    "tests/agents/workspaces/test_sandboxed_turns.py::test_no_node_serves_a_sandboxed_turn",
+    lines=(362,),
 )
 def another_node_serves_the_sandbox(patch: Patches) -> None:
     """A sandboxed command pauses a seat through the socket of a second node."""

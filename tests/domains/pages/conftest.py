@@ -1,8 +1,0 @@
-import pytest
-
-from tests.domains.pages.wiki import Wiki
-
-
-@pytest.fixture
-def wiki():
-    return Wiki()

@@ -1,8 +1,0 @@
-import pytest
-
-from tests.domains.tracker.board import Board
-
-
-@pytest.fixture
-def board():
-    return Board()

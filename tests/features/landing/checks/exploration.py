@@ -1,0 +1,321 @@
+"""Walks through all rows that the inputs of a landing can reach, and prints their table.
+
+python -m tests.features.landing.checks.exploration > docs/internals/landing.md
+"""
+
+from collections import defaultdict
+from contextlib import suppress
+from datetime import timedelta
+from functools import cache
+from typing import NamedTuple, get_args
+
+from msgspec.structs import replace
+
+from crewlet.events.bodies import WorkItem
+from crewlet.features.landing.checks.machine import inputs, pull_inputs, rules
+from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.pull import Comparison, Job, PullRequest
+from crewlet.features.landing.checks.machine.row import (
+    NEVER,
+    Hold,
+    Item,
+    Landing,
+    Move,
+    Source,
+    State,
+    new_landing,
+)
+from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.yes import Remark
+from crewlet.turns.contract.branch import FileChange
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import Origin
+
+ITEM = Item("ENG-1", "id-1")
+SOURCE = Source(
+    origin=Origin(turn_id="t", work_item=WorkItem(backend="tracker", id=ITEM.key)),
+    conversation="tracker:ENG-1",
+)
+HOLD = Hold("unread", "dev to read the news on ENG-1")
+START = replace(new_landing("app", "dev", "crewlet/dev/eng-1"), source=SOURCE, base="main")
+
+HEAD = """\
+# The states of a landing
+
+A landing is one branch on its way to the base ([ADR 32](adr/0032-landing.md)).
+`python -m tests.features.landing.checks.exploration` prints this page, by giving each input to each row that
+[rules.py](../../crewlet/features/landing/checks/machine/rules.py) can reach.
+
+[reason.py](../../crewlet/features/landing/checks/machine/reason.py) has
+[the rule](../reference/checks.md#the-rule) that allows a merge.
+The row's `claim` is the commit that was called finished.
+Its `yes` says who approved which commit, and when.
+
+## The way to the base
+
+The diagram leaves out new commits, failures and refusals, which can come in any state.
+
+{forward}
+
+## The ways out of `submitted`
+
+The [rules of a pull request](../reference/pull-requests.md) decide here.
+
+{submitted}
+
+## Each change of state without a pull request
+
+An effect in brackets depends on other fields of the row.
+
+| Input | From | To | Effects |
+|---|---|---|---|
+"""
+
+
+def work(head):
+    return replace(START.work, head=head, files=(FileChange("a.txt", 1, 0),))
+
+
+def finding(verdict, head, **more):
+    return Finding(verdict=verdict, head=head, text="Checked.", **more)
+
+
+def answered(claim=None, base="main", **more):
+    items = () if claim is None else (replace(ITEM, claim=claim),)
+    claiming = "new" if claim else "kept"
+    return inputs.Answered(source=SOURCE, base=base, items=items, claim=claiming, **more)
+
+
+def decided(row, answer, text="", **other):
+    verdict = Verdict(answer=answer, at=NEVER, by="ada", text=text)
+    run_id = row.request if row.state == "waiting" else ""
+    return replace(inputs.Decided(row.head, row.base, verdict, run_id), **other)
+
+
+def inputs_for(row):
+    """Yield each input with its name in the table."""
+    yield "a new commit", inputs.Pushed(work("new"), (ITEM,))
+    if not row.head:
+        return
+    yield "another's commit", inputs.Pushed(work("new"), in_turn=False)
+    yield "a replay", inputs.Replayed(row.head, work("new"), ())
+    yield "words are read", inputs.Read(ITEM.key, 0, had_words=True)
+    yield "an answer", answered()
+    for claim in ("done", "review", ""):
+        yield "an answer", answered(claim)
+    yield "another base", answered("done", base="other")
+    yield from _checks(row)
+    yield from _reviews(row)
+    yield "a later comment", inputs.Remarked((Remark(by="ada", position=1, at=NEVER),))
+    yield "the item is moved back", inputs.MovedBack(Move(ITEM.key, "ada", NEVER))
+    yield "a hold", inputs.Held(HOLD)
+    if row.state == "held":
+        yield "no turn takes up a reply", inputs.Stranded(())
+    yield "yes", decided(row, "yes")
+    yield "an outdated yes", decided(row, "yes", head="other")
+    yield "an outdated yes", decided(row, "yes", base="other")
+    yield "no, or expiry", decided(row, "no")
+    yield "a reason", decided(row, "no", "Add VAT")
+    yield "the item is closed or taken away", inputs.Withdrawn((ITEM.key,))
+    yield "a new assignee", inputs.Moved("other")
+    yield "the repository refuses", inputs.Refused(row.head, "Refused.")
+    if row.state in ("held", "waiting", "declined", "approved"):
+        yield "the base has it", inputs.Merged(finding("merged", row.head), row.in_turn)
+
+
+def _reviews(row):
+    """test_reviewer_rules.py follows a verdict through the other states."""
+    if row.state in ("pushed", "held", "failed") and row.claims and not row.approved_by:
+        passed = inputs.Passed(finding("passed", row.head), "auto", True, reviewer="critic")
+        yield "a pass with a `reviewer`", passed
+    if row.open_review:
+        yield "the reviewer's no", inputs.Reviewed(replace(row.opinion, verdict="no"), rounds=1)
+
+
+def _checks(row):
+    passed = finding("passed", row.head)
+    for in_turn in (True, False):
+        for merge in ("off", "ask", "auto"):
+            yield f"a pass, `{merge}`", inputs.Passed(passed, merge, in_turn)
+        yield "a pass, with `forge`", inputs.Passed(passed, "auto", in_turn, submits=True)
+        yield "a pass with a hold", inputs.Passed(passed, "auto", in_turn, HOLD)
+        yield "a pass with a doubt", inputs.Passed(replace(passed, doubt="Odd."), "auto", in_turn)
+        yield "an outdated pass", inputs.Passed(finding("passed", "other"), "auto", in_turn)
+        for mender in ("agent", "node", "person"):
+            failed = finding("failed", row.head, reason="check" if mender == "agent" else "base")
+            yield f"a failure, for the {mender}", inputs.Failed(failed, mender, in_turn)
+    yield "no change", inputs.Unchanged(finding("unchanged", row.head), "auto")
+
+
+class Past(NamedTuple):
+    """What has happened, as the inputs and effects alone say it."""
+
+    has_yes: bool = False
+    was_asked: bool = False
+    has_news: bool = False
+
+
+class Step(NamedTuple):
+    name: str
+    old: Landing
+    given: inputs.Input
+    new: Landing
+    past: Past
+
+    @property
+    def effects(self):
+        return [type(effect).__name__ for effect in self.new.effects]
+
+
+_ENDS_YES = {"a new commit", "another's commit", "another base", "no, or expiry", "a reason"}
+_ENDS_YES |= {"a later comment", "the item is moved back", "no turn takes up a reply"}
+_ENDS_YES |= {"the item is closed or taken away", "a new assignee", "the repository refuses"}
+
+
+def _after(past, name, given, new):
+    if new.state == "merged":
+        return Past()
+    is_claim = isinstance(given, inputs.Answered) and bool(given.items)
+    has_news = past.has_news or name == "words are read" or (new.state == "held" and "hold" in name)
+    return Past(
+        has_yes=name == "yes" or (past.has_yes and name not in _ENDS_YES),
+        was_asked=past.was_asked or new.state == "waiting" or isinstance(given, inputs.Decided),
+        has_news=has_news and not is_claim and name != "yes",
+    )
+
+
+def _plain(row):
+    """Rules only compare names and texts, so one of each stands for all."""
+    check = row.check and finding(row.check.verdict, "head" if row.check.head == row.head else "")
+    return replace(
+        row,
+        work=Work(seat="dev", branch=row.branch, head="head", files=row.work.files, check=check),
+        claim="head" if row.is_claimed else "",
+        yes=row.yes and replace(row.yes, commit="head", despite=""),
+        refused_at=None,
+        stopped_by="",  # like `go_ahead`, it counts only once there is a pull request
+        go_ahead=None,
+        reason="",
+        base="main",
+        starts=(),
+        merges=(),
+        source=replace(row.source, verdict=""),
+        hold=row.hold and HOLD,
+        needs_person=row.needs_person and "Asked.",
+        request=row.request and "request",
+        answered="request" if row.request and row.answered == row.request else "",
+        requests=int(bool(row.needs_person)),
+        mender=row.mender if row.state == "failed" else "agent",
+        send_backs=0,
+        opinion=row.open_review,
+        rejections=0,
+        rechecks=0,
+        effects=(),
+    )
+
+
+@cache
+def steps():
+    found = []
+    seen = set()
+    waiting = [(START, Past())]
+    while waiting:
+        row, past = waiting.pop()
+        for name, given in inputs_for(row):
+            try:
+                new = rules.step(row, given)
+            except inputs.Stale:
+                continue
+            found.append(Step(name, row, given, new, _after(past, name, given, new)))
+            if new.has_pull:  # tests/features/landing/forge/test_rules.py goes on from here
+                continue
+            if (reached := (_plain(new), found[-1].past)) not in seen:
+                seen.add(reached)
+                waiting.append(reached)
+    return found
+
+
+def _label(one):
+    if not isinstance(one.given, inputs.Passed) or one.given.merge == "off":
+        return one.name
+    if one.new.state == "approved" and one.old.approved_by:
+        return "a pass after a yes"
+    if not one.old.claims:
+        return "a pass without a claim"
+    asks = one.given.merge == "auto" and one.new.state == "waiting"
+    return "a pass, `auto`, that needs a person" if asks else one.name
+
+
+def _forge_inputs(row):
+    """Yield each name with its inputs. The node reads a pull request twice before it acts."""
+    found = PullRequest(number=1, head=row.head, base=row.base)
+
+    def reads(state, **facts):
+        jobs = (Job(name="test", state=state),)
+        seen = pull_inputs.Seen(at=NEVER, found=found, base="base", jobs=jobs, is_checked=True)
+        return [replace(seen, at=NEVER + timedelta(minutes=one), **facts) for one in (0, 1)]
+
+    yield "red CI", reads("red")
+    yield "CI needs a person", reads("cancelled")
+    yield "only a yes is missing", reads("green", doubt="Odd.")
+    yield "a hold", reads("green", hold=HOLD)
+    yield "`forge` is removed", [pull_inputs.Left()]
+    for state in ("merged", "closed"):
+        yield f"it is {state} on the forge", [pull_inputs.Ended(replace(found, state=state))]
+    yield from ((name, [given]) for name, given in inputs_for(row) if "a pass" not in name)
+
+
+def ways_out_of_submitted():
+    row = next(one.new for one in steps() if one.new.has_pull and not one.new.approved_by)
+    row = rules.step(row, pull_inputs.Opened(PullRequest(number=1, head=row.head, base=row.base)))
+    compared = Comparison(head=row.head, base="base")
+    row = rules.step(row, pull_inputs.Fetched(row.head, row.work, compared))
+    for name, sequence in _forge_inputs(row):
+        new = row
+        with suppress(inputs.Stale):
+            for given in sequence:
+                new = rules.step(new, given)
+        yield "submitted", new.state, name.partition(", for")[0]
+
+
+def _way_forward():
+    for one in steps():
+        is_first_pass = one.old.state == "pushed" and one.name.startswith("a pass")
+        is_merge = (one.old.state, one.new.state) == ("approved", "merged")
+        is_released = one.old.state == "held" and _label(one) in ("a pass, `ask`", "a pass, `auto`")
+        if is_first_pass or is_merge or is_released or one.name == "yes":
+            yield one.old.state, one.new.state, _label(one)
+
+
+def _diagram(arrows):
+    names = defaultdict(set)
+    for old, new, name in arrows:
+        if old != new:
+            names[old, new].add(name.replace("`", ""))
+    lines = (
+        f"    {old} --> {new}: {'<br>'.join(sorted(names[old, new]))}" for old, new in sorted(names)
+    )
+    return "\n".join(["```mermaid", "stateDiagram-v2", "    direction LR", *lines, "```"])
+
+
+def page():
+    groups = defaultdict(list)
+    for one in steps():
+        if one.old.state != one.new.state:
+            groups[_label(one), one.new.state].append(one)
+    lines = []
+    for (name, state), group in sorted(groups.items()):
+        olds = {one.old.state for one in group}
+        before = ", ".join(f"`{one}`" for one in get_args(State) if one in olds)
+        sets = [set(one.effects) for one in group]
+        always = set.intersection(*sets)
+        effects = [*sorted(always), *(f"({one})" for one in sorted(set.union(*sets) - always))]
+        lines.append(f"| {name} | {before} | `{state}` | {', '.join(effects)} |\n")
+    head = HEAD.format(
+        forward=_diagram(_way_forward()), submitted=_diagram(ways_out_of_submitted())
+    )
+    return head + "".join(lines)
+
+
+if __name__ == "__main__":
+    print(page(), end="")

@@ -1,0 +1,322 @@
+"""Plays what an agent, people, CI and the base do against the rules of a landing. No git.
+
+`Play` feeds the rules as the mailbox, the turn, the lander and the follower do. Its `history` has
+one event for each thing that a person could have watched.
+"""
+
+from datetime import UTC, datetime, timedelta
+
+from msgspec.structs import replace
+
+from crewlet.features.approvals.grammar import read_comment
+from crewlet.features.landing.checks.machine import hint, inputs, pull_inputs, rules, stored, thread
+from crewlet.features.landing.checks.machine.pull import Comparison, Job, PullRequest, Review
+from crewlet.features.landing.checks.machine.pull_rules import is_read
+from crewlet.features.landing.checks.machine.row import Ask, Move, Record
+from crewlet.features.landing.checks.machine.thread import Asked, Post, Thread
+from crewlet.features.landing.checks.machine.transitions import stamped
+from crewlet.features.landing.checks.machine.yes import Remark, Taken
+from crewlet.turns.runs.request import Verdict
+from tests.features.landing.checks.exploration import (
+    HOLD,
+    ITEM,
+    SOURCE,
+    START,
+    answered,
+    finding,
+    work,
+)
+from tests.features.landing.checks.oracle import APPROVER, MEANINGS, UNKNOWN, WRITER, Event
+
+PLACES = ("item", "pull", "issue")
+TURNS = ("commit", "claim", "answer", "doing")
+ON_FORGE = ("review", "wordy-review", "dismiss", "ci-green", "ci-red")
+
+
+class Play:
+    """With `is_late`, the node reads the forge's posts only before a turn and at a rest."""
+
+    def __init__(self, merge, *, has_forge, is_late=False):
+        self.merge = merge
+        self.has_forge = has_forge
+        self.is_late = is_late
+        self.history = []
+        self.row = START
+        self.now = datetime(2027, 1, 1, tzinfo=UTC)
+        self.commit = []
+        self.base = "base-green"
+        self.ci = "running"
+        self.is_paused = self.is_merged = self.is_chased = False
+        self.posts = []
+        self.uncopied = []
+        self.read = 0
+        self.reviews = ()
+        self.requests = ()
+        self.past_approvals = []
+        self.hints = []
+
+    def do(self, act):
+        """An act that is impossible or refused leaves no event in the history."""
+        self.now += timedelta(seconds=10)
+        event = Event(*act.split(":"))
+        if event.what.endswith("review") and not event.by:
+            event = event._replace(by=WRITER)
+        needs_pull = event.what in ON_FORGE or event.place in ("pull", "issue")
+        if act.split()[0] in TURNS:
+            self._turn(act.split())
+        elif act == "rest":
+            self._rest()
+        elif act == "chase":
+            self._chase()
+        elif self._is_open or not needs_pull:
+            self.history.append(event)
+            try:
+                self._outside(event)
+            except inputs.Stale:
+                self.history.pop()
+        if not self.is_late:
+            self._poll()
+
+    def _note(self, *words):
+        self.history += map(Event, words)
+
+    @property
+    def _is_open(self):
+        return self.row.pull is not None and self.row.pull.state == "open"
+
+    def _outside(self, event):
+        match what := event.what:
+            case "approve" | "refuse" | "reason":
+                answer = "yes" if what == "approve" else "no"
+                text = "Add VAT" if what == "reason" else ""
+                verdict = Verdict(answer=answer, by=APPROVER, at=self.now, text=text)
+                self._give(inputs.Decided(self.row.head, "main", verdict, heard=len(self.posts)))
+            case "review" | "wordy-review":
+                self._review(event.by, has_words=what != "review")
+            case "dismiss":
+                self.past_approvals += self.reviews
+                self.reviews = ()
+            case "moved":
+                if not self.row.is_stopped_by(ITEM.key):
+                    raise inputs.Stale("there is no work")
+                self._give(inputs.MovedBack(Move(ITEM.key, APPROVER, self.now)))
+            case "pause" | "resume":
+                self.is_paused = what == "pause"
+            case "base-red" | "base-green":
+                self.base = f"{what}-{len(self.history)}"
+            case "ci-green" | "ci-red":
+                self.ci = what.removeprefix("ci-")
+            case _:
+                self.write(event.by, MEANINGS[event.what], PLACES.index(event.place))
+
+    def _give(self, given):
+        row = stamped(rules.step(self.row, given), self.now)
+        if self.requests and row.state != "waiting":
+            self.requests = ()
+            self._note("withdrawn")
+        if any(isinstance(one, Record) and one.found.verdict == "failed" for one in row.effects):
+            self._note("failed")
+        if Ask() in row.effects:
+            self.requests = (Asked(run_id=row.request, of=(APPROVER,), since=self.now),)
+            self._note("asked")
+        if row.is_offered:
+            self._end_chase()
+        self.row = stored.decode(stored.encode(replace(row, effects=())))
+
+    # -- the thread ---------------------------------------------------------------------
+
+    def write(self, by, text, place):
+        read = read_comment(text, ("dev", "crewlet"), ITEM.key)
+        post = Post(by=by, at=self.now, place=place, meaning=read.meaning, run_id=read.run_id)
+        post = replace(post, is_approver=by == APPROVER)
+        if self.is_chased and post.is_approver:
+            post = replace(post, is_asked=True)
+            self._end_chase()
+        (self.uncopied.append if post.place else self._add)(post)
+
+    def _review(self, by, *, has_words):
+        id = len(self.history)
+        review = Review(by=by, commit=self.row.head, approves=True, id=id, at=self.now)
+        self.reviews = (*(one for one in self.reviews if one.by != by), review)
+        post = Post(by=by, at=self.now, place=PLACES.index("pull"), review=id)
+        post = replace(post, is_approver=by == APPROVER)
+        approval = replace(
+            post, meaning="courtesy", is_approval=not has_words, commit=self.row.head
+        )
+        self.uncopied += [approval, *[post] * has_words]
+
+    def _poll(self):
+        self._note(*["polled"] * bool(self.uncopied))
+        while self.uncopied:
+            self._add(replace(self.uncopied.pop(0), read_at=self.now))
+
+    def _add(self, post):
+        if not (post.commit or post.by == UNKNOWN):
+            post = replace(post, position=len(self.posts) + 1)
+        self.posts.append(post)
+        if post.position and post.meaning != "words" and self.row.passed:
+            self._take(post)
+
+    def _take(self, post):
+        row = self.row
+        taken = Taken(post.position, dict(self._effects)[post], f"event-{post.position}")
+        decided = None
+        if taken.effect in ("yes", "no"):
+            verdict = Verdict(answer=taken.effect, at=post.at, by=post.by, event_id=taken.event_id)
+            run_id = row.request if thread.request_for(row, self._thread, post) else ""
+            decided = inputs.Decided(row.head, row.base, verdict, run_id, post.position)
+        try:
+            self._give(inputs.Heard(taken, decided))
+        except inputs.Stale:
+            self._give(inputs.Heard(replace(taken, effect="words")))
+            return
+        if decided and (taken.effect == "yes" or self.row.refused_at == post.at):
+            self.history.append(Event(f"took-{taken.effect}", post.by))
+
+    @property
+    def _thread(self):
+        posts = tuple(self.posts)
+        return Thread(posts=posts, now=self.now, requests=self.requests, merge=self.merge)
+
+    @property
+    def _effects(self):
+        found = thread.effects(self.row, self._thread)
+        return [(post, does) for post, does in found if not post.is_approval]
+
+    @property
+    def _remarks(self):
+        return tuple(
+            Remark(
+                by=post.by,
+                position=post.position,
+                at=post.at,
+                is_yes=does == "yes",
+                is_copied=bool(post.place),
+                read_at=None if post.position else post.read_at,
+                review=post.review,
+            )
+            for post, does in self._effects
+            if does != "courtesy"
+        )
+
+    @property
+    def _has_unread(self):
+        return any(post.position > self.read for post, does in self._effects if does == "words")
+
+    @property
+    def _hold(self):
+        return HOLD if self.row.claims and self._has_unread else None
+
+    # -- the node -----------------------------------------------------------------------
+
+    def _turn(self, words):
+        if self.is_paused or not (self.commit or "commit" in words):
+            return
+        self._poll()
+        turn = f"turn-{len(self.history)}"
+        self._note("turn", *["set-back"] * ("doing" in words and "claim" not in words))
+        self._note(*(one for one in words if one != "answer"))
+        if "doing" in words:
+            self._give(inputs.TakingBack(Move(ITEM.key, "dev", self.now, turn)))
+        self._give(inputs.Read(ITEM.key, len(self.posts), self._has_unread))
+        self.read = len(self.posts)
+        self.is_paused = "pause" in words  # during the check
+        if "commit" in words:
+            self.commit = words
+            self.ci = "running"
+            self._give(inputs.Pushed(work(f"c{len(self.history)}"), (ITEM,)))
+        if {"claim", "doing"} & {*words} or self.row.state in ("pushed", "failed", "held"):
+            source = replace(SOURCE, step=turn, origin=replace(SOURCE.origin, turn_id=turn))
+            self._give(replace(answered("done" if "claim" in words else None), source=source))
+            self._check(in_turn=True)
+
+    def _chase(self):
+        """The node's question to the approver. Its reminder to the agent is only a further turn."""
+        self._poll()
+        if self.row.state == "passed" and not (self.row.is_offered or self.is_paused):
+            self.is_chased = True
+            self._note("chase")
+
+    def _end_chase(self):
+        self._note(*["chase-ended"] * self.is_chased)
+        self.is_chased = False
+
+    def _check(self, *, in_turn):
+        head = self.row.head
+        if "red" in self.base or "bug" in self.commit:
+            reason = "base" if "red" in self.base else "check"
+            self._give(inputs.Failed(finding("failed", head, reason=reason), "person", in_turn))
+            return
+        if not self._is_open:
+            self._give(inputs.Remarked(self._remarks))
+        found = finding("passed", head, base=self.base, doubt="Odd." * ("doubtful" in self.commit))
+        passed = inputs.Passed(found, self.merge, in_turn, self._hold, submits=self.has_forge)
+        passed = replace(passed, has_words=any(not one.is_yes for one in self._remarks))
+        self._note("passed")
+        self._give(replace(passed, is_paused=self.is_paused))
+        if self.row.state == "approved" and self.row.in_turn == in_turn:
+            self._merged()
+
+    def _merged(self):
+        assert self.row.check.base == self.base
+        assert self.row.reason
+        self.is_merged = True
+        self._note("merged")
+
+    def _rest(self):
+        """The node does all that it can do without a turn."""
+        self._poll()
+        for _ in range(8):
+            row = self.row
+            self.now += timedelta(seconds=31)
+            if row.state == "waiting" and self._hold:
+                self._give(inputs.Held(HOLD))
+            elif self._is_for_lander():
+                self._check(in_turn=False)
+            elif row.has_pull and is_read(row):
+                self._follow()
+            if self.is_merged:
+                return
+            if replace(self.row, changed_at=row.changed_at) == row:
+                break
+        self.hints = hint.hints(self.row, self._thread, [APPROVER])
+        self.history += [Event("told", place=PLACES[one.post.place]) for one in self.hints]
+        self._note("rest")
+
+    def _is_for_lander(self):
+        row = self.row
+        if row.state == "failed":
+            return row.check.reason == "base" and "green" in self.base
+        return row.state == "approved" or (row.state == "held" and not self._hold)
+
+    def _follow(self):
+        row = self.row
+        found = PullRequest(number=PLACES.index("pull"), head=row.head, base="main")
+        if row.pull.state == "wanted":
+            if row.state != "submitted":
+                return
+            self._note("opened")
+            self._give(pull_inputs.Opening(self.now))
+            self._give(pull_inputs.Opened(found))
+        seen = pull_inputs.Seen(
+            at=self.now,
+            found=found,
+            base=self.base,
+            jobs=(Job(name="test", state=self.ci),),
+            reviews=self.reviews,
+            past_approvals=tuple(self.past_approvals),
+            approved=tuple(filter(None, (post.as_approval for post in self.posts))),
+            remarks=self._remarks,
+            is_checked=row.work.verdict == "passed" and row.check.base == self.base,
+            is_paused=self.is_paused,
+            hold=self._hold,
+        )
+        self._give(seen)
+        match self.row.pull.due:
+            case "fetch":
+                compared = Comparison(head=row.head, base=self.base)
+                self._give(pull_inputs.Fetched(row.head, row.work, compared))
+            case "check":
+                self._check(in_turn=False)
+            case "merge":
+                self._merged()

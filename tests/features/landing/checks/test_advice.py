@@ -1,0 +1,159 @@
+"""The hint and the status comment name a step that works."""
+
+from datetime import timedelta
+
+import pytest
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine import hint
+from crewlet.features.landing.checks.machine.advice import Audience
+from crewlet.features.landing.checks.machine.pull import Objections, ReviewRequest, Veto
+from crewlet.features.landing.checks.machine.snapshot import with_pull
+from crewlet.features.landing.checks.machine.thread import effects
+from crewlet.features.landing.checks.machine.yes import Pass, Taken
+from crewlet.features.landing.forge.status_text import of_open
+from tests.features.landing.checks.test_thread import (
+    ASKING,
+    ID,
+    IN_CI,
+    REQUEST,
+    approved,
+    at,
+    thread,
+)
+
+pytestmark = pytest.mark.quick
+
+BOB = Veto("bob")
+ASK_BOB = "`bob` to approve in a review without a text"
+
+
+def told(row, lines, approvers=("ada",), **audience):
+    return hint.hints(row, thread(lines), approvers, **audience)
+
+
+def vetoed(row, *vetoes):
+    return with_pull(row, vetoes=vetoes, needs_review="it has a request for changes")
+
+
+@pytest.mark.parametrize(
+    ("row", "lines", "step"),
+    [
+        (vetoed(IN_CI, BOB), "bob: Fix it | ada: Why", f"ask {ASK_BOB}, to merge."),
+        (vetoed(IN_CI, BOB), "bob: Fix it", hint.BY_REVIEW),
+        (vetoed(IN_CI, BOB), "ada: Thanks", f"Ask {ASK_BOB} to merge."),
+        (vetoed(approved(15), BOB), "bob: Fix it | ada: Thanks", f"Ask {ASK_BOB} to merge."),
+        (vetoed(IN_CI, BOB, Veto("eve")), "bob: Fix it", "`bob` and `eve` to approve in a review"),
+        (
+            vetoed(IN_CI, Veto("bob", may_say_yes=False)),
+            "ada: Thanks",
+            "`crewlet approve`, and also ask",
+        ),
+        (vetoed(IN_CI, Veto("bob", is_disabled=True)), "ada: Thanks", "review, then comment `cre"),
+    ],
+)
+@pytest.mark.certifies(2253)
+def test_the_step_includes_each_request_for_changes(row, lines, step):
+    (found,) = told(row, lines)
+    assert step in found.step
+    assert not (row.pull.vetoes[0].is_disabled and "bob" in found.text)
+
+
+@pytest.mark.certifies(2253)
+def test_an_approval_of_an_earlier_commit_delays_no_hint():
+    assert told(IN_CI, "bob: (approves)") == []
+    assert told(IN_CI, "bob: (approves the commit before)")[0].step == hint.BY_REVIEW
+
+
+@pytest.mark.certifies(1505)
+def test_each_place_is_told_also_of_words_from_before_the_pass():
+    row = replace(IN_CI, passed=Pass(at=at(50), shown_at=at(50)))
+    whole = thread("bob: Use 90 | ada: And 80")
+    whole = replace(whole, posts=(whole.posts[0], replace(whole.posts[1], place=1)))
+    assert [one.post.place for one in hint.hints(row, whole, ["ada"])] == [2, 1]
+
+
+@pytest.mark.certifies(2251)
+def test_the_pull_request_names_an_objector_who_wrote_elsewhere_by_their_login():
+    whole = thread("ada: Wait")
+    whole = replace(whole, posts=(replace(whole.posts[0], place=0),))
+    on_pull, on_item = hint.hints(IN_CI, whole, ["ada"], {"ada": "octo-ada"})
+    assert (on_pull.post.place, on_item.post.place) == (2, 0)
+    assert "`octo-ada` may have asked to wait" in on_pull.text
+    assert on_pull.step == "Ask `octo-ada` to comment `crewlet approve` to merge."
+
+
+@pytest.mark.certifies(2251)
+@pytest.mark.parametrize(
+    ("objector", "said"),
+    [
+        ("bob", "so no review merges it without that of `bob`."),
+        ("carol", "and a review alone does not end that."),
+    ],
+)
+def test_the_hint_says_whether_the_objectors_own_review_merges(objector, said):
+    row = replace(IN_CI, items=(replace(IN_CI.items[0], read=9),))
+    (found,) = told(row, f"{objector}: Wait | eve: (approves the commit before)")
+    assert said in found.text
+
+
+@pytest.mark.certifies(2253)
+def test_with_several_requests_the_step_names_one_and_then_works():
+    other = replace(REQUEST, run_id="approval-aaaaaaaaaa")
+    (found,) = told(ASKING, "ada: go ahead", has_several=True)
+    assert found.step == f"Comment `crewlet approve {ID}` to merge."
+    assert (
+        effects(ASKING, thread(f"ada: go ahead | ada: crewlet approve {ID}", REQUEST, other))[-1][1]
+        == "yes"
+    )
+    (found,) = told(IN_CI, "bob: Wait | ada: go ahead", has_several=True)
+    assert found.step == "Run `crewlet approve ENG-1` to merge."
+
+
+HELD = with_pull(ASKING, objections=Objections(by=("ada",), reviewers=("ada",)))
+
+
+@pytest.mark.parametrize(
+    ("row", "audience", "text"),
+    [
+        (
+            HELD,
+            {},
+            "`ada` may have asked to wait. An approver's comment `crewlet approve` merges it.",
+        ),
+        (HELD, {"has_several": True}, f"An approver's comment `crewlet approve {ID}` merges it."),
+        (HELD, {"approvers": ()}, f"An approver's command `crewlet approve {ID}` merges it."),
+        (
+            with_pull(HELD, review_request=ReviewRequest("a", 0, ("a1",), ("a1",))),
+            {"logins": {"ada": "a1"}},
+            "**Waiting for a review** by `a1`. `a1` may have asked to wait.",
+        ),
+        (vetoed(ASKING, BOB), {}, "**Waiting for a review** by `bob`."),
+        (
+            vetoed(HELD, BOB),
+            {},
+            "by `bob` and for an approver's comment `crewlet approve`. `ada` may",
+        ),
+        (vetoed(ASKING, Veto("bob", is_disabled=True)), {}, "to dismiss a request for changes and"),
+    ],
+)
+@pytest.mark.certifies(2251, 2253)
+def test_the_status_comment_has_the_same_step(row, audience, text):
+    assert text in of_open("review", row, Audience(**{"approvers": ["ada"], **audience}))
+
+
+@pytest.mark.certifies(2558)
+def test_a_reply_on_the_forge_has_one_name_for_each_person():
+    (found,) = told(approved(5), "two: Wait", logins={"two": "triage"})
+    assert found.text.count("`triage`") == 2 and "two" not in found.text
+
+
+@pytest.mark.certifies(2558)
+@pytest.mark.parametrize(("days", "why"), [(35, "was 35 days old"), (0, "their own new comment")])
+def test_a_yes_that_did_not_count_is_told_why_and_anew(days, why):
+    whole = thread("ada: Why | ada: crewlet approve")
+    late = replace(whole.posts[1], read_at=at(20) + timedelta(days=days))
+    row = replace(IN_CI, taken=(Taken(late.position, "words", "e"),))
+    (found,) = hint.hints(row, replace(whole, posts=(whole.posts[0], late)), ["ada"])
+    assert why in found.text and found.step == hint.BY_COMMENT
+    assert found.since > told(IN_CI, "ada: Why")[0].since

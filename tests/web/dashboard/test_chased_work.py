@@ -1,0 +1,24 @@
+"""A person merges held work from the node's question about it."""
+
+import pytest
+
+from tests.agents.workspaces.conftest import needs_bwrap
+from tests.features.landing.checks.shop import claim, running, work
+
+pytestmark = [pytest.mark.long, pytest.mark.real, needs_bwrap]
+
+
+@pytest.mark.certifies(1762)
+def test_the_chase_of_work_that_was_set_back_has_a_button_to_merge(open_tab):
+    with running({"dev": {"check": "true", "merge": "ask"}}, stalled_after_s=1) as shop:
+        shop.after(key := shop.file("dev", *work("echo one > a.txt"), claim("doing"), "I wait."))
+        shop.say(key, "no: Not before Monday")
+        shop.wait(lambda: shop.item(key)["questions"])
+        assert f"`crewlet approve {key}` merges" in " ".join(shop.text("report").split())
+        tab = open_tab(shop)
+        main = tab.go("/")
+        main.get_by_text("What should happen to it?").wait_for()
+        tab.shot("merge-chased")
+        main.get_by_role("button", name="Merge", exact=True).click()
+        shop.reaches(key, "done")
+        assert shop.has("dev", "a.txt")

@@ -1,0 +1,322 @@
+"""The rules of drafts and writes, for each form of `forms.FORMS`."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from tests.end_to_end.harness import until
+from tests.web.dashboard import forms, site
+from tests.web.dashboard.browser import Tab
+from tests.web.dashboard.test_static import scripts
+from tests.web.dashboard.test_work_pages import button, shows
+from tests.web.dashboard.work_company import read, write
+
+in_browser = pytest.mark.long
+pytestmark = pytest.mark.timeout(400)
+
+FILL_STORAGE = """() => {
+  for (let size = 2 ** 22, n = 0; size >= 1; ) {
+    try { localStorage.setItem(`other ${n++}`, "x".repeat(size)); } catch { size /= 2; }
+  }
+}"""
+
+
+@pytest.fixture(scope="module")
+def node(browser):
+    with site.running(forms.COMPANY) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def window(browser, node):
+    """Two tabs of one browser."""
+    tab = Tab(browser, node.link())
+    yield tab, tab.beside()
+    tab.close()
+
+
+@pytest.fixture
+def tabs(window):
+    yield window
+    for tab in window:
+        tab.page.unroute_all(behavior="ignoreErrors")
+        tab.page.goto(f"{tab.base}#/nowhere")
+        shows(tab.page, "No such page")
+        tab.page.evaluate("import('./static/drafts.js').then((drafts) => drafts.dropDrafts())")
+
+
+@pytest.fixture
+def tab(tabs):
+    return tabs[0]
+
+
+class Filling:
+    """One form in one tab."""
+
+    def __init__(self, tab, form, route):
+        self.tab, self.form, self.route = tab, form, route
+        labelled = tab.page.get_by_label(form.field, exact=True)
+        self.field = labelled.and_(tab.page.locator("input, textarea"))
+        self.element = tab.page.locator("form").filter(has=self.field)
+
+    def open(self, reload=False):
+        """A text that is edited in its place opens by itself if it has a draft."""
+        self.tab.page.goto(f"{self.tab.base}#{self.route}")
+        if reload:
+            self.tab.page.reload()
+        main = self.tab.settled()
+        for name in self.form.opens:
+            opener = main.get_by_role("button", name=name)
+            opener.or_(self.element).first.wait_for()
+            if not self.element.count():
+                opener.first.click()
+        self.element.wait_for()
+        return self
+
+    def type(self, text):
+        self.field.fill(text)
+        self.form.also(self.element, text)
+
+    def send(self):
+        for name in self.form.sends:
+            button(self.element, name).dblclick()
+
+
+def has_no_draft(tab):
+    tab.page.locator(".side .menu").get_by_role("button", name="Drafts").wait_for(state="detached")
+
+
+def lose_next_reply(tab):
+    """Returns a list that has an entry once a write has taken effect without its reply."""
+    lost = []
+
+    def lose(route):
+        is_write = route.request.method != "GET" and b"op_id" in route.request.post_data_buffer
+        if lost or not is_write:
+            return route.fallback()
+        answer = route.fetch()
+        if not answer.ok:
+            return route.fulfill(response=answer)
+        route.abort()
+        return lost.append(answer)
+
+    tab.page.route(lambda url: "/static/" not in url, lose)
+    return lost
+
+
+def hold_writes(tab):
+    held = []
+    tab.page.route(
+        lambda url: "/static/" not in url,
+        lambda route: route.fallback() if route.request.method == "GET" else held.append(route),
+    )
+    return held
+
+
+def wait(tab, condition):
+    """Routes are served only while playwright is called."""
+    until(lambda: tab.page.evaluate("1") and condition(), 45)
+
+
+@pytest.mark.certifies(2801)
+def test_the_table_has_each_file_with_a_field_and_no_other_code_makes_a_form_or_a_write():
+    typed = re.compile(r"<\$\{(TextField|Input|Composer|Editor|Words)\}")
+    pages = [path for path in scripts() if "pages" in path.parts]
+    listed = {form.file for form in forms.FORMS.values()}
+    assert {path.name for path in pages if typed.search(path.read_text())} <= listed
+    assert [path.name for path in scripts() if "<form" in path.read_text()] == ["form.js"]
+    for path in pages:
+        for line in path.read_text().splitlines():
+            assert not re.search(r"\brequest\(", line) or re.search("dry_?[rR]un|/tickets", line), (
+                line
+            )
+
+
+@in_browser
+@pytest.mark.certifies(2801, 2802, 2803)
+@pytest.mark.parametrize("name", forms.FORMS)
+def test_a_form_keeps_its_draft_and_takes_effect_once(node, tabs, name):
+    form = forms.FORMS[name]
+    route, mine, theirs = form.start(node), form.text(), form.text()
+    first, second = (Filling(tab, form, route) for tab in tabs)
+
+    def count(text):
+        return forms.count(form, node, route, text)
+
+    first.open().type(mine)
+    button(first.element, "Discard").click()
+    shows(first.element, "Discarded")
+    assert first.field.input_value() != mine
+    button(first.element, "Undo").click()
+
+    shows(second.open().element, "Another tab has a draft")
+    assert second.field.input_value() != mine
+    second.type(theirs)
+    if form.once:
+        button(second.element, "Discard").click()
+    else:
+        second.send()
+        until(lambda: count(theirs) == 1, 45)
+
+    shows(first.open(reload=True).element, "Your draft is restored")
+    assert first.field.input_value() == mine
+    form.also(first.element, mine)
+    lost = lose_next_reply(first.tab)
+    if form.edit:
+        button(first.element, form.sends[0]).click()
+        shows(first.element.get_by_role("radiogroup"), theirs)
+        assert count(mine) == 0
+        first.element.get_by_label("Keep mine").check()
+    first.send()
+    wait(first.tab, lambda: lost)
+
+    if not form.once or name == "new version":
+        shows(first.element, "The change may have been made")
+        shows(first.open(reload=True).element, "It was sent, but not confirmed")
+        if form.also is forms.a_file:
+            form.also(first.element, mine)
+            first.send()
+        else:
+            button(first.element, form.sends[-1]).dblclick()
+        if name in ("invite", "token"):
+            shows(first.element, "cannot be shown again")
+            button(first.element, "Discard").click()
+        has_no_draft(first.tab)
+    assert (count(mine), count(theirs)) == (1, 0 if form.edit or form.once else 1)
+    first.tab.check()
+
+
+@in_browser
+@pytest.mark.certifies(2802)
+def test_a_button_acts_once_after_a_double_click_or_a_lost_reply(node, tab):
+    def fired():
+        return forms.tasks(node, "").count("Write the digest")
+
+    button(tab.go("/schedules"), "Run now: digest").dblclick()
+    shows(tab.page, "Sent the task")
+    until(lambda: fired() == 1, 45)
+    tab.page.evaluate("localStorage.clear()")  # as if more than a second had passed
+    lose_next_reply(tab)
+    button(tab.go("/schedules"), "Run now: digest").click()
+    shows(tab.page, "The change may have been made")
+    button(tab.go("/schedules"), "Run now: digest").click()
+    shows(tab.page, "Sent the task")
+    node.call("send", handle="dev", text="the last one")
+    until(lambda: "the last one" in forms.tasks(node, ""), 45)
+    assert fired() == 2
+
+
+@in_browser
+@pytest.mark.certifies(2801)
+def test_what_is_typed_during_a_slow_write_stays(node, tab):
+    editor = Filling(tab, forms.FORMS["page"], forms.page(node)).open()
+    held = hold_writes(tab)
+    editor.type("Sent")
+    editor.send()
+    wait(tab, lambda: held)
+    editor.type("Sent and more")
+    held.pop().continue_()
+    shows(editor.element, "Saved, but not what you have typed since")
+    tab.page.unroute_all()
+    editor.send()
+    has_no_draft(tab)
+    assert forms.count(editor.form, node, editor.route, "Sent and more") == 1
+
+    chat = Filling(tab, forms.FORMS["chat"], "/chat?seat=dev").open()
+    held = hold_writes(tab)
+    chat.type("First")
+    chat.send()
+    wait(tab, lambda: held)
+    chat.type("First Second")
+    held.pop().continue_()
+    tab.page.wait_for_url("**name=*")
+    tab.page.reload()
+    shows(chat.element, "Your draft is restored")
+    assert chat.field.input_value() == "Second"
+
+
+@in_browser
+@pytest.mark.certifies(2801)
+def test_a_closed_tab_leaves_all_its_fields_and_a_full_storage_is_named(node, tab):
+    other = tab.beside()
+    form = Filling(other, forms.FORMS["new item"], "/work").open()
+    form.type("Limited")
+    other.page.get_by_label("Budget (USD)").fill("2")
+    other.page.close()
+    wait(tab, lambda: '"tab":null' in tab.page.evaluate("Object.values(localStorage).join()"))
+    form = Filling(tab, form.form, "/work").open()
+    shows(form.element, "Your draft is restored")
+    tab.page.evaluate(FILL_STORAGE)
+    form.element.get_by_label("Description").fill("A text for which there is no room. " * 9)
+    shows(form.element, "storage is full")
+    tab.page.evaluate("localStorage.clear()")
+    form.send()
+    tab.page.wait_for_url("**/work/ENG-*")
+    assert read(node, "work.show", key=forms.last(tab.page.url))["budgets"][0]["usd"] == 2
+
+
+@in_browser
+@pytest.mark.certifies(2803)
+def test_a_deleted_row_and_a_changed_field_are_not_replaced_unseen(node, tab):
+    row = Filling(tab, forms.FORMS["row"], forms.table(node)).open()
+    store = forms.last(row.route)
+    write(node, "data.put", store=store, ops=[{"delete": "1"}])
+    row.type("mine")
+    row.send()
+    shows(row.element, "The row was deleted meanwhile")
+    assert forms.rows(node, store) == []
+
+    key = forms.last(forms.item(node))
+    main = tab.go(f"/work/{key}")
+    held = hold_writes(tab)
+    main.get_by_role("button", name="State:").click()
+    main.get_by_role("option", name="Doing").click()
+    wait(tab, lambda: held)
+    write(node, "work.set", key=key, state="dropped")
+    held.pop().continue_()
+    shows(tab.page, "has changed the state meanwhile")
+    assert read(node, "work.show", key=key)["state"] == "dropped"
+
+
+@in_browser
+@pytest.mark.certifies(2803)
+def test_two_tabs_each_add_a_schedule(node, tabs):
+    edits = [Filling(tab, forms.FORMS["seat"], "/seats/builder").open() for tab in tabs]
+    for edit, name in zip(edits, ("early", "late"), strict=True):
+        button(edit.element, "Add a schedule").click()
+        edit.element.get_by_role("textbox", name="Schedule").fill(name)
+        edit.element.get_by_role("textbox", name="Task").fill("Report")
+    for edit in edits:
+        edit.send()
+        edit.element.wait_for(state="detached")
+    assert {"early", "late"} <= {row["name"] for row in node.call("schedule.ls")}
+
+
+MERGE = """async ([base, mine, theirs, choice]) => {
+  const { merge } = await import("./static/merge.js");
+  const [typed, ...others] = [mine, base, theirs].map((text) => ({ body: [...text].join("\\n") }));
+  const { clashes, values } = merge(typed, ...others);
+  const choices = Object.fromEntries(clashes.map(({ id }) => [id, choice]));
+  return [values(choices).body.replaceAll("\\n", ""), clashes.length];
+}"""
+
+
+@in_browser
+@pytest.mark.certifies(2803)
+def test_only_changes_of_the_same_lines_clash(tab):
+    tab.go("/")
+    for case, merged, clashes in [  # a letter is a line: base, mine, theirs and the choice
+        ("abcd aBcd abCd mine", "aBCd", 0),
+        ("abcd acd abCd mine", "aCd", 0),
+        ("abcd abXcd abCd mine", "abXCd", 0),
+        ("abcd abXcd aBcd mine", "aBXcd", 0),
+        ("abcd aBCd aBcD mine", "aBCD", 0),
+        ("abcd aBCd abXD mine", "aBCD", 1),
+        ("abcd aBCd abXD both", "aBXCD", 1),
+        ("abcd ad abXcd theirs", "abXcd", 1),
+        ("ab abX abY both", "abYX", 1),
+        ("ab abX abX mine", "abX", 0),
+    ]:
+        assert tab.page.evaluate(MERGE, case.split()) == [merged, clashes], case
