@@ -34,7 +34,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        folders: ["[a-b]*/", "c*/", "d*/", "[e-m]*/", "[n-r]*/", "[s-t]*/", "[u-z]*/ test_*.py"]
+        folders: ["a*/", "[b-e]*/", "f*/", "[g-r]*/", "[s-t]*/", "[u-z]*/ test_*.py"]
     steps:
       - uses: actions/checkout@v5
         with:

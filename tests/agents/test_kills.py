@@ -84,7 +84,7 @@ def serving(models):
 def board_server(file):
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
-    script = Path(__file__).parents[1] / "tools" / "counting_server.py"
+    script = Path(__file__).parent / "tools" / "counting_server.py"
     with subprocess.Popen([sys.executable, script, file, str(port)], env=SLOW) as server:
         try:
             until(lambda: psutil.Process(server.pid).net_connections(), 60)

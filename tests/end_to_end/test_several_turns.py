@@ -56,7 +56,7 @@ def model():
 
 @pytest.fixture
 def members(tmp_path, model):
-    server = Path(__file__).parents[1] / "tools/tiny_server.py"
+    server = Path(__file__).parents[1] / "agents/tools/tiny_server.py"
     ports = free_ports(3)
     peers = ", ".join(f'"127.0.0.1:{port}"' for port in ports)
     with Vendor(model).serving() as vendor:

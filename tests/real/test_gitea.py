@@ -137,7 +137,7 @@ def test_a_kill_after_the_request_leaves_one_comment(tmp_path, gitea, source):
 
 def test_a_comment_approves_a_call(tmp_path, gitea):
     model = Vendor(Answer(calls=[("board__comment", {"text": "merge"})]), "Merged.")
-    server = json.dumps(str(Path(__file__).parents[1] / "tools" / "tiny_server.py"))
+    server = json.dumps(str(Path(__file__).parents[1] / "agents/tools/tiny_server.py"))
     with model.serving():
         more = REVIEWER.replace("MODEL", model.url).replace("SERVER", server)
         more = more.replace("CALLS", json.dumps(str(tmp_path / "calls")))

@@ -1,4 +1,4 @@
-"""A real Gitea shows and hides what tests/features/landing/forge/test_shown.py takes for shown and hidden."""
+"""A real Gitea shows and hides what the forge's own test_shown.py expects."""
 
 import httpx
 import pytest

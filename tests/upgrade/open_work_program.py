@@ -10,17 +10,22 @@ from datetime import timedelta
 import msgspec
 
 from crewlet import Nak, Node, Suspend
-from crewlet.agents.conversation.transcripts.sweeper import Sweeper
 from crewlet.agents.models.reply import Call
 from crewlet.agents.session import agent_session
 from crewlet.broker.coordination.store import LEDGER, TASKS
 from crewlet.company import parse_company
 from crewlet.events.ids import named_id
-from crewlet.framework.feature import Parts
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, Timer
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.ledger import Result, ledger_key
+
+try:
+    from crewlet.agents.conversation.transcripts.sweeper import Sweeper
+    from crewlet.framework.feature import Parts
+except ImportError:  # their paths in 0.9.1
+    from crewlet.agents.transcripts.sweeper import Sweeper
+    from crewlet.features.feature import Parts
 
 COMPANY = "{name: Open, roles: [{name: desk}, {name: shelf}, {name: early}, {name: late}]}"
 

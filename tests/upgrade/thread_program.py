@@ -9,15 +9,16 @@ from types import SimpleNamespace
 
 import msgspec
 
-from crewlet.agents.conversation.rows import Row
 from crewlet.agents.threads import Post, Thread
 
 try:
     from crewlet.agents.conversation.memory.background import rows_before
     from crewlet.agents.conversation.memory.log_state import LogState
+    from crewlet.agents.conversation.rows import Row
 except ImportError:  # their paths in the releases
     from crewlet.agents.background import rows_before
     from crewlet.agents.log_state import LogState
+    from crewlet.agents.rows import Row
 
 
 async def read_thread(turn):

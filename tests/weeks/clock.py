@@ -12,8 +12,12 @@ from crewlet.broker.jetstream import api, receipts, seat_stream, stream_reader
 from crewlet.broker.jetstream.batch_write import TTL
 from crewlet.broker.jetstream.connection import NatsConnection
 from crewlet.broker.jetstream.streams import SECOND, Topology
-from crewlet.features.work.schedule import scheduler
 from crewlet.node.tasks import owner
+
+try:
+    from crewlet.features.work.schedule import scheduler
+except ImportError:  # its path in the releases, on which tests/upgrade runs this file
+    from crewlet.features.schedule import scheduler
 
 FACTOR = 21_600
 """A day lasts four seconds. The server counts a TTL in whole seconds, so its shortest is 6 h."""

@@ -13,7 +13,7 @@ from crewlet.node import Node
 from tests.node.conversing import Talk
 from tests.node.operated import Operated
 
-TESTS = Path(__file__).parents[2]
+TESTS = Path(__file__).parents[1]
 STAND_IN = TESTS / "programs/stand_in.py"
 ENV = {"DEV_KEY": "key-of-the-program", "BOARD_TOKEN": "token-of-the-tool"}
 COMMENT = ["board__comment", {"text": "Fixed in 1.2"}]

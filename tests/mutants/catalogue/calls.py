@@ -9,7 +9,10 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("calls")
 
-SIMULATED = "tests/testing/simulation/test_named_tasks.py::test_each_id_is_one_task_with_one_answer_under_faults"
+SIMULATED = (
+    "tests/testing/simulation/test_named_tasks.py::"
+    "test_each_id_is_one_task_with_one_answer_under_faults"
+)
 
 
 @TIER.fault(

@@ -74,7 +74,7 @@ fault with the same number is caught with few.
 
 
 def seeds(invariant: str, plan: str, last: int, *, first: int = 1, minutes: int = 1) -> str:
-    """Return the test id for seeds of a simulation profile or a tests/testing/simulation/planned.py plan.
+    """Return the test id for seeds of a simulation profile or a plan of `planned.py`.
 
     Without the fault all seeds keep every invariant. With it, at least one breaks `invariant`.
     """

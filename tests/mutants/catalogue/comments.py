@@ -14,7 +14,10 @@ TIER = Tier("comments")
 STORY = "tests/stories/test_comments.py::test_"
 STOPPED = "tests/stories/test_stopped_work.py::test_"
 WORDS = "tests/stories/test_words.py::test_"
-THREADS = "tests/features/landing/checks/test_thread.py::test_only_the_command_and_courtesy_are_for_the_node"
+THREADS = (
+    "tests/features/landing/checks/test_thread.py::"
+    "test_only_the_command_and_courtesy_are_for_the_node"
+)
 
 
 @TIER.fault(

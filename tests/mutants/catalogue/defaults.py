@@ -34,7 +34,10 @@ TEAM = "tests/defaults/test_team.py::test_"
 TWO_CHANGES = f"{MERGES}of_two_approved_changes_that_fail_together_one_is_merged"
 BUDGET = f"{TEAM}requests_at_once_stay_within_the_budget_and_the_inbox_says_that_it_is_spent"
 REACH = f"{SANDBOX}commands_and_checks_reach_no_file_key_or_server"
-DISMISSAL = "tests/features/landing/forge/test_dismissals.py::test_a_dismissed_approval_merges_nothing_and_stops_no_other"
+DISMISSAL = (
+    "tests/features/landing/forge/test_dismissals.py::"
+    "test_a_dismissed_approval_merges_nothing_and_stops_no_other"
+)
 
 
 @TIER.fault(TWO_CHANGES, lines=(1651,))

@@ -241,7 +241,10 @@ IN_DOUBT = (
 NEW_CLAIM = (
     "tests/features/landing/checks/test_histories.py::test_auto_needs_a_new_claim_for_a_new_commit"
 )
-HISTORY = "tests/features/landing/checks/test_histories.py::test_work_is_merged_if_and_only_if_it_has_a_reason"
+HISTORY = (
+    "tests/features/landing/checks/test_histories.py::"
+    "test_work_is_merged_if_and_only_if_it_has_a_reason"
+)
 
 
 @TIER.fault(f"{HISTORY}[auto-push]", lines=(1310,))

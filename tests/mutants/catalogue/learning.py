@@ -12,7 +12,10 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("learning")
 
-PROPOSAL = "tests/features/knowledge/learning/test_lessons.py::test_text_of_others_becomes_at_most_a_proposal"
+PROPOSAL = (
+    "tests/features/knowledge/learning/test_lessons.py::"
+    "test_text_of_others_becomes_at_most_a_proposal"
+)
 
 
 @TIER.fault(f"{PROPOSAL}[asked_by_a_colleague]", f"{PROPOSAL}[in_a_result]", lines=(374,))

@@ -24,7 +24,10 @@ TIER = Tier("outbound")
 ANSWERS = "tests/features/outbound/test_answers.py::test_"
 APPS = "tests/features/outbound/test_github_apps.py::test_"
 ENDINGS = "tests/features/supervision/report/test_endings.py::test_a_bad_ending_reaches_a_person"
-UNANSWERED = "tests/features/outbound/test_unanswered.py::test_the_notice_goes_where_the_answer_would_have_gone"
+UNANSWERED = (
+    "tests/features/outbound/test_unanswered.py::"
+    "test_the_notice_goes_where_the_answer_would_have_gone"
+)
 LOST = "tests/features/outbound/test_answers.py::test_a_lost_response_leaves_one_post[github]"
 
 

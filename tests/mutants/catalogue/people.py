@@ -42,7 +42,8 @@ def disabling_is_not_followed(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/features/people/team/test_undoing.py::test_a_start_undoes_what_its_file_lacks[one of two changes]",
+    "tests/features/people/team/test_undoing.py::"
+    "test_a_start_undoes_what_its_file_lacks[one of two changes]",
     lines=(2046,),
 )
 def edited_file_undoes_in_silence(patch: Patches) -> None:

@@ -2,8 +2,8 @@
 
 import shutil
 
-from tests.forge.rig import on_github
-from tests.forge.team import working
+from tests.features.landing.forge.rig import on_github
+from tests.features.landing.forge.team import working
 from tests.released.checkout import LAST_RELEASE, checkout
 from tests.stories.test_latest_word import opened
 from tests.upgrade.test_latest_formats import hurried
