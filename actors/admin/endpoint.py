@@ -62,7 +62,9 @@ class Endpoint:
         )
 
     async def stop(self) -> None:
-        """Close all connections: following verbs at once, others after FINISH_S. Idempotent."""
+        """Close all connections. A second call does nothing.
+
+        A verb that follows a stream, and so never ends, is cut at once. Others get FINISH_S."""
         server = self._server
         self._server = None
         if server is None:

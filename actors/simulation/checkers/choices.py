@@ -1,5 +1,6 @@
-"""Which turn a consumer that looks ahead starts next: its forms of S5, S11, S17, L5 and L6.
+"""Checks which turn a consumer starts next, if it has fetched more messages than it can run.
 
+These are the invariants S5, S11, S17, L5 and L6 of docs/reference/simulation.md for that case.
 Turns that were chosen in order may start in any order, because their reads of the ledger race.
 So this checker reads the choices themselves, which `actors.simulation.choices` records.
 """

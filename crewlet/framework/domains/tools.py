@@ -1,4 +1,7 @@
-"""Serves the domains' tools to seats and to an operator's assistant, always at linearizable."""
+"""Serves the domains' tools to seats and to an operator's assistant.
+
+Their reads are linearizable: each sees all writes that ended before it, on any node.
+"""
 
 from __future__ import annotations
 

@@ -109,7 +109,8 @@ class Store:
     async def write_small(self, job: Callable[[apsw.Connection], T]) -> T:
         """`write` for a job that takes less time than a switch to the thread and back.
 
-        It may join the open `group`. `read_now` sees it at once, and all else commits it first."""
+        The job may share one open transaction, the `group`, with other small writes. `read_now`
+        sees that transaction. Each other read or write commits it first."""
         if self._may_group():
             return self.group.run(self._connection(), job)
         return await self.write(job)

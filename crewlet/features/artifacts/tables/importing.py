@@ -13,7 +13,9 @@ from crewlet.features.artifacts.tables.reading import Sheet
 
 
 def keep_held_ids(sheet: Sheet, held: Collection[str]) -> None:
-    """Undo the respelling of ids that the store has: a row may really be called 1.0."""
+    """Give a row the file's own spelling of its id, if the table has a row of that name.
+
+    Reading turns a spreadsheet's `1.0` into the id `1`, but a row may really be called `1.0`."""
     for row in sheet.rows:
         if sheet.respelled.get(row.id) in held:
             row.id = sheet.respelled[row.id]

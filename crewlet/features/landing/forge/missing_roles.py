@@ -28,7 +28,9 @@ def is_namesake(seat: Seat, login: str) -> bool:
 
 
 def how_to_add(company: Company, vendor: str, login: str, tokens_login: str) -> str:
-    """Return the edit of the company file. A role with the token's login may lack its person's."""
+    """Return the edit of the company file that gives `login` a role.
+
+    A human role counts as free if it has no login, or only that of the node's own token."""
     contact = contact_of(vendor, login)
     unclaimed = [
         seat

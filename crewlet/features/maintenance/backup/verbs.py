@@ -146,7 +146,7 @@ class Backups:
         self._host.queue.record_soon(event)
 
     async def _make(self, folder: Path, args: Wanted) -> AsyncGenerator[Step]:
-        """A copy comes before its log, so that the restored log continues it."""
+        """Copy each database before its log, so that the restored log has all later records."""
         from crewlet.storage.statelog.retention import backup  # it imports SQLite's driver
         from crewlet.storage.statelog.schema import UnusableFile
 

@@ -1,4 +1,8 @@
-"""What outsiders add to a node: a turn's mark, the limit of a copied text, and two notices."""
+"""Marks each turn that an outsider has caused, so that it gets only the tools that are open.
+
+A turn on an item that was copied from a stranger's message is limited too. If tools are withheld,
+the model is told in that turn, and a person once for each seat.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Cases for quiesce, detach and delete, and for their effect on other clients."""
+"""Cases for quiesce, detach and delete, and for their effect on other clients.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

@@ -132,7 +132,7 @@ class Audit:
     def _check_floor(self, node: str, mark: Mark, told: str) -> None:
         """A node that cannot reach the log either may serve stale reads under its last floor."""
         known_s = self._time() - FLOOR_NEWS_S
-        if self._world.apart_s.get(node, 0.0) >= known_s:
+        if self._world.log_missed_at_s.get(node, 0.0) >= known_s:
             return
         if self._world.blind_since.get(node, known_s) < known_s:
             self._fail("floor", f"{told}, although it has long been unable to read the floor")

@@ -175,7 +175,7 @@ class FaultyLogs:
         try:
             return await self._link.call(read, LogUnreachable)
         except logs.LogError:
-            self._world.apart_s[self._node] = self._world.runtime.time()
+            self._world.log_missed_at_s[self._node] = self._world.runtime.time()
             raise
 
     def _leader(self) -> StoredLog:
