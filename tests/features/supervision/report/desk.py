@@ -43,6 +43,7 @@ def company_with(dev, top):
     company = {
         "name": "Acme",
         "project": "ENG",
+        "work_tools": "all",
         "models": {"m": {"openai": "m", "base_url": "http://m.test/v1", "context_tokens": 99_000}},
         "api_urls": {vendor: f"http://127.0.0.1/{vendor}" for vendor in VENDORS},
         "integrations": {
