@@ -10,6 +10,8 @@ from tests.features.work.wakes.scene import in_scene
 ROUTED = """
 integrations: {github: {secret: "${SECRET}"}}
 routes: [{event: github/issue_comment.created, to: dev}]
+work_tools: all
+page_tools: all
 """
 
 
