@@ -111,7 +111,7 @@ def test_an_answer_that_was_taken_but_not_acked_starts_no_turn(never_acks, text,
 
 
 def test_comments_on_pull_requests(old, tmp_path):
-    hurried_old = {"PYTHONPATH": f"{old / 'tests/features/landing/forge/hurried'}:{old}"}
+    hurried_old = {"PYTHONPATH": f"{old / 'tests/forge/hurried'}:{old}"}
     with on_github(tmp_path) as forge, working(forge, env=hurried_old, **ASK) as team:
         keys = [team.hand_over(*work(f"touch {name}"), *AGAIN)[0] for name in "abcd"]
         early, asked, thanked, approved = keys

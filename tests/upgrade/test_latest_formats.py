@@ -41,7 +41,7 @@ def old(request, tmp_path_factory):
 
 
 def hurried(code):
-    return {"PYTHONPATH": f"{code / 'tests/features/landing/forge/hurried'}:{code}"}
+    return {"PYTHONPATH": f"{code / 'tests/forge/hurried'}:{code}"}
 
 
 def test_an_ended_yes_stays_ended_and_the_status_comment_stays_one(old, tmp_path):

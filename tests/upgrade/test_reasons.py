@@ -41,7 +41,7 @@ def test_waiting_approved_and_failed_work_lands_once(old):
 
 
 def test_submitted_work_keeps_its_claim_its_yes_and_its_review(old, tmp_path):
-    hurried_old = {"PYTHONPATH": f"{old / 'tests/features/landing/forge/hurried'}{os.pathsep}{old}"}
+    hurried_old = {"PYTHONPATH": f"{old / 'tests/forge/hurried'}{os.pathsep}{old}"}
     with on_github(tmp_path) as forge, working(forge, env=hurried_old, **AUTO) as team:
         claims = {"a": "done", "b": "review", "c": "review"}
         keys = [team.hand_over(*work(f"touch {name}", claims[name]))[0] for name in claims]
