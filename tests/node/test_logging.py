@@ -21,6 +21,7 @@ from tests.node.conversing import COMPANY, talking
 pytestmark = pytest.mark.slow
 
 KEY = "sk-" + "very-secret"
+RANDOM_KEY = "sk-" + "x7Qp2LmZ9vTb4Rk8"
 HOOK = "hook-" + "of-the-company"
 
 
@@ -59,14 +60,21 @@ def fail_on_a_node(work=fails, company=COMPANY):
 
 
 @pytest.mark.field("A4")
-def test_an_embedded_node_logs_through_logging_without_locals(caplog, capsys):
+def test_an_embedded_node_logs_through_logging_without_locals(caplog, capsys, monkeypatch):
+    monkeypatch.setenv("MY_KEY", RANDOM_KEY)
     (reason, *_) = fail_on_a_node()
     record = next(one for one in caplog.records if one.getMessage().startswith("handler_raised"))
     assert (record.name, record.levelname) == ("crewlet.agents.handlers.callable", "WARNING")
     assert record.crewlet["seat"] == "dev" and record.exc_info is None
     assert "in fails" in caplog.text and "TimeoutError: *** failed" in caplog.text
-    assert KEY not in caplog.text + reason and "a local value" not in caplog.text
+    assert RANDOM_KEY not in caplog.text + reason and "a local value" not in caplog.text
     assert capsys.readouterr().out == ""
+
+
+@pytest.mark.field("A4")
+def test_the_log_also_hides_a_key_that_could_be_a_setting(caplog):
+    fail_on_a_node()
+    assert "TimeoutError: *** failed" in caplog.text and KEY not in caplog.text
 
 
 @pytest.mark.field("A4")

@@ -179,8 +179,8 @@ def test_a_parked_run_holds_nothing_and_takes_the_first_answer() -> None:
             "Which branch?"
         ]
         await node.node.runs.completed("dev", "r1", "all green")
-        await until(lambda: len(worker.turns) == 4)
-        assert worker.texts[3] == [later.value("text", str, ""), "all green"]
+        await until(lambda: len(worker.turns) == 5)
+        assert worker.texts[3:] == [[later.value("text", str, "")], ["all green"]]
 
     on_nodes(test, turn=worker)
 
@@ -264,8 +264,8 @@ def test_a_run_moves_with_its_seat_to_another_node() -> None:
         assert worker.texts == [["suspend r1"]]
         assert await holds(other) == ["run"] and await waiting(other) == (1, 0)
         await first.node.runs.completed("dev", "r1", "all green")
-        await until(lambda: len(worker.turns) == 2)
-        assert worker.texts[1] == ["waits", "all green"]
+        await until(lambda: len(worker.turns) == 3)
+        assert worker.texts[1:] == [["waits"], ["all green"]]
 
     on_nodes(test, "n1", "n2", turn=worker)
 

@@ -136,6 +136,8 @@ GOOD: dict[str, dict[str, object]] = {
     "task.progress": {"turn_id": "t1", "text": "a secret thing"},
     "webhook.test": {"source": "dev", "text": "a secret thing"},
     "answer": {"event_id": "e1", "timeout_s": 1},
+    "answer.stream": {"handle": "dev", "event_id": "e1", "timeout_s": 1},
+    "task.stream": {"handle": "dev", "id": "a secret thing", "timeout_s": 1},
     "seats.local": {"handles": ["dev"]},
     "seat.retire": {"handle": "dev", "yes": "dev"},
 }
