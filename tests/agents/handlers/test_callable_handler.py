@@ -34,6 +34,7 @@ class TestOutcomes:
         [
             (None, Ack()),
             ("done", Ack(answer="done")),
+            (17, Ack("17")),
             (Ack(answer="yes"), Ack(answer="yes")),
             (Nak("no"), Nak("no")),
             (Defer("later", 2.0), Defer("later", 2.0)),
