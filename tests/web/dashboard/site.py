@@ -82,7 +82,8 @@ class Site:
 
     def text(self, *arguments: str, typed: str = "") -> str:
         """Run a command and return what it prints."""
-        command = [sys.executable, "-m", "crewlet", *arguments]
+        # Without -P, the working directory's code would win over a release on PYTHONPATH.
+        command = [sys.executable, "-P", "-m", "crewlet", *arguments]
         done = subprocess.run(
             command,
             input=typed,

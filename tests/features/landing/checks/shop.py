@@ -197,7 +197,7 @@ class Shop(Site):
         return bool(self.git(seat, f"git ls-tree main {name}"))
 
     def command(self, *words):
-        argv = [sys.executable, "-m", "crewlet", *words]
+        argv = [sys.executable, "-P", "-m", "crewlet", *words]
         return subprocess.run(argv, env=self._environment, capture_output=True, check=False)
 
     def trials(self):
