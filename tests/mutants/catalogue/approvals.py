@@ -19,7 +19,7 @@ LOOPS = "tests/features/approvals/test_loop_guard.py::test_"
 
 
 @TIER.fault(
-    f"{APPROVALS}only_a_clear_yes_of_an_approver_in_the_conversation_approves", lines=(292,)
+    f"{APPROVALS}only_the_command_of_an_approver_in_the_conversation_approves", lines=(292,)
 )
 def a_strangers_yes_approves(patch: Patches) -> None:
     """The sender of a "yes" is not checked."""
@@ -57,10 +57,10 @@ def a_quoted_yes_approves(patch: Patches) -> None:
     patch.set(grammar, "own_and_quoted", lambda said: (said.lstrip("> "), ""))
 
 
-@TIER.fault(f"{TALK}an_approver_is_told_if_what_looks_like_an_answer_is_none", lines=(297,))
+@TIER.fault(f"{TALK}an_approver_is_told_the_step_once_and_after_each_failed_command", lines=(297,))
 def an_unclear_answer_gets_no_reply(patch: Patches) -> None:
     """An approver who wrote "LGTM" believes that the call is decided."""
-    patch.set(grammar, "is_like_an_answer", lambda said: False)
+    patch.set(answers, "_is_told", lambda run, act: False)
 
 
 @TIER.fault(f"{TALK}a_question_its_reminder_and_its_verdict_wake_no_other_follower", lines=(298,))

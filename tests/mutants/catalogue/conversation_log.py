@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from crewlet.agents.conversation.log_store import FencedValues
-from crewlet.agents.conversation.transcripts import listing, service
+from crewlet.agents.conversation.transcripts import listing, service, sweeper
 from crewlet.agents.conversation.transcripts.service import Transcripts
-from crewlet.agents.conversation.transcripts.transcript import Keeping
 from crewlet.agents.session import _Request
 from crewlet.broker.memory.store import Shelf
 from tests.mutants.mutant import Patches, Tier
@@ -72,7 +71,12 @@ def folded_rows_are_erased_at_once(patch: Patches) -> None:
 )
 def an_unfinished_turn_has_the_short_retention(patch: Patches) -> None:
     """A turn that waits for a person loses its log, and then repeats its writes."""
-    patch.set(Keeping, "until", lambda keeping, turn, since: since + keeping.retention)
+    erase = sweeper.erase_ended_copies
+
+    async def blind(store: Any, open_ids: Any, now: Any) -> set[str]:
+        return await erase(store, (), now)
+
+    patch.set(sweeper, "erase_ended_copies", blind)
 
 
 @TIER.fault(f"{TRANSCRIPTS}test_a_page_of_logs_reads_little_of_a_large_store", lines=(403,))

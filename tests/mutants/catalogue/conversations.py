@@ -211,8 +211,10 @@ def stdout_is_parsed_as_an_outcome(patch: Patches) -> None:
     """
     said = command.said
 
-    def credulous(text: str) -> Any:
-        return outcomes.written(text.encode(), "") if text.startswith("{") else said(text)
+    def credulous(text: str, *, is_cut: bool = False) -> Any:
+        if text.startswith("{"):
+            return outcomes.written(text.encode(), "")
+        return said(text, is_cut=is_cut)
 
     patch.set(command, "said", credulous)
 

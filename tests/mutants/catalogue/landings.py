@@ -108,7 +108,7 @@ def a_dropped_item_keeps_its_merge(patch: Patches) -> None:
 @TIER.fault(f"{RULES}a_colleague_without_merge_cannot_push_that_base_either", lines=(847,))
 def a_seat_may_push_the_base(patch: Patches) -> None:
     """An agent gets round the check with `git push`."""
-    patch.set(workspace, "_kept_from_base", lambda spec, *, runs_git: spec)
+    patch.set(workspace, "_with_own_branches", lambda spec: spec)
 
 
 @TIER.fault(f"{KEEPER}the_next_owner_makes_the_effects_that_a_crash_has_left", lines=(848,))
@@ -282,13 +282,8 @@ def a_review_outlasts_a_refusal(patch: Patches) -> None:
 
 @TIER.fault(f"{IN_DOUBT}[condition]", lines=(1315,))
 def the_condition_of_an_approval_is_ignored(patch: Patches) -> None:
-    """The work is merged whatever the agent makes of the review's words."""
-    yes_of = approvals._yes_of
-    patch.set(
-        approvals,
-        "_yes_of",
-        lambda review, row, seen: replace(yes_of(review, row, seen), has_words=False),
-    )
+    """An approving review is a yes, whatever its words demand."""
+    patch.set(approvals, "_without_words", lambda reviews, seen: list(reviews))
 
 
 @TIER.fault(f"{HISTORY}[auto-push]", f"{HISTORY}[auto-forge]", lines=(1316,))
@@ -298,12 +293,9 @@ def auto_merges_during_a_pause(patch: Patches) -> None:
         before(patch, kind, lambda old, given: (old, replace(given, is_paused=False)))
 
 
-@TIER.fault(
-    "tests/features/landing/checks/test_yes.py::test_the_flags_have_only_a_claim_and_a_yes_that_stand",
-    lines=(1317,),
-)
-def a_row_lacks_the_flags(patch: Patches) -> None:
-    """A node of the last release takes a lapsed claim for one that stands."""
+@TIER.fault("tests/guards/merging/test_stored.py::test_a_restart_changes_no_row", lines=(1317,))
+def an_empty_claim_is_not_stored(patch: Patches) -> None:
+    """The row is read as one of an earlier release, so a lapsed claim stands again."""
 
     def encode(row):
         return msgspec.json.encode(row)

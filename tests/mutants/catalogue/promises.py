@@ -16,7 +16,7 @@ from crewlet.broker.memory.mailbox import MemoryMailbox
 from crewlet.broker.memory.server import MemoryServer
 from crewlet.events.ids import named_id
 from crewlet.node import timer_rows
-from crewlet.node.tasks import timers
+from crewlet.node.tasks import expiry, owner, timers
 from crewlet.node.tasks.ending import TaskEnder
 from crewlet.node.tasks.owner import EXPIRED, OUTAGES, TaskOwner
 from crewlet.node.tasks.service import Tasks
@@ -183,10 +183,11 @@ def a_cancel_ends_only_a_delayed_task(patch: Patches) -> None:
 def only_the_scheduler_expires_a_task(patch: Patches) -> None:
     """The owner does not look at the expiry, so a task starts late while the scheduler is away."""
 
-    async def never(self: TaskOwner, handle: str, message: Any) -> bool:
+    async def never(host: Any, handle: str, message: Any) -> bool:
         return False
 
-    patch.set(TaskOwner, "_is_expired", never)
+    patch.set(owner, "is_expired", never)
+    patch.set(expiry, "is_expired", never)
 
 
 @TIER.fault(default("S32"), lines=(2182,))
