@@ -20,8 +20,6 @@ from types import SimpleNamespace as Stub
 from crewlet import Node
 from crewlet.agents.models.scripted import ScriptedModel, standing_in
 from crewlet.company import parse_company
-from crewlet.features.work.schedule.feature import RunNow, run_now
-from crewlet.features.work.schedule.scheduler import Scheduler
 
 DAY = datetime.fromisoformat(sys.argv[2])
 
@@ -35,6 +33,9 @@ def company(**texts):
     return parse_company(str({"name": "Acme", "models": {"m": model}, "roles": [dev]}))
 
 async def leave():
+    from crewlet.features.schedule.feature import RunNow, run_now
+    from crewlet.features.schedule.scheduler import Scheduler
+
     async with Node(company(kept="a", edited="b", removed="c"), web=False) as node:
         await node.drain()
         clock = Stub(now=lambda: DAY.replace(hour=9, minute=minute), monotonic=float)

@@ -36,14 +36,14 @@ pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 NEW_FIELDS = """
 from datetime import UTC, datetime
 import msgspec
-from crewlet.features.landing.checks.machine import stored
-from crewlet.features.landing.checks.machine.evidence import Work
-from crewlet.features.landing.checks.machine.pull import Pull
-from crewlet.features.landing.checks.machine.row import Landing, MergeRecord, Move, Wake
-from crewlet.features.landing.checks.machine.thread import Post
-from crewlet.features.landing.checks.machine.yes import Pass, Taken, Yes
-from crewlet.features.landing.forge.edits import Wording
-from crewlet.features.landing.forge.links import Copy, Link
+from crewlet.features.checks.machine import stored
+from crewlet.features.checks.machine.evidence import Work
+from crewlet.features.checks.machine.pull import Pull
+from crewlet.features.checks.machine.row import Landing, MergeRecord, Move, Wake
+from crewlet.features.checks.machine.thread import Post
+from crewlet.features.checks.machine.yes import Pass, Taken, Yes
+from crewlet.features.forge.edits import Wording
+from crewlet.features.forge.links import Copy, Link
 
 at = datetime(2027, 1, 1, tzinfo=UTC)
 yes = Yes(by="ada", commit="a", at=at, is_comment=True)
