@@ -1,7 +1,6 @@
 """A node is off for over a month while people act on the real Gitea. A month lasts 20 seconds."""
 
 # ruff: noqa: F401, F811 - fixtures of other files
-import os
 import time
 
 import pytest
@@ -12,9 +11,15 @@ from tests.real.forges import gitea, gitea_server
 from tests.real.test_stopped_work import forge
 from tests.released.checkout import checkout
 from tests.stories.test_latest_word import is_asked, next_second, opened
+from tests.upgrade.test_latest_formats import hurried
 
 RELEASE_0_9_0 = "1e9dec5c"
 MONTH_S = 20
+SHORT_MONTH = f"""
+    poller.POLLS = poller.Bucket(poller.POLLS.name, age_s={MONTH_S})
+    poller.OVERLAP_S = {MONTH_S / 10}
+"""
+"""Makes the cursor of that release expire in such a month."""
 STOP = "Do not merge this. It breaks billing."
 
 
@@ -27,7 +32,9 @@ def test_nothing_merges_against_what_people_did_meanwhile(
     env = {"FORGE_MONTH_S": str(MONTH_S)}
     if not has_cursor:
         old = checkout(tmp_path_factory.mktemp("code"), RELEASE_0_9_0)
-        env["PYTHONPATH"] = os.pathsep.join([HURRIED.split(os.pathsep)[0], str(old)])
+        with (old / "tests/forge/hurried/sitecustomize.py").open("a") as file:
+            file.write(SHORT_MONTH)
+        env |= hurried(old)
     with working(forge, merge=merge, env=env) as team:
         objected, closed, wanted = works = [opened(team) for _ in range(3)]
         forge.comment("ada", wanted[1], "Thanks!")

@@ -8,7 +8,7 @@ from tests.features.landing.forge import reopening
 from tests.features.landing.forge.rig import HURRIED
 from tests.features.landing.forge.team import working
 from tests.real.forges import forge, gitea, gitea_server, github
-from tests.upgrade.test_latest_formats import old
+from tests.upgrade.test_latest_formats import hurried, old
 
 
 @pytest.fixture(params=["merge", "squash", "rebase"], autouse=True)
@@ -35,9 +35,7 @@ def test_the_agent_answers_where_the_person_looks(forge):
 
 @pytest.mark.certifies(1550)
 def test_an_item_that_a_release_has_merged(forge, old):
-    with working(
-        forge, env={"PYTHONPATH": f"{old / 'tests/features/landing/forge/hurried'}:{old}"}
-    ) as team:
+    with working(forge, env=hurried(old)) as team:
         key, issue = reopening.merged(team)
         team.use(HURRIED)
         team.restart()

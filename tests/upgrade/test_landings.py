@@ -105,7 +105,7 @@ def test_an_open_review_is_finished(old):
 
 
 def test_an_issue_keeps_its_item_and_its_pull_request(old, tmp_path):
-    hurried_old = {"PYTHONPATH": f"{old / 'tests/features/landing/forge/hurried'}{os.pathsep}{old}"}
+    hurried_old = {"PYTHONPATH": f"{old / 'tests/forge/hurried'}{os.pathsep}{old}"}
     with on_github(tmp_path) as forge, working(forge, env=hurried_old, **ASK) as team:
         key, issue = team.hand_over(*work("echo a > a.txt"))
         team.until_waits(key, "CI to start")
