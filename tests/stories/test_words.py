@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from crewlet.features.approvals.wording import STILL_OPEN, still_waits
+from crewlet.features.approvals.wording import STILL_OPEN
 from crewlet.features.landing.checks import lander
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.hint import BY_COMMENT
@@ -84,20 +84,21 @@ def test_assent_after_a_yes_ends_it(shop, words):
     assert "ada wrote after the yes of ada" in why_asked(shop, key)
 
 
-@pytest.mark.certifies(1507, 2551, 2552, 2561)
+@pytest.mark.certifies(1507, 2551, 2552)
 def test_a_yes_releases_no_call_and_the_command_for_it_ends_no_hold():
     with embedded({"dev": AUTO | {"approve": ["push"]}}) as shop:
-        key = shop.file("dev", run(A), PUSH, "I wait.", PUSH, claim(), "Done.")
+        key = shop.file("dev", run(A), PUSH, claim(), "Done.")
         (asked,) = shop.wait(lambda: shop.waiting(key))
         shop.after(key)
         ada_says(shop, key, "yes")
         [told] = shop.wait(lambda: [one for one in shop.comments(key) if STILL_OPEN in one])
         shop.after(key, 2)
         assert [one["id"] for one in shop.waiting(key)] == [asked["id"]]
-        assert still_waits(asked["id"]) in shop.requests[key][-1]
+        assert len(shop.requests[key]) == 2  # this model gets the words with the call's result
 
         ada_says(shop, key, re.search("Reply (`.*?`)", told)[1])
         shop.landing(key, "waiting")
+        assert "ada writes:\nyes" in shop.requests[key][2]
         assert sentences.DISCUSSED in why_asked(shop, key)
 
 

@@ -34,7 +34,7 @@ def test_a_yes_and_open_requests_stay_valid(old):
     with running({"dev": ASK, "careful": ASK | {"approve": ["push"]}}, code=old) as shop:
         ada_says = as_ada(shop)
         approved, waiting = (offered(shop, name, *AGAIN) for name in "ab")
-        calling = shop.file("careful", run("touch c"), PUSH, "I wait.", PUSH, "Pushed.")
+        calling = shop.file("careful", run("touch c"), PUSH, "Pushed.")
         shop.wait(lambda: shop.waiting(calling))
         shop.commit("dev", "touch gained")
         with shop.holding():

@@ -9,7 +9,9 @@ import pytest
 from crewlet.agents.models.reply import Call
 from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals.notify import Notifier
+from crewlet.features.approvals.wording import still_waits
 from crewlet.turn import Nak, Suspend
+from crewlet.turns.context import node_context
 from crewlet.turns.runs.finish import RunFinisher
 from tests.features.approvals.office import MERGE, Office, approvals, in_office
 
@@ -50,6 +52,27 @@ def test_only_the_command_of_an_approver_in_the_conversation_approves() -> None:
         return await office.call(turn) if turn.seat.handle == "dev" else "done"
 
     in_office(test, only_dev)
+
+
+@pytest.mark.certifies(2561)
+def test_only_a_turn_whose_call_waits_is_briefed_that_a_comment_releases_nothing() -> None:
+    briefings = []
+
+    async def briefed(office, turn):
+        texts = [await text_for(turn) for text_for in node_context(turn).agents.briefing]
+        briefings.append(" ".join(map(str, texts)))
+        return await office.call(turn) if len(briefings) == 1 else "done"
+
+    async def test(office: Office) -> None:
+        await office.say("ada", "@dev merge it")
+        (row,) = await office.waiting()
+        await office.say("ada", "@dev yes")
+        await office.say("ada", "@dev yes", issue=8)
+        await office.say("ada", await office.yes())
+        told = still_waits(row["run_id"])
+        assert [told in one for one in briefings] == [False, True, False, False]
+
+    in_office(test, briefed)
 
 
 @pytest.mark.certifies(293)
