@@ -14,6 +14,7 @@ from pathlib import Path
 
 import yaml
 
+from crewlet.features.landing.checks.machine.sentences import DISCUSSED
 from tests.doubles import Vendor
 from tests.features.landing.checks import goal
 from tests.features.landing.checks.reviewing import verdict
@@ -99,9 +100,12 @@ def play(company, team):
     def is_finished():
         (report,) = company.ask("report", history=False)
         for need in report["needs_you"]:
-            needed.append(need["command"])
-            assert need["kind"] == "asked", need
-            company.run(*CREWLET, "answer", need["id"], "Round up to six minutes")
+            needed.append((need["kind"], need["conversation"]))
+            if need["kind"] == "asked":
+                company.run(*CREWLET, "answer", need["id"], "Round up to six minutes")
+            else:  # an answer is words, so `auto` asks about that part
+                assert DISCUSSED in need["arguments"], need
+                company.run(*CREWLET, "approve", need["id"])
         (item,) = company.ask("state.read", verb="work.show", args={"key": "ENG-1"})
         return item["state"] == "done"
 
@@ -110,7 +114,8 @@ def play(company, team):
 
     company.until(is_finished, "the goal is done")
     print(company.run(*CREWLET, "report"))
-    yield needed == ["crewlet answer ENG-4 TEXT"], f"the person was needed for: {needed}"
+    expected = [("asked", "tracker:ENG-4"), ("approval", "tracker:ENG-4")]
+    yield needed == expected, f"the person was needed for: {needed}"
     yield turns_of("lead") <= 6, f"the lead had {turns_of('lead')} turns"
     yield turns_of("critic") == 5, f"the reviewer had {turns_of('critic')} turns"
     merges = company.git("rev-list", "--first-parent", "--merges", "main").split()

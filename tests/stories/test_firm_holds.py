@@ -280,9 +280,10 @@ def test_auto_asks_once_claimed_work_was_set_back(when):
 
 
 def test_auto_merges_work_that_was_in_doing_before_its_first_claim():
+    """New priorities wake it, because a person's words would make `auto` ask."""
     with embedded({"dev": AUTO}) as shop:
         key = shop.file("dev", *work("echo one > a.txt", "doing"), *HOLDS, *CLAIMS)
-        for turns in (1, 2):
+        for turns, priority in enumerate(("high", "urgent"), 1):
             shop.after(key, turns)
-            shop.write("work.comment", key=key, text="Go on")
+            shop.write("work.set", key=key, priority=priority)
         shop.reaches(key, "done")

@@ -77,13 +77,14 @@ def test_a_comment_before_the_approval_ends_nothing_however_late_it_is_read(forg
 
 
 @pytest.mark.certifies(1315)
-@pytest.mark.parametrize(("then", "asks"), [([claim(), "It is."], False), (["I cannot."], True)])
-def test_the_agent_reads_the_words_of_an_approval_first(forge, then, asks):
+@pytest.mark.parametrize("then", [[claim(), "It is."], ["I cannot."]], ids=["claims", "cannot"])
+def test_the_agent_reads_the_words_of_an_approval_and_cannot_make_them_a_yes(forge, then):
     with working(forge, merge="ask") as team:
         key, _, pull, head = opened(team, *then)
         forge.approve("reviewer", pull, "Fine if the file is named a.txt")
         forge.status(head, "success")
-        assert is_asked(team, key, pull) == asks
+        team.after(key, 2)
+        assert is_asked(team, key, pull)
         assert "Fine if the file is named" in team.requests[key][-1]
 
 

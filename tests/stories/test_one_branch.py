@@ -5,6 +5,7 @@ import threading
 
 import pytest
 
+from crewlet.features.landing.checks.machine.sentences import DISCUSSED
 from tests.doubles import Failure
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.relay import (
@@ -202,6 +203,7 @@ def test_done_over_a_colleagues_branch_is_refused_and_a_hand_over_merges_it(rela
         shop.write("work.set", key="ENG-1", assignee="dev")
         shop.write("work.comment", key="ENG-1", text=f"Please go on with {relay.job(DONE)}")
         shop.call("seat.resume", handle="dev")
+        assert DISCUSSED in shop.say("ENG-1", "yes")["check"]
         shop.reaches("ENG-1", "done")
         assert on_main(shop) == {"a"} and named(shop) == []
 

@@ -5,7 +5,7 @@ import pytest
 
 from tests.features.landing.checks.shop import call, claim, unclaimed, work
 from tests.features.landing.forge.team import working
-from tests.stories.test_latest_word import next_second, opened
+from tests.stories.test_latest_word import is_asked, next_second, opened
 from tests.stories.test_pull_requests import forge, stays_open
 from tests.stories.test_wanted_work import A, meanwhile, shop, why_asked
 
@@ -126,8 +126,11 @@ def test_an_agent_that_claims_again_in_its_turn_has_moved_nothing(forge):
         forge.approve("reviewer", pull, "Fine if the file is named a.txt")
         assert team.after(key, 2)["state"] == "review"
         forge.status(head, "success")
-        team.wait(lambda: team.waiting(key) or forge.pull(pull)["merged"])
-        assert forge.pull(pull)["merged"]
+        assert is_asked(team, key, pull)
+
+        next_second(team)
+        forge.approve("reviewer", pull)  # no review would end a set-back
+        team.until_state(key, "done")
 
 
 @quick

@@ -37,7 +37,9 @@ def test_a_person_is_asked_after_two_runs_and_an_answer_starts_a_third(tmp_path)
         shop.after(key)
         assert runs.read_text().count("\n") == 2
         shop.text("answer", key, "Run the check again")
-        shop.reaches(key, "done")
+        shop.after(key, 2)
+        assert runs.read_text().count("\n") == 3
+        assert shop.despite_words(key)["state"] == "done"
 
 
 @pytest.mark.certifies(2560)

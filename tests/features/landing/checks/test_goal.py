@@ -2,6 +2,7 @@
 
 import pytest
 
+from crewlet.features.landing.checks.machine.sentences import DISCUSSED
 from tests.agents.workspaces.conftest import needs_bwrap
 from tests.features.landing.checks import goal
 from tests.features.landing.checks.embedded import embedded
@@ -11,7 +12,7 @@ pytestmark = [pytest.mark.long, pytest.mark.real, needs_bwrap]
 
 
 @pytest.mark.certifies(1070, 1071, 1072, 1073)
-def test_a_goal_of_four_parts_needs_the_person_once():
+def test_a_goal_of_four_parts_needs_the_person_only_for_the_part_with_a_question():
     with running(goal.SEATS) as shop:
         goal.start(shop)
         shop.wait(lambda: shop.has("dev", "sum.txt") and shop.has("dev", "help.txt"))
@@ -22,6 +23,7 @@ def test_a_goal_of_four_parts_needs_the_person_once():
         assert b"a question waits on ENG-4" in shop.command("run", "ls").stderr
 
         assert shop.command("answer", "ENG-4", "Round up to six minutes").returncode == 0
+        assert DISCUSSED in shop.say("ENG-4", "yes")["check"]
         shop.reaches("ENG-1", "done")
 
         assert len(shop.call("history.turns", seat="lead")[0]["rows"]) <= 5

@@ -2,6 +2,7 @@
 
 import pytest
 
+from crewlet.features.landing.checks.machine.sentences import DISCUSSED
 from tests.features.landing.checks.shop import call, claim, run, unclaimed, work
 from tests.stories.test_holds import PRICED, meanwhile, prices, shop  # noqa: F401 - a fixture
 
@@ -9,43 +10,60 @@ from tests.stories.test_holds import PRICED, meanwhile, prices, shop  # noqa: F4
 
 pytestmark = pytest.mark.real
 
+UNCLAIMED = "has not called it finished"
+
 
 @pytest.mark.certifies(952)
-def test_words_that_were_read_before_the_claim_hold_nothing(shop):
+def test_words_that_were_read_before_the_claim_need_a_yes_and_no_new_claim(shop):
     correction = meanwhile(shop, "work.comment", then=run("true"), text="The price is 90")
     key = shop.file("dev", correction, *work("echo 90 > price.txt"))
     shop.after(key)
+    assert prices(shop) == []
+    why = shop.say(key, "yes")["check"]
+    assert DISCUSSED in why and UNCLAIMED not in why
+    shop.reaches(key, "done")
     assert prices(shop) == ["90"]
     assert len(shop.requests[key]) == 5
 
 
 @pytest.mark.certifies(952)
-@pytest.mark.parametrize(("then", "state"), [([claim(), "Good."], "done"), (["Oh."], "review")])
-def test_after_the_answer_the_work_lands_only_with_a_new_claim(shop, then, state):
+@pytest.mark.parametrize(
+    ("then", "why"),
+    [([claim(), "Good."], DISCUSSED), (["Oh."], UNCLAIMED)],
+    ids=["claims", "silent"],
+)
+def test_after_the_answer_only_a_new_claim_counts_and_auto_asks(shop, then, why):
     question = call("work_comment", key="ENG-1", text="80?", ask="ada")
     key = shop.file("dev", *PRICED, question, "I have asked.", *then)
     shop.after(key)
     assert prices(shop) == []
     shop.text("answer", key, "I think so")
-    item = shop.after(key, 2)
-    assert item["state"] == state
+    assert shop.after(key, 2)["state"] == "review"
+    (asked,) = shop.wait(lambda: shop.waiting(key))
+    assert why in asked["check"]
+    assert (UNCLAIMED in asked["check"]) == (why == UNCLAIMED)
+    assert prices(shop) == []
 
 
 @pytest.mark.certifies(953)
 @pytest.mark.parametrize(
-    ("then", "state", "merged"),
+    ("then", "state"),
     [
-        (work("echo 90 > price.txt"), "done", ["80", "90"]),
-        (work("echo 90 > price.txt", "review"), "review", ["80"]),
-        (unclaimed("echo 90 > price.txt"), "doing", ["80"]),
-        ([claim(), "It is right."], "done", ["80"]),
+        (work("echo 90 > price.txt"), "review"),
+        (work("echo 90 > price.txt", "review"), "review"),
+        (unclaimed("echo 90 > price.txt"), "doing"),
+        ([claim(), "It is right."], "done"),
     ],
     ids=["done", "review", "unclaimed", "no change"],
 )
-def test_new_work_on_a_merged_item_reopens_it(shop, then, state, merged):
+def test_new_work_on_a_merged_item_reopens_it(shop, then, state):
     key = shop.file("dev", *PRICED, "Done.", *then)
     shop.after(key)
     shop.write("work.comment", key=key, text="There is a typo")
     item = shop.after(key, 2)
     assert item["state"] == state
-    assert prices(shop) == merged
+    assert prices(shop) == ["80"]
+    if state == "review":
+        shop.say(key, "yes")
+        shop.reaches(key, "done")
+        assert prices(shop) == ["80", "90"]
