@@ -1,7 +1,9 @@
 """The links, the wordings and the cursor of an open pull request, and of a dropped item."""
 
 import shutil
+import time
 
+from crewlet.features.landing.polling.deliveries import AT_ONCE_S
 from tests.features.landing.forge.rig import on_github
 from tests.features.landing.forge.team import working
 from tests.released.checkout import LAST_RELEASE, checkout
@@ -18,6 +20,7 @@ def prepare(team):
 
     other = forge.open_issue("ada", "Other")
     forge.comment("ada", other, "In the description")
+    time.sleep(2 * AT_ONCE_S)  # a reopening quotes a post that may be no older than the item
     team.plans["ENG-2"] = ["Later."]
     forge.label("ada", other, "crewlet")
     team.wait(lambda: "ENG-2" in team.filed())
