@@ -1,7 +1,8 @@
 """`DraftReaders` reads the draft of a turn on any node.
 
-A reader on the seat's owner is woken by the write. Another node asks the owner every ASK_EVERY_S,
-once for all its readers of that seat. The owner replies at once, so it keeps nothing for them.
+A reader on the seat's owner is woken by the write. Another node asks the owner, once for all its
+readers of that seat. The owner replies as soon as one of them has new text, or after ASK_EVERY_S.
+Each question has the readers' cursors, so the owner keeps nothing between two of them.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from msgspec import Struct
 from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.broker.port import Subscription
+from crewlet.broker.request_server import AT_A_TIME
 from crewlet.common.task_status import Piece
 from crewlet.errors import NodeRefused
 from crewlet.node.core import NodeCore
@@ -27,7 +29,16 @@ MAX_READERS: Final = 256
 """Half of the connections of the node's socket, so that readers cannot lock out a cancel."""
 
 ASK_EVERY_S: Final = 0.05
+"""How long a question waits for new text. A reader that comes meanwhile is in the next one."""
+
 ASK_S: Final = 1.0
+
+PAUSE_A_READER_S: Final = 0.0002
+"""After a reply with text, the next question waits this long for each reader of the node. A
+question costs in proportion to its readers, so many readers get larger pieces instead of more."""
+
+MAX_WAITING: Final = AT_A_TIME // 2
+"""Further questions are answered at once, so that none is queued behind those that wait."""
 
 OWNER_EVERY_S: Final = 0.5
 """How often the readers of a seat that no other node has look for a new owner."""
@@ -75,6 +86,7 @@ class DraftReaders:
         self._owner_of = owner_of
         self._seats: dict[str, _Seat] = {}
         self._count = 0
+        self._waiting_questions = 0
         self._served: Subscription | None = None
 
     async def start(self) -> None:
@@ -101,7 +113,8 @@ class DraftReaders:
                     await arrived.put(row)
                     reader.woken.set()
 
-        with self._entered(handle, reader) as seat, self._drafts.waking((handle, id), reader.woken):
+        waking = self._drafts.waking([(handle, id)], reader.woken)
+        with self._entered(handle, reader) as seat, waking:
             passing = asyncio.create_task(pass_on())
             passing.add_done_callback(lambda _: reader.woken.set())
             try:
@@ -160,18 +173,26 @@ class DraftReaders:
             if seat.elsewhere is None:
                 await asyncio.sleep(OWNER_EVERY_S)
             else:
-                with suppress(BrokerError):  # the next round asks again
-                    await self._fetch(seat.elsewhere, handle, seat.readers)
-                await asyncio.sleep(ASK_EVERY_S)
+                await self._ask_and_pause(seat.elsewhere, handle, seat.readers)
             if (owner := self._other_owner(handle)) != seat.elsewhere:
                 seat.elsewhere = owner
                 for reader in seat.readers:
                     reader.woken.set()
 
-    async def _fetch(self, owner: str, handle: str, readers: list[_Reader]) -> None:
+    async def _ask_and_pause(self, owner: str, handle: str, readers: list[_Reader]) -> None:
+        """An owner that is gone, or has MAX_WAITING, is asked only every ASK_EVERY_S."""
+        clock = self._core.clock
+        next_at = clock.monotonic() + ASK_EVERY_S
+        with suppress(BrokerError):  # the next round asks again
+            if await self._fetch(owner, handle, readers):
+                next_at = clock.monotonic() + self._count * PAUSE_A_READER_S
+        await asyncio.sleep(max(0.0, next_at - clock.monotonic()))
+
+    async def _fetch(self, owner: str, handle: str, readers: list[_Reader]) -> bool:
+        """Return whether a reader has got a piece."""
         ready = [reader for reader in readers if reader.fetched is None]
         if not ready:
-            return
+            return False
         question = _Question(handle, [(reader.id, reader.cursor) for reader in ready])
         replies = await self._core.broker.ask(
             topics.node_drafts(owner), msgspec.json.encode(question), wanted=1, within_s=ASK_S
@@ -181,9 +202,33 @@ class DraftReaders:
             if piece is not None:
                 reader.fetched = piece
                 reader.woken.set()
+        return any(pieces)
 
     async def _answer(self, body: bytes) -> bytes:
         question = msgspec.json.decode(body, type=_Question)
+        pieces = self._read(question)
+        if not any(pieces) and self._waiting_questions < MAX_WAITING:
+            pieces = await self._read_when_new(question)
+        return msgspec.json.encode(pieces)
+
+    async def _read_when_new(self, question: _Question) -> list[Piece | None]:
+        """Return no piece if ASK_EVERY_S passes without new text."""
+        pieces: list[Piece | None] = []
+        woken = asyncio.Event()
+        keys = [(question.handle, id) for id, _ in question.cursors]
+        self._waiting_questions += 1
+        try:
+            with suppress(TimeoutError), self._drafts.waking(keys, woken):
+                async with asyncio.timeout(ASK_EVERY_S):
+                    while not any(pieces):  # the mask may hold back all of a write
+                        await woken.wait()
+                        woken.clear()
+                        pieces = self._read(question)
+        finally:
+            self._waiting_questions -= 1
+        return pieces
+
+    def _read(self, question: _Question) -> list[Piece | None]:
         pieces: list[Piece | None] = []
         chars = 0
         for id, cursor in question.cursors:
@@ -192,4 +237,4 @@ class DraftReaders:
             piece = self._drafts.read((question.handle, id), cursor)
             pieces.append(piece)
             chars += 0 if piece is None else len(piece.text)
-        return msgspec.json.encode(pieces)
+        return pieces

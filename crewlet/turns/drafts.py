@@ -10,7 +10,7 @@ import asyncio
 import io
 import re
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final, TypeAlias
 
@@ -130,15 +130,17 @@ class Drafts:
         return None if draft is None else draft.read(cursor)
 
     @contextmanager
-    def waking(self, key: Key, woken: asyncio.Event) -> Iterator[None]:
-        """During the block, set `woken` if a `read` of this key may return something new."""
-        self._waiting.setdefault(key, []).append(woken)
+    def waking(self, keys: Collection[Key], woken: asyncio.Event) -> Iterator[None]:
+        """During the block, set `woken` if a `read` of one of the keys may return something new."""
+        for key in keys:
+            self._waiting.setdefault(key, []).append(woken)
         try:
             yield
         finally:
-            self._waiting[key].remove(woken)
-            if not self._waiting[key]:
-                del self._waiting[key]
+            for key in keys:
+                self._waiting[key].remove(woken)
+                if not self._waiting[key]:
+                    del self._waiting[key]
 
     def _wake(self, keys: list[Key]) -> None:
         for key in keys:

@@ -301,6 +301,56 @@ def test_a_delayed_task_is_awaited_and_a_time_limit_holds(play, where):
     play(test)
 
 
+async def delays_of_words(fleet, reader):
+    """In virtual seconds. The pauses let each word meet another phase of the questions."""
+    delays = []
+    for count in range(1, 11):
+        await asyncio.sleep(0.013 * count)
+        began = fleet.far.clock.monotonic()
+        fleet.order("word ")
+        await reader.shows("word " * count)
+        delays.append(fleet.far.clock.monotonic() - began)
+    return delays
+
+
+@pytest.mark.certifies(2904)
+def test_a_word_reaches_another_node_without_waiting_for_its_next_question(play):
+    async def test(fleet):
+        _, reader = await begun(fleet, "far")
+        await fleet.tried("a")
+        assert max(await delays_of_words(fleet, reader)) < 0.001
+
+    play(test)
+
+
+@pytest.mark.certifies(2904)
+@pytest.mark.parametrize("places", [0, 1])
+def test_a_node_asks_at_a_bounded_rate_also_if_the_owner_lets_no_question_wait(
+    play, monkeypatch, places
+):
+    asked = []
+    answer = draft_readers.DraftReaders._answer
+
+    async def counted(self, body):
+        asked.append(body)
+        assert len(asked) < 1000
+        return await answer(self, body)
+
+    monkeypatch.setattr(draft_readers, "MAX_WAITING", places)
+    monkeypatch.setattr(draft_readers.DraftReaders, "_answer", counted)
+
+    async def test(fleet):
+        _, reader = await begun(fleet, "far")
+        await fleet.tried("a")
+        longest = max(await delays_of_words(fleet, reader))
+        assert longest < 0.001 if places else 0.001 < longest < 0.051
+        asked.clear()
+        await asyncio.sleep(1)
+        assert len(asked) == pytest.approx(1 / draft_readers.ASK_EVERY_S, abs=1)
+
+    play(test)
+
+
 def test_a_reader_is_told_if_its_node_stops(play):
     async def test(fleet):
         node, reader = await begun(fleet, "far")
