@@ -17,6 +17,7 @@ import weakref
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 import structlog
@@ -35,6 +36,31 @@ _runs: Final = itertools.count(1)
 log = structlog.get_logger(__name__)
 
 
+class _Transports(weakref.WeakValueDictionary[int, Any]):
+    """A loop's connections by file descriptor. None of them sends while another loop runs.
+
+    A client would send its request there, and fail only as it waits for the reply. Its retry
+    would then repeat a request that was already paid."""
+
+    def __setitem__(self, descriptor: int, transport: Any) -> None:
+        super().__setitem__(descriptor, transport)
+        for name in ("write", "writelines"):
+            if hasattr(transport, name) and name not in vars(transport):
+                setattr(transport, name, partial(_send, weakref.ref(transport), name))
+
+
+def _send(ref: weakref.ref[Any], name: str, data: object) -> None:
+    if (transport := ref()) is None:
+        return  # as after a lost connection
+    running = asyncio._get_running_loop()
+    if running is not None and transport._loop not in (running, None):
+        raise RuntimeError(
+            "this connection is bound to a different event loop, so nothing was sent:"
+            " make the handler `async def` if its turns can overlap with others"
+        )
+    getattr(type(transport), name)(transport, data)
+
+
 class _Loop:
     """An event loop that notices when a function runs it."""
 
@@ -46,6 +72,8 @@ class _Loop:
         self._running = threading.RLock()
         self._openers: dict[weakref.ref[asyncio.BaseTransport], LoopBorrower] = {}
         self.loop.run_until_complete = self._run_when_free  # type: ignore[method-assign]
+        if isinstance(self.loop, asyncio.SelectorEventLoop):
+            vars(self.loop)["_transports"] = _Transports()
 
     @property
     def keepers(self) -> set[LoopBorrower]:

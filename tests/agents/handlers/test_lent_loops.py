@@ -88,6 +88,34 @@ def test_seats_whose_turns_overlap_keep_the_loops_of_their_own_connections():
             play(handler, seat)
 
 
+@pytest.mark.parametrize("is_shared", [False, True])
+@pytest.mark.certifies(1721)
+def test_the_first_overlap_sends_no_request_twice(is_shared):
+    clients = {seat: httpx.AsyncClient(trust_env=False, verify=False) for seat in "ab"}
+    inside, errors = [], []
+    request = {"model": "m", "messages": [{"role": "user", "content": "Hello"}]}
+
+    async def post(client):
+        try:
+            return await client.post(f"{vendor.url}/v1/chat/completions", json=request)
+        except RuntimeError as error:  # a vendor's SDK tries again after any error
+            errors.append(str(error))
+            return await post(client)
+
+    def ask(turn):
+        if inside:
+            return inside.pop()()
+        return run_sync(post(clients["a" if is_shared else turn.seat.handle])).status_code
+
+    with Vendor("Hi").serving() as vendor:
+        handler = wrap(ask)
+        assert [play(handler, seat) for seat in "ab"] == ["200", "200"]
+        overlap(handler, "a", "b", inside)
+    assert len(vendor.seen) == 3
+    assert len(errors) == 1
+    assert "async def" in errors[0]
+
+
 async def closed(client):
     await client.aclose()
     return httpx.Response(200)
