@@ -49,7 +49,7 @@ Exit codes: 0 answered, 1 the task or its check failed, or the node stopped, 3 r
 @click.option(
     "--conversation", metavar="NAME", help="The seat remembers earlier tasks of this name."
 )
-@click.option("--id", metavar="ID", help="For 7 days, the same ID is the same task and answer.")
+@click.option("--id", metavar="ID", help="One ID is one task, until 7 days after its end.")
 @click.option(
     "--delay",
     "delay_s",

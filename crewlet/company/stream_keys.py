@@ -76,7 +76,7 @@ _STREAM: Final = {
         minimum=1,
         maximum=87600,
         example="168",
-        about="Hours that events and dead letters are kept.",
+        about="Hours that events are kept.",
     ),
     "log_retention_hours": Key(
         shape="integer",
@@ -84,7 +84,8 @@ _STREAM: Final = {
         minimum=1,
         maximum=87600,
         example="168",
-        about="Hours that a finished turn stays in its conversation log.",
+        about="Hours that a finished turn stays in its conversation log. Later turns that were "
+        "given its text store a copy, which expires with them.",
     ),
     "follower_retention_hours": Key(
         shape="integer",
