@@ -1,6 +1,7 @@
 """Runs an act with an `op_id` once, and gives each repeat the first answer, on any node.
 
-The writes of state logs need none of this: their logs know their operation ids."""
+The writes of state logs need this only if they answer with a secret: their logs know their
+operation ids."""
 
 from __future__ import annotations
 

@@ -178,6 +178,12 @@ def test_a_link_shows_the_latest_version_until_it_is_trashed_revoked_or_old():
         assert (await node.http.delete("/artifacts/k/shares")).json()["revoked"] == 1
         assert not await opens(url)
 
+        once = {"op_id": "0198c1f0-0000-7000-8000-000000000001"}
+        assert await opens((await node.http.post("/artifacts/k/shares", json=once)).json()["url"])
+        repeat = await node.http.post("/artifacts/k/shares", json=once)
+        assert error(repeat) == (409, "already_done")
+        assert len((await node.read("/artifacts/k")).json()["shares"]) == 1
+
     on_fleet(test)
 
 

@@ -194,7 +194,7 @@ async def read_part(access: Access, args: ReadFile) -> Answer[FilePart]:
 
 
 async def share(access: Access, args: NewShare) -> Written:
-    """The log keeps only the token's digest. A repeat makes another link."""
+    """The log keeps only the token's digest, so it cannot answer a repeat; `Repeats` does."""
     if not (url := access.use(Hosting).files_url):
         why = "this node shows no artifacts; use a node whose node file has `dashboard`"
         raise Rejected("no_listener", why)

@@ -58,6 +58,7 @@ VERBS: Final[Mapping[str, Operation[Run]]] = {
         operations.share,
         route="POST /artifacts/{artifact}/shares",
         about="Make a link for people without a login",
+        reveals=True,
     ),
     "artifact.revoke": Operation(
         arguments.OfArtifact,
