@@ -1,13 +1,23 @@
 // A table. A long one scrolls, and only the rows in view are in the document.
 
-import { html, useEffect, useRef, useState } from "../lib.js";
+import { html, store, useEffect, useRef, useState } from "../lib.js";
 import { recall, remember, scrollBack } from "../visits.js";
 import { Empty } from "./layout.js";
 
 const SHORT = 50;
+const STACKED = 500; // such rows differ in height, so all of them are in the document
 const ROW_PX = 36; // the height of `.windowed td` in style.css
 const IN_VIEW = 20; // at least what fits into the max-height of `.windowed`
 const MARGIN = 5;
+
+const NARROW = matchMedia("(max-width: 760px)"); // as in style.css
+const phone = store(NARROW.matches);
+NARROW.addEventListener("change", () => phone.set(NARROW.matches));
+
+function layoutOf(count, windowed, isPhone) {
+  if (windowed && isPhone && count <= STACKED) return "stacked";
+  return (windowed ?? count > SHORT) ? "windowed" : "whole";
+}
 
 function classOf(column) {
   return [column.number && "number", column.minor && "minor", column.class]
@@ -15,7 +25,6 @@ function classOf(column) {
     .join(" ");
 }
 
-// One cell without a colspan: a span would keep the columns that a phone hides.
 function Spacer({ rows }) {
   if (!rows) return null;
   return html`<tr class="spacer" aria-hidden="true">
@@ -25,9 +34,10 @@ function Spacer({ rows }) {
 
 /** `columns`: [{title, cell(row), number, minor, width ("8rem"), class}].
  *  Above 50 rows, or with `windowed`, each row is one line high. `empty` is a text or markup.
- *  On a phone, only `windowed` hides the `minor` columns, so its rows must link to their whole. */
+ *  On a phone, a row of a `windowed` table wraps, and its `minor` columns follow in small print. */
 export function Table({ label, columns, rows, rowKey, rowClass, empty, windowed }) {
   const [top, setTop] = useState(0);
+  const layout = layoutOf(rows.length, windowed, phone.use());
   /** @type {Ref<HTMLElement>} */
   const box = useRef();
   useEffect(() => {
@@ -37,7 +47,7 @@ export function Table({ label, columns, rows, rowKey, rowClass, empty, windowed 
   if (!rows.length) {
     return typeof empty === "object" ? empty : html`<${Empty}>${empty ?? "Nothing to show."}<//>`;
   }
-  const long = windowed ?? rows.length > SHORT;
+  const long = layout === "windowed";
   const shown = columns.filter(Boolean);
   const first = long ? Math.max(0, Math.min(top, rows.length - IN_VIEW) - MARGIN) : 0;
   const end = long ? Math.min(rows.length, first + IN_VIEW + 2 * MARGIN) : rows.length;
@@ -62,7 +72,7 @@ export function Table({ label, columns, rows, rowKey, rowClass, empty, windowed 
     </tr>`;
   return html`<div
     ref=${box}
-    class="table ${long ? "windowed" : "whole"} ${windowed ? "fitted" : ""}"
+    class="table ${layout}"
     role="group"
     aria-label=${label}
     tabindex="0"
