@@ -2,7 +2,7 @@
 //
 // A draft is `{key, user, name, title, place, tab, at, base, typed, sent, preview}`:
 // - `base` is `{values, version}`, what the form began from, and `typed` has the values that differ;
-// - `sent` is `{op, typed}`, a write without an outcome, and `preview` what the form showed before it;
+// - `sent` is `{op, typed, chosen}`, a write without an outcome, and `preview` what was shown before it;
 // - `tab` is null once its tab has closed or reloaded. The next tab that opens the form takes it.
 
 import { session } from "./api.js";

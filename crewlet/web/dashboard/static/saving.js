@@ -17,6 +17,8 @@ function revise(draft, changes) {
   return next;
 }
 
+const valuesOf = ({ sent, base, typed }) => ({ ...sent?.chosen, ...base.values, ...typed });
+
 /** What is left of a message that was typed on while `sent` was on its way. */
 function rest(typed, sent) {
   const after = (text, start = "") => (text.startsWith(start) ? text.slice(start.length) : text);
@@ -76,11 +78,11 @@ export function useSaving(props) {
     return false;
   }
 
-  async function send(fields, merged) {
+  async function send({ fields, chosen }, merged) {
     const isRepeat = same(current().sent?.typed, current().typed);
     // A message goes where the form says now, but its repeat where it went before.
     const draft = stays && !isRepeat ? { ...current(), base: opened() } : current();
-    const values = { ...fields, ...draft.base.values, ...draft.typed };
+    const values = { ...fields, ...valuesOf(draft) };
     const context = { ...draft.base, was: draft.base.values, preview: draft.preview };
     if (preview && !draft.preview) {
       const shown = await preview(values, context);
@@ -88,7 +90,7 @@ export function useSaving(props) {
       return { note: merged && "Others have made changes meanwhile, which are kept." };
     }
     const op = isRepeat ? draft.sent.op : newOpId();
-    keep({ ...draft, sent: { op, typed: draft.typed } });
+    keep({ ...draft, sent: { op, typed: draft.typed, chosen } });
     const result = await run(values, { ...context, ...writerOf(op) }).catch((error) => {
       if (!isUnsettled(error)) revise(current(), { sent: null, preview: null });
       throw error;
@@ -98,9 +100,9 @@ export function useSaving(props) {
     return {};
   }
 
-  async function attempt(fields, merged = false, left = MERGES) {
+  async function attempt(entered, merged = false, left = MERGES) {
     try {
-      return await send(fields, merged);
+      return await send(entered, merged);
     } catch (error) {
       if (!reread || !isOutdated(error) || !left) throw error;
     }
@@ -111,11 +113,12 @@ export function useSaving(props) {
     if (clashes.length) return { asks: { clashes, by, theirs } };
     rebase(theirs, values({}));
     if (warning) return { note: `Not saved yet. ${warning}` };
-    return attempt(fields, merged || !same(theirs.values, base.values), left - 1);
+    return attempt(entered, merged || !same(theirs.values, base.values), left - 1);
   }
 
-  /** `fields` are the values of the form's inputs, with the choices between clashing changes. */
-  async function submit(fields) {
+  /** `fields` are the values of the form's inputs, with the choices between clashing changes.
+   *  Those of its lists are also in `chosen`, which a repeat sends again. */
+  async function submit(fields, chosen = {}) {
     if (isRunning.current) return;
     isRunning.current = true;
     if (state.asks) {
@@ -124,7 +127,7 @@ export function useSaving(props) {
       rebase(theirs, merge(typed, base.values, theirs.values).values(fields));
     }
     setState({ busy: true });
-    setState(await attempt(fields).catch((error) => ({ error })));
+    setState(await attempt({ fields, chosen }).catch((error) => ({ error })));
     isRunning.current = false;
   }
 
@@ -141,7 +144,7 @@ export function useSaving(props) {
     revise(current(), { preview: null });
     setState({});
   }
-  const values = { ...draft.base.values, ...draft.typed };
+  const values = valuesOf(draft);
   const reset = () => setState({});
   const fail = (error) => setState({ error });
   return { ...state, draft, restored, values, locked, set, submit, back, reset, fail };

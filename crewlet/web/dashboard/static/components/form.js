@@ -71,6 +71,12 @@ function mistakeIn(element) {
   return null;
 }
 
+/** The values of the lists. Their first entry, which is the default, may differ at a repeat. */
+function chosenIn(element) {
+  const lists = [...element.querySelectorAll("select[name], input[type=hidden]")];
+  return Object.fromEntries(lists.map(({ name, value }) => [name, value]));
+}
+
 /** The children are fields (fields.js), or a function of the form's state that returns them.
  *
  *  - `draft` names the form and what it is about, and `title` says that in words.
@@ -89,12 +95,16 @@ export function Form(props) {
   const element = useRef();
   const { draft, asks, error, note, busy } = form;
   useEffect(() => void (Preview && !children && !draft.preview && form.submit({})), []);
+  // In a long dialog, the answer to Enter in its first field would be out of sight.
+  useEffect(() => {
+    element.current.querySelector(":scope > [role=alert]")?.scrollIntoView({ block: "nearest" });
+  }, [error, note, asks]);
   function submitted(event) {
     event.preventDefault();
     event.stopPropagation(); // a dialog may stand within another form
     const mistake = mistakeIn(element.current);
     if (mistake) form.fail(mistake);
-    else form.submit(Object.fromEntries(new FormData(element.current)));
+    else form.submit(Object.fromEntries(new FormData(element.current)), chosenIn(element.current));
   }
   function pressed(event) {
     const sends = event.ctrlKey || event.metaKey || (enterSends && !event.shiftKey);
