@@ -1,7 +1,7 @@
 // The frame: login, menu, search, and the page that the route names.
 
 import { logIn, session, useOperator } from "./api.js";
-import { Empty, Failure, IconButton, Loading, Notices, Page } from "./components.js";
+import { Empty, Failure, IconButton, KeyDialog, Loading, Notices, Page } from "./components.js";
 import { useDomainsOfNode } from "./domains.js";
 import { useInboxOfNode } from "./inbox.js";
 import { html, render, useEffect, useErrorBoundary, useRef, useState } from "./lib.js";
@@ -148,6 +148,7 @@ function Frame() {
     </main>
     <${PhoneTabs} page=${found} />
     <${Overlays} />
+    <${KeyDialog} />
     <${Notices} />
     <${Readers} />
   </div>`;

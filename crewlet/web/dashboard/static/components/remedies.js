@@ -1,10 +1,11 @@
 // The node's remedies (crewlet/common/remedies.py): a button for an act, and a link for a question.
 
-import { useGet } from "../api.js";
-import { html } from "../lib.js";
+import { useGet, useOperator } from "../api.js";
+import { html, store } from "../lib.js";
 import { href } from "../router.js";
-import { ActButton } from "./acts.js";
+import { ActButton, Confirm } from "./acts.js";
 import { SecretField } from "./fields.js";
+import { notify } from "./notices.js";
 
 const PAGES = new Map(
   Object.entries({
@@ -17,14 +18,30 @@ const PAGES = new Map(
   }),
 );
 
-/** The advice may quote a provider, so only a key that the company uses gets a button. */
-function SetKey({ label, name }) {
-  if (!useGet("/secrets").data?.rows.some((row) => row.name === name)) return null;
-  return html`<${ActButton} verb="secret.set" args=${({ value }) => ({ name, value })} primary
-    label=${label} confirm="Set ${name}">
+/** The name of the key whose dialog is open. */
+const keyToSet = store("");
+const close = () => keyToSet.set("");
+addEventListener("hashchange", close);
+
+/** It stands outside of the remedy, which vanishes whenever the held seat tries again. The key has
+ *  no draft, so it would be lost. */
+export function KeyDialog() {
+  const name = keyToSet.use();
+  const run = ({ value }, form) => form.act("secret.set", { name, value });
+  return name && html`<${Confirm} title="Set ${name}" label="Set key" run=${run} onClose=${close}
+    onDone=${([{ note }]) => notify(`Set key: ${note}`)}>
     <${SecretField} label="Key" name="value"
       hint="This node stores it in the file .env beside the company file." />
   <//>`;
+}
+
+/** The advice may quote a provider, so only a key that the company uses gets a button. */
+function SetKey({ label, name }) {
+  const isUsed = useGet("/secrets").data?.rows.some((row) => row.name === name);
+  if (!useOperator() || !isUsed) return null;
+  return html`<button type="button" class="primary" onClick=${() => keyToSet.set(name)}>
+    ${label}
+  </button>`;
 }
 
 function Remedy({ remedy: { label, verb, args } }) {
