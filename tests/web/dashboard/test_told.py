@@ -9,6 +9,7 @@ import pytest
 from tests.doubles import Failure, Vendor
 from tests.end_to_end.harness import until
 from tests.web.dashboard import site
+from tests.web.dashboard.browser import PHONE
 from tests.web.dashboard.test_work_pages import button, pick, search, shows
 from tests.web.dashboard.work_company import read, write
 
@@ -33,6 +34,8 @@ roles:
 async def work(turn):
     if turn.seat.handle == "broken":
         raise ValueError("It broke.")
+    if turn.text == "List your tools":
+        return f"I have {len(await turn.tools())}."
     return "Done."
 
 
@@ -136,3 +139,25 @@ def test_a_conversation_has_the_whole_cost_of_its_item(demo):
     assert row["turns"] == len(charged) > 2
     cost = sum(one["spend"]["cost_usd"] for one in charged)
     assert row["spend"]["cost_usd"] == pytest.approx(cost)
+
+
+def test_a_turns_page_says_that_tools_were_withheld_and_a_phone_loses_no_column(node, tab):
+    def turns():
+        return [
+            one
+            for one in node.call("events", type="agent_turn_completed", last=100)
+            if one["conversation_key"] == "visitor"
+        ]
+
+    node.call("send", handle="dev", text="List your tools", conversation="visitor", outsider=True)
+    until(turns, 60)
+    tab.page.set_viewport_size(PHONE)
+    row = tab.go("/turns?seat=dev").locator(".turns tbody tr").first
+    for cell in row.locator("td:not(:empty)").all():
+        box = cell.bounding_box()
+        assert 0 < box["x"] < box["x"] + box["width"] <= PHONE["width"], cell.inner_text()
+    assert row.locator("[data-label=Started], [data-label=Took], [data-label=Cost]").count() == 3
+    row.locator("[data-label=Outcome] a").click()
+    banner = tab.page.locator("main .banner", has_text="tools are withheld")
+    assert "an outsider woke this turn: work_*" in banner.inner_text()
+    tab.shot("turn-withheld")

@@ -14,7 +14,10 @@ import { Outcome } from "./parts/turns-table.js";
 const PAGE = 100;
 const SEATS_SEARCHED = 8;
 const ANSWER_WITHIN_MS = 3_600_000; // a channel is closed after an idle hour
-const HIDDEN = new Set(["turn_completed", "sandbox_run_started", "notifications_coalesced"]);
+const HIDDEN = new Set([
+  ...["turn_completed", "sandbox_run_started", "notifications_coalesced"],
+  ...["agent_phase_started", "agent_phase_completed", "prompt.size"], // the turn's page has them
+]);
 
 function notification({ row, event }) {
   const { sender, event_type: type, body } = event.notification ?? {};

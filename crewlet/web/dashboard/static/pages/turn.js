@@ -2,7 +2,7 @@
 
 import { useGet, useOperator } from "../api.js";
 import { Card, Empty, Facts, Failure, Json, Loaded, Loading, Page } from "../components.js";
-import { Person, Tabs, Time } from "../components.js";
+import { Person, Prose, Tabs, Time } from "../components.js";
 import { duration, number } from "../format.js";
 import { html, useEffect, useMemo, useState } from "../lib.js";
 import { nameOf } from "../roster.js";
@@ -52,7 +52,9 @@ function Summary({ turn, traceback }) {
   return html`<${Card}>
     <${Facts} items=${facts} />
     ${turn.reason &&
-    html`<div class="banner ${turn.failed ? "bad" : "warn"}"><${Said} text=${turn.reason} /></div>`}
+    html`<div class="banner ${turn.failed ? "bad" : "warn"}">
+      <${turn.failed ? Said : Prose} text=${turn.reason} />
+    </div>`}
     ${traceback && html`<${Json} value=${traceback} />`}
   <//>`;
 }
