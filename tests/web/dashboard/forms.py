@@ -1,4 +1,4 @@
-"""Every form of the dashboard into which a person types, and a company that has them all."""
+"""Every form of the dashboard."""
 
 from __future__ import annotations
 
@@ -6,41 +6,16 @@ import itertools
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from functools import partial
 
-from crewlet import Suspend
 from tests.end_to_end.harness import until
-from tests.web.dashboard.work_company import as_seat, handle, read, write
-
-COMPANY = """
-name: Form Works
-iam: true
-first_admin: boss
-artifacts: true
-project: ENG
-space: eng
-memory: true
-budget: {day: 50 USD}
-handler: {python: "tests.web.dashboard.forms:work"}
-units:
-  - name: Studio
-    lead: boss
-    roles:
-      - {name: Boss, handle: boss, kind: human}
-      - {name: Kim, kind: human}
-      - {name: Dev, schedules: [{name: digest, cron: "0 0 1 1 *", text: Write the digest}]}
-      - {name: Builder}
-      - {name: Mason}
-      - {name: Spare}
-      - {name: Idle}
-"""
+from tests.features.landing.checks import shop
+from tests.web.dashboard.form_companies import code, fleet, studio
+from tests.web.dashboard.work_company import as_seat, read, write
 
 _NUMBERS = itertools.count(1)
-
-
-async def work(turn):
-    if turn.text.startswith("build-"):
-        return Suspend(turn.text)
-    return await handle(turn) or "Done."
+_DAYS = itertools.cycle(("30", "365"))
 
 
 def word():
@@ -53,9 +28,13 @@ class Form:
     returns the data in which a sent text then stands once.
 
     `opens` and `sends` are the names of buttons. `also` fills other fields. An `edit` replaces the
-    text. A form is used `once` if its subject is gone afterwards."""
+    text. A form is used `once` if its subject is gone afterwards.
 
-    file: str
+    `source` is the file and the function that make it; with `again`, another entry has that form
+    for another subject. With `chooses`, its field is a list. Without `drafts`, the field has a
+    secret or only one choice."""
+
+    source: str
     start: Callable
     opens: tuple[str, ...]
     field: str
@@ -65,6 +44,10 @@ class Form:
     also: Callable = lambda form, text: None
     edit: bool = False
     once: bool = False
+    again: bool = False
+    chooses: bool = False
+    drafts: bool = True
+    company: Callable = studio
 
 
 def at(route):
@@ -163,94 +146,195 @@ def people(field):
     return lambda node, route: [one[field] for one in read(node, "iam.ls")["people"]]
 
 
+def listening(node):
+    key = last(item(node))
+    node.call("send", handle="listener", text=f"listen {key}")
+    until(lambda: node.call("seat.show", handle="listener")[0]["running"], 60)
+    return f"/seats/listener?item={key}"
+
+
+def comments(node, route):
+    """Those of the item at the end of the route's query, which the page ignores."""
+    return read(node, "work.show", key=route.rpartition("=")[2])["comments"]
+
+
+def proposal(node):
+    node.call("send", handle="learner", text="learn")
+    until(lambda: node.call("lesson.ls", state="proposed"), 60)
+    return "/learning"
+
+
+def days_of_links(node, route):
+    links = read(node, "artifact.show", artifact=last(route))["shares"]
+    left = (datetime.fromisoformat(one["expires"]) - datetime.now(UTC) for one in links)
+    return [round(one / timedelta(days=1)) for one in left]
+
+
+def locked(node):
+    node.call("send", handle="locked", text="Work")
+    until(lambda: "setup" in node.call("seat.show", handle="locked")[0]["holds"], 60)
+    return "/seats/locked"
+
+
+def requests(node, key):
+    rows = node.call("todo")
+    return [
+        row for row in rows if (row["kind"], row["conversation"]) == ("approval", f"tracker:{key}")
+    ]
+
+
+def asking(page, *steps, then=None):
+    """An item whose agent waits for a yes. `then` is the answer, if it has got one."""
+
+    def start(node):
+        key = node.file("dev", *steps)
+        (row,) = node.wait(partial(requests, node, key))
+        if then:
+            node.say(key, then)
+            node.wait(lambda: not requests(node, key))
+        return f"{page.format(key=key, run=row['id'])}item={key}"
+
+    return start
+
+
+REFUND = shop.call("billing__refund", customer="kim", usd=480)
+CHANGE = shop.work("echo new > new.txt")
 APPLY = ("Review", "Apply")
 
 # fmt: off
 FORMS = {
-    "chat": Form("chat.js", at("/chat?seat=dev"), (), "Message", ("Send",), tasks),
-    "agent's chat": Form("thread.js", at("/seats/spare?tab=chat"), (), "Message", ("Send",), tasks),
-    "task": Form("seat.js", at("/seats/dev"), ("Send a task",), "Task", ("Send a task",), tasks),
+    "chat": Form("chat.js Conversation", at("/chat?seat=dev"), (), "Message", ("Send",), tasks),
+    "agent's chat": Form(
+        "chat.js Conversation", at("/seats/spare?tab=chat"), (), "Message", ("Send",), tasks,
+        again=True),
+    "task": Form(
+        "seat.js Acts", at("/seats/dev"), ("Send a task",), "Task", ("Send a task",), tasks),
     "pause": Form(
-        "seat.js", at("/seats/spare"), ("Pause",), "Why (optional)", ("Pause",),
+        "seat.js Pause", at("/seats/spare"), ("Pause",), "Why (optional)", ("Pause",),
         lambda node, route: node.call("seat.show", handle="spare"), once=True),
     "hold": Form(
-        "seat.js", at("/seats/idle"), ("Hold",), "Reason", ("Hold",),
+        "seat.js Acts", at("/seats/idle"), ("Hold",), "Reason", ("Hold",),
         lambda node, route: node.call("seat.show", handle="idle")[0]["holds"]),
     "new item": Form(
-        "new-item.js", at("/work"), ("New item",), "Title", ("File it",),
+        "new-item.js NewItem", at("/work"), ("New item",), "Title", ("File it",),
         lambda node, route: read(node, "work.ls")["items"]),
-    "comment": Form("item-thread.js", item, (), "New comment", ("Comment",), of_item("comments")),
+    "comment": Form(
+        "item-thread.js ItemThread", item, (), "New comment", ("Comment",), of_item("comments")),
     "title": Form(
-        "item-fields.js", item, ("Plan",), "Title", ("Save",), of_item("title"), edit=True),
-    "description": Form(
-        "editor.js", item, ("Add a description…",), "Description", ("Save",), of_item("body"),
+        "item-fields.js TitleForm", item, ("Plan",), "Title", ("Save",), of_item("title"),
         edit=True),
+    "description": Form(
+        "item-fields.js Description", item, ("Add a description…",), "Description", ("Save",),
+        of_item("body"), edit=True),
     "due": Form(
-        "item-fields.js", item, ("Due:",), "Date", ("Save",), of_item("due"),
+        "item-fields.js DueField", item, ("Due:",), "Date", ("Save",), of_item("due"),
         text=lambda: f"{2100 + next(_NUMBERS)}-01-02", edit=True),
     "item budget": Form(
-        "item-budget.js", item, ("budget",), "At most (USD)", ("Save",), of_item("budgets"),
+        "item-budget.js Aside", item, ("budget",), "At most (USD)", ("Save",), of_item("budgets"),
         text=lambda: f"{7000 + next(_NUMBERS)}.5", edit=True),
     "answer": Form(
-        "answer.js", asked_item, ("Answer #",), "Your answer", ("Answer",), of_item("comments"),
-        once=True),
+        "answer.js Answer", asked_item, ("Answer #",), "Your answer", ("Answer",),
+        of_item("comments"), once=True),
     "send back": Form(
-        "review.js", lambda node: item(node, state="review"), ("Send back",), "What must change?",
-        ("Send back",), of_item("comments"), once=True),
+        "review.js ReviewButtons", lambda node: item(node, state="review"), ("Send back",),
+        "What must change?", ("Send back",), of_item("comments"), once=True),
     "request": Form(
-        "requests.js", asking_run("builder", "/?id"), ("Answer",), "Your answer", ("Answer",),
-        run_answer, once=True),
+        "requests.js Answers", asking_run("builder", "/?id"), ("Answer",), "Your answer",
+        ("Answer",), run_answer, once=True),
     "approvals": Form(
-        "approvals.js", asking_run("mason", "/approvals?run"), ("Answer",),
-        "Your answer", ("Answer",), run_answer, once=True),
+        "approvals.js Answers", asking_run("mason", "/approvals?run"), ("Answer",), "Your answer",
+        ("Answer",), run_answer, once=True),
     "new page": Form(
-        "page-editor.js", at("/pages?tab=new"), (), "Title", ("Save",),
+        "page-editor.js NewPage", at("/pages?tab=new"), (), "Title", ("Save",),
         lambda node, route: [one["title"] for one in read(node, "page.ls")["pages"]]),
     "page": Form(
-        "page-editor.js", page, (), "Text", ("Save",),
+        "page-editor.js EditPage", page, (), "Text", ("Save",),
         lambda node, route: read(node, "page.show", page=last(route))["body"], edit=True),
     "publish": Form(
-        "publish.js", at("/artifacts"), ("Publish files",), "Title", ("Publish",),
+        "publish.js Publish", at("/artifacts"), ("Publish files",), "Title", ("Publish",),
         lambda node, route: [one["title"] for one in read(node, "artifact.ls")["artifacts"]],
         also=a_file),
     "new version": Form(
-        "publish.js", artifact, ("New version",), "Title", ("Publish",),
+        "publish.js Publish", artifact, ("New version",), "Title", ("Publish",),
         lambda node, route: read(node, "artifact.show", artifact=last(route))["title"],
-        also=a_file, once=True),
+        also=a_file, once=True, again=True),
     "new table": Form(
-        "table-forms.js", at("/data"), ("New table",), "Name of the table", ("Create",), stores,
-        also=filling("Column 1", "note")),
+        "table-forms.js ColumnsForm", at("/data"), ("New table",), "Name of the table",
+        ("Create",), stores, also=filling("Column 1", "note")),
     "columns": Form(
-        "table-forms.js", table, ("Add columns",), "Column 1", ("Add",),
-        lambda node, route: read(node, "data.get", store=last(route))["columns"]),
+        "table-forms.js ColumnsForm", table, ("Add columns",), "Column 1", ("Add",),
+        lambda node, route: read(node, "data.get", store=last(route))["columns"], again=True),
     "import": Form(
-        "table-forms.js", at("/data"), ("Import",), "Name of the table", ("Review", "Import"),
-        lambda node, route: [rows(node, one) for one in stores(node, route)], also=a_file),
-    "new row": Form("store.js", table, ("Add row",), "note", ("Save",), rows),
-    "row": Form("store.js", table, ("Edit row 1",), "note", ("Save",), rows, edit=True),
-    "teach": Form("lessons.js", at("/learning"), ("Teach",), "Lesson", ("Teach",), lessons),
-    "lesson": Form("lessons.js", lesson, ("Edit: ",), "Lesson", ("Save",), lessons, edit=True),
-    "hire": Form("company-forms.js", at("/team"), ("Hire",), "Name", APPLY, company),
-    "new unit": Form("company-forms.js", at("/team"), ("New unit",), "Name", APPLY, company),
+        "table-forms.js ImportForm", at("/data"), ("Import",), "Name of the table",
+        ("Review", "Import"), lambda node, route: [rows(node, one) for one in stores(node, route)],
+        also=a_file),
+    "new row": Form("store.js RowForm", table, ("Add row",), "note", ("Save",), rows),
+    "row": Form(
+        "store.js RowForm", table, ("Edit row 1",), "note", ("Save",), rows, edit=True, again=True),
+    "teach": Form("lessons.js Teach", at("/learning"), ("Teach",), "Lesson", ("Teach",), lessons),
+    "lesson": Form("lessons.js Edit", lesson, ("Edit: ",), "Lesson", ("Save",), lessons, edit=True),
+    "hire": Form("company-forms.js HireForm", at("/team"), ("Hire",), "Name", APPLY, company),
+    "new unit": Form(
+        "company-forms.js UnitForm", at("/team"), ("New unit",), "Name", APPLY, company),
     "seat": Form(
-        "company-forms.js", at("/seats/dev"), ("Edit",), "Goal", APPLY, company, edit=True),
+        "company-forms.js SeatForm", at("/seats/dev"), ("Edit",), "Goal", APPLY, company,
+        edit=True),
     "unit": Form(
-        "company-forms.js", at("/team"), ("Edit Studio",), "Purpose", APPLY, company, edit=True),
+        "company-forms.js UnitForm", at("/team"), ("Edit Studio",), "Purpose", APPLY, company,
+        edit=True, again=True),
     "company": Form(
-        "company-forms.js", at("/team"), ("Edit company",), "Mission", APPLY, company, edit=True),
+        "company-forms.js CompanyForm", at("/team"), ("Edit company",), "Mission", APPLY, company,
+        edit=True),
     "budget": Form(
-        "company-forms.js", at("/spend"), ("Edit the budget",), "Per day", APPLY, company,
-        text=lambda: f"{7000 + next(_NUMBERS)} USD", edit=True),
+        "company-forms.js BudgetForm", at("/spend"), ("Edit the budget",), "Per day", APPLY,
+        company, text=lambda: f"{7000 + next(_NUMBERS)} USD", edit=True),
     "invite": Form(
-        "people.js", at("/people"), ("Invite",), "Login", ("Invite",), people("login"),
+        "people.js InviteForm", at("/people"), ("Invite",), "Login", ("Invite",), people("login"),
         also=filling("Name")),
     "person": Form(
-        "people.js", at("/people"), ("Edit kim",), "E-mail address", ("Save",), people("email"),
-        text=lambda: f"{word()}@example.com", edit=True),
+        "people.js PersonForm", at("/people"), ("Edit kim",), "E-mail address", ("Save",),
+        people("email"), text=lambda: f"{word()}@example.com", edit=True),
     "token": Form(
-        "people.js", at("/people?tab=tokens"), ("New token",), "Name", ("Create",),
+        "people.js TokenForm", at("/people?tab=tokens"), ("New token",), "Name", ("Create",),
         lambda node, route: [one["name"] for one in node.call("token.ls")]),
+    "tell": Form("seat.js Acts", listening, ("Tell",), "Note", ("Tell",), comments),
+    "reword": Form(
+        "lessons.js Decide", proposal, ("Reword: ",), "Text", ("Reword",), lessons, once=True),
+    "share": Form(
+        "artifact.js Share", artifact, ("Share",), "Works for", ("Make link",), days_of_links,
+        text=lambda: next(_DAYS), chooses=True),
+    "set key": Form(
+        "remedies.js KeyDialog", locked, ("Set key",), "Key", ("Set key",),
+        lambda node, route: (node.data.parent / ".env").read_text(), drafts=False),
+    "refusal": Form(
+        "requests.js Answers", asking("/?id={run}&", REFUND), ("Refuse",),
+        "Reason for the agent (optional)", ("Refuse",), comments, once=True, company=code),
+    "refusal in approvals": Form(
+        "approvals.js Answers", asking("/approvals?run={run}&", REFUND), ("Refuse",),
+        "Reason for the seat (optional)", ("Refuse",), comments, once=True, company=code),
+    "no merge": Form(
+        "requests.js Answers", asking("/work/{key}?", *CHANGE), ("Send back",),
+        "What must change?", ("Send back",), comments, once=True, company=code),
+    "no merge after a no": Form(
+        "review.js MergeButtons", asking("/work/{key}?", *CHANGE, then="no"), ("Send back",),
+        "What must change?", ("Send back",), comments, once=True, company=code),
+    "move": Form(
+        "seat.js Move", at("/seats/dev"), ("Move",), "To node", ("Move",),
+        lambda node, route: node.call("seat.show", handle="dev")[0]["owner"], chooses=True,
+        drafts=False, company=fleet),
 }
+
+# These only ask for a yes. test_dialogs.py completes those that the demo has.
+WITHOUT_FIELDS = [
+    *["approvals.js Answers"] * 3, "artifact.js Actions", "company-forms.js Removal",
+    "dead-letters.js Drop", "dead-letters.js Replay", "delayed.js Task", "fleet.js Drain",
+    "lessons.js Acts", "page.js RestoreButton", "people.js Ending", "people.js Revoke",
+    "remedies.js Remedy", "requests.js Answers", "requests.js Retry", "team.js RevertForm",
+]
+BUILDING_BLOCKS = [
+    "acts.js ActButton", "acts.js Confirm", "company.js ChangeDialog", "editor.js Editor",
+    "thread.js Composer",
+]
 # fmt: on
 
 

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
+import functools
 import re
+from collections import Counter
 
 import pytest
 
+from tests.agents.workspaces.conftest import needs_bwrap
 from tests.end_to_end.harness import until
-from tests.web.dashboard import forms, site
+from tests.web.dashboard import forms
 from tests.web.dashboard.browser import Tab
+from tests.web.dashboard.form_companies import code, studio
 from tests.web.dashboard.test_static import scripts
 from tests.web.dashboard.test_work_pages import button, shows
 from tests.web.dashboard.work_company import read, write
@@ -24,27 +29,48 @@ FILL_STORAGE = """() => {
 
 
 @pytest.fixture(scope="module")
-def node(browser):
-    with site.running(forms.COMPANY) as running:
-        yield running
+def windows(browser):
+    """`windows(company)` returns its node and two tabs of one browser. It starts them once."""
+    with contextlib.ExitStack() as stack:
 
+        @functools.cache
+        def started(company):
+            running = stack.enter_context(company())
+            tab = stack.enter_context(contextlib.closing(Tab(browser, running.link())))
+            return running, (tab, tab.beside())
 
-@pytest.fixture(scope="module")
-def window(browser, node):
-    """Two tabs of one browser."""
-    tab = Tab(browser, node.link())
-    yield tab, tab.beside()
-    tab.close()
+        yield started
 
 
 @pytest.fixture
-def tabs(window):
+def company():
+    return studio
+
+
+@pytest.fixture
+def node(windows, company):
+    return windows(company)[0]
+
+
+@pytest.fixture
+def tabs(windows, company):
+    _, window = windows(company)
     yield window
     for tab in window:
         tab.page.unroute_all(behavior="ignoreErrors")
         tab.page.goto(f"{tab.base}#/nowhere")
         shows(tab.page, "No such page")
         tab.page.evaluate("import('./static/drafts.js').then((drafts) => drafts.dropDrafts())")
+
+
+def each_form(*, drafts):
+    """The forms whose field has a draft, or the others."""
+    cases = [
+        pytest.param(name, one.company, id=name, marks=[needs_bwrap] * (one.company is code))
+        for name, one in forms.FORMS.items()
+        if one.drafts == drafts
+    ]
+    return pytest.mark.parametrize(("name", "company"), cases)
 
 
 @pytest.fixture
@@ -59,6 +85,8 @@ class Filling:
         self.tab, self.form, self.route = tab, form, route
         labelled = tab.page.get_by_label(form.field, exact=True)
         self.field = labelled.and_(tab.page.locator("input, textarea"))
+        if form.chooses:
+            self.field = tab.page.get_by_role("combobox", name=form.field)
         self.element = tab.page.locator("form").filter(has=self.field)
 
     def open(self, reload=False):
@@ -76,7 +104,7 @@ class Filling:
         return self
 
     def type(self, text):
-        self.field.fill(text)
+        (self.field.select_option if self.form.chooses else self.field.fill)(text)
         self.form.also(self.element, text)
 
     def send(self):
@@ -121,11 +149,23 @@ def wait(tab, condition):
 
 
 @pytest.mark.certifies(2801)
-def test_the_table_has_each_file_with_a_field_and_no_other_code_makes_a_form_or_a_write():
-    typed = re.compile(r"<\$\{(TextField|Input|Composer|Editor|Words)\}")
+def test_the_table_has_every_form():
+    """A form is known by its file and the function that makes it."""
+    makes = re.compile(r"<\$\{(?:Form|Confirm|ChangeDialog|Editor|Composer)\}|\bconfirm[=:]")
+    name = re.compile(r"(?:function|const) (\w+)")
+    made = Counter(
+        f"{path.name} {name.search(part)[1]}"
+        for path in scripts()
+        for part in re.split(r"(?m)^(?=export |function |const )", path.read_text())
+        for _ in makes.findall(part)
+    )
+    listed = Counter(form.source for form in forms.FORMS.values() if not form.again)
+    assert made == listed + Counter(forms.WITHOUT_FIELDS + forms.BUILDING_BLOCKS)
+
+
+@pytest.mark.certifies(2801)
+def test_no_other_code_makes_a_form_or_a_write():
     pages = [path for path in scripts() if "pages" in path.parts]
-    listed = {form.file for form in forms.FORMS.values()}
-    assert {path.name for path in pages if typed.search(path.read_text())} <= listed
     assert [path.name for path in scripts() if "<form" in path.read_text()] == ["form.js"]
     for path in pages:
         for line in path.read_text().splitlines():
@@ -136,7 +176,7 @@ def test_the_table_has_each_file_with_a_field_and_no_other_code_makes_a_form_or_
 
 @in_browser
 @pytest.mark.certifies(2801, 2802, 2803)
-@pytest.mark.parametrize("name", forms.FORMS)
+@each_form(drafts=True)
 def test_a_form_keeps_its_draft_and_takes_effect_once(node, tabs, name):
     form = forms.FORMS[name]
     route, mine, theirs = form.start(node), form.text(), form.text()
@@ -180,12 +220,41 @@ def test_a_form_keeps_its_draft_and_takes_effect_once(node, tabs, name):
             first.send()
         else:
             button(first.element, form.sends[-1]).dblclick()
-        if name in ("invite", "token"):
+        if name in ("invite", "token", "share"):
             shows(first.element, "cannot be shown again")
             button(first.element, "Discard").click()
         has_no_draft(first.tab)
+    until(lambda: count(mine), 90)
     assert (count(mine), count(theirs)) == (1, 0 if form.edit or form.once else 1)
     first.tab.check()
+
+
+@in_browser
+@pytest.mark.certifies(2801, 2802)
+@each_form(drafts=False)
+def test_a_form_with_a_secret_or_a_single_choice_takes_effect_once(node, tabs, name):
+    form = forms.FORMS[name]
+    route = form.start(node)
+    first, second = (Filling(tab, form, route) for tab in tabs)
+    text = first.open().field.input_value() or form.text()
+    first.type(text)
+    lost = lose_next_reply(first.tab)
+    first.send()
+    wait(first.tab, lambda: lost)
+    shows(first.element, "The change may have been made")
+    until(lambda: forms.count(form, node, route, text) == 1, 90)
+    assert form.chooses or text not in first.tab.page.evaluate("JSON.stringify(localStorage)")
+    shows(second.open(reload=True).element, "Another tab has a draft")
+
+    shows(first.open(reload=True).element, "It was sent, but not confirmed")
+    assert first.field.input_value() == (text if form.chooses else "")
+    first.type(text)
+    first.send()
+    has_no_draft(first.tab)
+    assert forms.count(form, node, route, text) == 1
+    acts = node.call("events", type="operator_acted", last=200)
+    verb = {"move": "seat.move", "set key": "secret.set"}[name]
+    assert len([one for one in acts if verb in one.values()]) == 1
 
 
 @in_browser
@@ -287,11 +356,38 @@ def test_two_tabs_each_add_a_schedule(node, tabs):
     for edit, name in zip(edits, ("early", "late"), strict=True):
         button(edit.element, "Add a schedule").click()
         edit.element.get_by_role("textbox", name="Schedule").fill(name)
-        edit.element.get_by_role("textbox", name="Task").fill("Report")
+        edit.element.get_by_role("textbox", name="Task").fill(f"Report {name}")
     for edit in edits:
         edit.send()
         edit.element.wait_for(state="detached")
     assert {"early", "late"} <= {row["name"] for row in node.call("schedule.ls")}
+
+
+@in_browser
+@pytest.mark.certifies(2801)
+def test_a_key_that_is_being_typed_outlasts_the_hold_that_asked_for_it(node, tab):
+    form = Filling(tab, forms.FORMS["set key"], forms.locked(node)).open()
+    form.type("half a k")
+    node.call("seat.pause", handle="locked")
+    tab.page.locator("main .banner.request").wait_for(state="detached")
+    assert form.field.input_value() == "half a k"
+    node.call("seat.resume", handle="locked")
+
+
+@in_browser
+def test_a_long_dialog_scrolls_to_its_refusal(tab):
+    edit = Filling(tab, forms.FORMS["seat"], "/seats/mason").open()
+    for at, name in enumerate(("first", "twin", "third")):
+        button(edit.element, "Add a schedule").click()
+        edit.element.get_by_role("textbox", name="Schedule").nth(at).fill(name)
+        edit.element.get_by_role("textbox", name="Task").nth(at).fill("Report")
+    edit.element.get_by_label("Name", exact=True).press("Enter")
+    shows(edit.element, "duplicates the schedule")
+    tab.scheme("light")
+    box, dialog = (
+        one.bounding_box() for one in map(tab.page.locator, ("dialog .failure", "dialog"))
+    )
+    assert dialog["y"] < box["y"] < dialog["y"] + dialog["height"]
 
 
 MERGE = """async ([base, mine, theirs, choice]) => {

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.end_to_end.harness import until
-from tests.web.dashboard import forms, site
+from tests.web.dashboard import form_companies
 from tests.web.dashboard.browser import PHONE
 from tests.web.dashboard.test_work_pages import button, cards, link, shows, titled
 from tests.web.dashboard.work_company import read, write
@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
 
 @pytest.fixture(scope="module")
 def node(browser):
-    with site.running(forms.COMPANY) as running:
+    with form_companies.studio() as running:
         for number in range(1, 15):
             write(running, "work.new", project="ENG", title=f"Step {number}", labels=["build"])
         yield running

@@ -28,14 +28,13 @@ function Request({ run }) {
 
 function Answers({ run }) {
   if (!useOperator()) return html`<p class="muted">Only an operator can answer here.</p>`;
-  const button = (label, confirm, text, look, children) =>
+  const button = (label, text, props, children) =>
     html`<${ActButton}
       verb="run.answer"
       args=${({ words }) => ({ handle: run.handle, run_id: run.run_id, text: text(words?.trim()) })}
       label=${label}
-      confirm=${confirm}
       done=${([row]) => `${run.handle}: ${row.note}`}
-      ...${look}
+      ...${props}
       >${children}<//
     >`;
   const request = html`<${Request} run=${run} />`;
@@ -44,18 +43,17 @@ function Answers({ run }) {
   const why = html`<${Words} label="Reason for the seat (optional)" />`;
   const answer = html`${request}<${Words} label="Your answer" required />`;
   const held = counted(run.held_messages, "held message");
-  const [primary, danger] = [{ primary: true }, { danger: true }];
-  let buttons = [button("Answer", `Answer ${run.handle}`, (words) => words, primary, answer)];
+  let buttons = [
+    button("Answer", (words) => words, { primary: true, confirm: `Answer ${run.handle}` }, answer),
+  ];
   if (run.kind === "approval") {
-    buttons = [
-      button("Approve", `Let ${run.handle} call ${run.tool} once?`, yes, primary, request),
-      button("Refuse", `Refuse the call of ${run.tool}?`, no, danger, why),
-    ];
+    const approve = { primary: true, confirm: `Let ${run.handle} call ${run.tool} once?` };
+    const refuse = { danger: true, confirm: `Refuse the call of ${run.tool}?` };
+    buttons = [button("Approve", yes, approve, request), button("Refuse", no, refuse, why)];
   } else if (run.kind === "loop") {
-    buttons = [
-      button("Continue", `Return ${held} to ${run.handle}?`, yes, primary, request),
-      button("Drop", `Drop ${held} for good?`, no, danger, request),
-    ];
+    const back = { primary: true, confirm: `Return ${held} to ${run.handle}?` };
+    const drop = { danger: true, confirm: `Drop ${held} for good?` };
+    buttons = [button("Continue", yes, back, request), button("Drop", no, drop, request)];
   }
   return html`<div class="actions">${buttons}</div>`;
 }
