@@ -47,6 +47,7 @@ def running():
             "All tests pass.",
             _edit("int(", "round("),
             call("workspace_push", message="Round VAT to the nearest cent"),
+            call("work_update", key="ENG-1", state="done"),
             "VAT is now rounded once, for the whole invoice.",
             title="VAT is two cents too high on long invoices",
             body="Ten lines of 1.99 EUR give 3.80 EUR of VAT. It should be **3.78**.",

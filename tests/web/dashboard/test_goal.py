@@ -2,6 +2,7 @@
 
 import pytest
 
+from crewlet.features.landing.checks.machine.sentences import DISCUSSED
 from tests.agents.workspaces.conftest import needs_bwrap
 from tests.features.landing.checks import goal
 from tests.features.landing.checks.reviewing import Pair, approves, sends_back
@@ -28,6 +29,8 @@ def test_a_question_takes_own_words_and_the_goal_shows_its_parts(open_tab, axe):
         dialog.get_by_label("Your answer").fill("Round up to six minutes")
         tab.shot("goal-answer")
         dialog.get_by_role("button", name="Answer").click()
+        main.get_by_text(DISCUSSED).wait_for(timeout=120_000)  # an answer is a person's words
+        main.get_by_role("button", name="Merge", exact=True).click()
         shop.reaches("ENG-1", "done")
         assert shop.item("ENG-4")["questions"] == []
 

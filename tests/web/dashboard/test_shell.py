@@ -129,7 +129,15 @@ def test_each_page_shows_a_company_in_trouble(open_tab, troubled):
 
 
 def test_activity_names_a_colleague_once(open_tab, demo):
+    def without_subjects(body):
+        """A line names its sender only if it has no subject, and those of the demo have one."""
+        for row in body.get("rows", ()):
+            if "woken_by" in row:
+                row["conversation"] = ""
+        return body
+
     tab = open_tab(demo)
+    tab.rewrite(without_subjects)
     main = tab.go("/activity")
     main.get_by_text("from Writer").wait_for()
     tab.shot("activity-demo")

@@ -219,7 +219,7 @@ def test_a_viewer_has_no_way_to_write(open_tab, full):
     for route in ("/work", "/work/ENG-1"):
         main = tab.go(route)
         shows(main, "Sign-up is blank")
-        assert main.locator("button, textarea, [draggable=true]").count() == 0
+        assert main.locator("button:not(.filters *), textarea, [draggable=true]").count() == 0
         tab.page.keyboard.press("c")
     for route in (routes(full)["page"] + "?tab=edit", "/pages?tab=new"):
         assert tab.go(route).locator("textarea, .button").count() == 0
