@@ -59,8 +59,8 @@ def test_a_later_turn_on_a_part_gets_what_a_person_has_added_to_its_goal(change)
         ("ask", "ops", "todo", False),
     ],
 )
-@pytest.mark.certifies(2280)
-def test_a_lead_is_told_if_a_comment_on_its_goal_stops_auto(merge, assignee, state, is_told):
+@pytest.mark.certifies(2280, 2555)
+def test_the_node_says_if_a_comment_on_a_goal_stops_auto(merge, assignee, state, is_told):
     async def test(team) -> None:
         await split(team)
         await team.first.ask("seat.pause", handle="ops")  # its repository does not exist
@@ -68,7 +68,8 @@ def test_a_lead_is_told_if_a_comment_on_its_goal_stops_auto(merge, assignee, sta
         await team.set("ENG-3", by=LEAD, state=state)
         await team.comment("How far along is this?", by=ADA)
         assert "do not see" in team.asked("lead")[-1].text
-        assert ("only after a person's yes" in team.asked("lead")[-1].text) is is_told
+        comments = (await team.item("ENG-1")).comments
+        assert sum("now merged only after a yes" in one.text for one in comments) == is_told
 
     workspace = f"workspace: {{repo: /nowhere, check: make, merge: {merge}}}"
     in_team(test, company=COMPANY.replace("{name: Ops}", f"{{name: Ops, {workspace}}}"))
