@@ -215,7 +215,7 @@ def test_an_item_that_a_seat_gave_itself_has_the_rights_of_that_turn(sender):
     company = COMPANY
     for name in ("Ada", "Dev"):
         company = company.replace(name, f"{name}, contact: {{github_login: {name.lower()}}}")
-    more = 'integrations: {github: {secret: "${SECRET}"}}\n'
+    more = 'integrations: {github: {secret: "${SECRET}"}}\nwork_tools: all\n'
     play(
         test,
         Step("work_create", {"title": "Mine", "assignee": "dev"}),
