@@ -29,7 +29,7 @@ def test_the_work_in_a_released_checkout_stays(tmp_path, origin) -> None:
     release = checkout(tmp_path / "release", RELEASE_WITH_AGENTS)
     script = f"""
 from pathlib import Path
-from tests.agents.workspaces.test_checkouts import Machine
+from tests.workspaces.test_checkouts import Machine  # its path in that release
 node = Machine(Path({str(tmp_path / "1")!r}), {str(origin)!r})
 for name, work in {WORK!r}.items():
     Path({str(tmp_path)!r}, name).write_text(node.work(f"({{work}}); {STATE}", name))
