@@ -34,11 +34,16 @@ units:
         goal: Read every new issue, sort it, and ask for what is missing.
         contact: {github_login: octo-triage}
         work_tools: all  # a visitor's issue may lead to an item
+        page_tools: insiders  # a visitor's turn reads, and only the team's turns write
+        artifact_tools: insiders
         tools:
           board: {env: {BOARD_USER: octo-triage}, write: [add_label, assign]}
       - name: Writer
         goal: Keep the documentation true.
         contact: {github_login: octo-writer}
+        work_tools: insiders  # triage asks on a visitor's behalf
+        page_tools: insiders
+        artifact_tools: insiders
         tools:
           board: {env: {BOARD_USER: octo-writer}}
 
