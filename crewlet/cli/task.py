@@ -240,7 +240,8 @@ def ls(
         _print_rows(ask(data, "task.delayed", {"handle": handle}), DELAYED, out)
         return
     if not handle:
-        raise click.UsageError(f"--state needs a seat: `crewlet task ls HANDLE --state {state}`")
+        example = f"crewlet task ls HANDLE --state {argument(state)}"
+        raise click.UsageError(f"--state needs a seat: `{example}`")
     limit = limit or 100
     page = {"handle": handle, "state": "" if state == "all" else state, "limit": limit}
     rows = list(ask(data, "task.ls", page | {"after": after and checked_id(after)}))
