@@ -185,17 +185,22 @@ def test_the_openapi_document_is_valid_and_has_every_route():
     on_nodes(test)
 
 
-def test_schemas_keep_their_released_names_although_their_modules_have_moved():
+def test_no_move_of_a_module_renames_a_schema_unnoticed():
+    """Namesakes have their module's path, which a generated client takes for its class names."""
+
     async def test(fleet):
         document = (await (await fleet.start()).http.get("/openapi.json")).json()
-        domains = "pages.arguments.Arguments tracker.arguments.Arguments tracker.results.Listing"
-        verbs = "channel.Listing channel.One dead_letters.Listing dead_letters.One fleet.OfNode"
         assert set(document["components"]["schemas"]) >= {
-            *(f"crewlet.domains.{name}" for name in domains.split()),
-            *(
-                f"crewlet.node.verbs.{name}"
-                for name in f"{verbs} retention.OfNode run.Listing".split()
-            ),
+            "crewlet.features.delegation.a2a.feature.Listing",
+            "crewlet.features.delegation.a2a.feature.One",
+            "crewlet.features.knowledge.pages.arguments.Arguments",
+            "crewlet.features.maintenance.retention.verbs.OfNode",
+            "crewlet.features.work.tracker.arguments.Arguments",
+            "crewlet.features.work.tracker.results.Listing",
+            "crewlet.node.verbs.dead_letters.Listing",
+            "crewlet.node.verbs.dead_letters.One",
+            "crewlet.node.verbs.fleet.OfNode",
+            "crewlet.node.verbs.run.Listing",
         }
 
     on_fleet(test)
