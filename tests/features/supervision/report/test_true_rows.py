@@ -29,7 +29,7 @@ def test_a_failed_commit_that_is_reverted_leaves_the_row():
     with embedded({"dev": AUTO}) as shop:
         client = Client(shop.data)
         job = shop.task(*work.finished("echo BUG > a.txt"))
-        client.request("dev", job, conversation="c")
+        client.request("dev", job, conversation="c", check=False)
         assert unfinished(shop) == ["check_failed"]
         shop.plans[job] = work.unclaimed("rm a.txt")
         client.request("dev", "Take it back.", conversation="c")
