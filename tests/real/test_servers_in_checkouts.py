@@ -37,7 +37,7 @@ def test_tools_and_doctor_agree_with_a_turn(folder, vendor, name):
     with acme:
         assert hidden["fix"] in str(acme.call("tools.ls", handle="dev"))
         with acme.editing() as (company, _):
-            company["workspace"]["read"] += json.loads(re.search(r"\[.*\]", hidden["fix"])[0])
+            company["workspace"]["read"] = json.loads(re.search(r"\[.*\]", hidden["fix"])[0])
         acme.apply()
         assert f"t__{tool}" in acme.text("tools", "ls", "dev")
         assert in_fresh in called()
@@ -61,6 +61,6 @@ def test_the_hold_for_a_hidden_server_names_what_to_show(folder, vendor):
         key = acme.file("dev", call("t__git_status", repo_path="."), "Seen.")
         (held, *_) = acme.wait(lambda: acme.call("report")[0]["needs_you"])
         with acme.editing() as (company, _):
-            company["workspace"]["read"] += json.loads(re.search(r"\[.*\]", held["fix"])[0])
+            company["workspace"]["read"] = json.loads(re.search(r"\[.*\]", held["fix"])[0])
         acme.apply()
         acme.wait(lambda: "On branch" in "".join(acme.requests[key]))

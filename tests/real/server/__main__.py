@@ -23,9 +23,9 @@ handler: {agent: {models: [main]}}
 roles:
   - {name: Ada, kind: human}
   - name: Dev
-    workspace: {repo: /srv/app, sandbox: required, network: [registries], read: []}
+    workspace: {repo: /srv/app}
   - name: Reader
-    workspace: {repo: /srv/app, sandbox: required, network: [registries]}
+    workspace: {repo: /srv/app, read: [/srv]}
 """
 REPOSITORY = """
 git init -qb main /srv/app
