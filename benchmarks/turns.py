@@ -57,9 +57,9 @@ class Size:
 
 FULL: Final = Size(
     subjects=(*NODES, *workflows.PEERS),
-    rounds=5,
+    rounds=3,
     seats=60,
-    load=Load(callers=32, warm_s=1.0, saturated_s=5.0, singles=200, steady_s=1.5, common_s=3.0),
+    load=Load(callers=32, warm_s=1.0, saturated_s=4.0, singles=350, steady_s=1.0, common_s=2.0),
 )
 QUICK: Final = Size(
     subjects=(ONE_NODE, *workflows.PEERS),

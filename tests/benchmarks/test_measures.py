@@ -6,6 +6,7 @@ import asyncio
 import dataclasses
 from collections.abc import Sequence
 
+import msgspec
 import psutil
 import pytest
 
@@ -114,7 +115,9 @@ def test_turns_takes_a_p99_from_the_calls_of_all_rounds(monkeypatch) -> None:
 
     monkeypatch.setattr(turns, "_round", one_round)
     report = Report("turns")
-    asyncio.run(turns.measure(report, dataclasses.replace(turns.FULL, subjects=(turns.ONE_NODE,))))
+    singles = msgspec.structs.replace(turns.FULL.load, singles=200)
+    size = dataclasses.replace(turns.FULL, subjects=(turns.ONE_NODE,), rounds=5, load=singles)
+    asyncio.run(turns.measure(report, size))
     assert [(row.unit, row.value) for row in report.rows] == [("ms", 990), ("calls", 1000)]
 
 
