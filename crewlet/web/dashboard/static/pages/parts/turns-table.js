@@ -1,6 +1,6 @@
 // A table of turns, and the badge of a turn's outcome.
 
-import { Badge, SeatLink, Table, Time } from "../../components.js";
+import { Badge, Prose, SeatLink, Table, Time } from "../../components.js";
 import { duration, number } from "../../format.js";
 import { html } from "../../lib.js";
 import { nameOf } from "../../roster.js";
@@ -44,7 +44,7 @@ export function wokenBy({ woken_by: by, woken_as: as }) {
 
 function about(turn) {
   return html`<${Subject} conversation=${turn.conversation} seat=${turn.seat} />${" "}
-    <span class="muted" title=${turn.reason}>${turn.reason || wokenBy(turn)}</span>`;
+    <span class="muted" title=${turn.reason}><${Prose} text=${turn.reason || wokenBy(turn)} /></span>`;
 }
 
 const COLUMNS = [
