@@ -139,7 +139,7 @@ def test_activity_names_a_colleague_once(open_tab, demo):
     tab = open_tab(demo)
     tab.rewrite(without_subjects)
     main = tab.go("/activity")
-    main.get_by_text("from Writer").wait_for()
+    main.get_by_text("from Writer").first.wait_for()
     tab.shot("activity-demo")
     assert "Answer from Writer" in main.inner_text() and "a colleague from" not in main.inner_text()
 
@@ -257,7 +257,7 @@ def test_a_viewer_sees_no_act(open_tab, troubled):
     viewer, operator = open_tab(troubled, "viewer"), open_tab(troubled)
     for route in ("/seats/ops", "/fleet", "/dead-letters"):
         assert operator.go(route).locator("button").count() > 0
-        assert viewer.go(route).locator("button, [type=checkbox]").count() == 0
+        assert viewer.go(route).locator("button:not(.filters *), [type=checkbox]").count() == 0
 
 
 def test_filters_live_in_the_url(open_tab, troubled):

@@ -146,7 +146,7 @@ def test_a_turns_page_says_that_tools_were_withheld_and_a_phone_loses_no_column(
         return [
             one
             for one in node.call("events", type="agent_turn_completed", last=100)
-            if one["conversation_key"] == "visitor"
+            if one["conversation_key"].endswith("visitor")
         ]
 
     node.call("send", handle="dev", text="List your tools", conversation="visitor", outsider=True)
