@@ -18,6 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from queue import Empty, SimpleQueue
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from actors.admin.client import LOOK_S, AdminClient, NoAnswer, checked_rows, silence
 from actors.admin.shared import OpenCall, SharedConnection
@@ -51,10 +52,14 @@ class KeptClient(AdminClient):
         loop = asyncio.get_running_loop()
         kept = self._loops.get(loop)
         if kept is None or not kept.shared.is_usable():
-            for closed in [one for one in tuple(self._loops) if one.is_closed()]:
-                self._loops.pop(closed, None)
-            kept = self._loops[loop] = _OnLoop(SharedConnection(self.connect()), loop)
+            self._forget_closed_loops()
+            kept = self._loops[loop] = _OnLoop(SharedConnection(self.connect()))
         return await kept.ask(verb, args, within_s)
+
+    def _forget_closed_loops(self) -> None:
+        for reference in self._loops.keyrefs():  # a copy, because other threads may add theirs
+            if (loop := reference()) is not None and loop.is_closed():
+                self._loops.pop(loop, None)
 
     def _check_process(self) -> None:
         if self._pid != os.getpid():
@@ -63,7 +68,7 @@ class KeptClient(AdminClient):
     def _begin_anew(self) -> None:
         self._threads = _InThreads(AdminClient(self._data_dir))
         self._asking: set[int] = set()
-        self._loops: dict[asyncio.AbstractEventLoop, _OnLoop] = {}
+        self._loops = WeakKeyDictionary[asyncio.AbstractEventLoop, _OnLoop]()
         self._pid = os.getpid()
 
 
@@ -142,15 +147,16 @@ class _InThreads:
 
 
 class _OnLoop:
-    """The loop watches the socket only while a call is open."""
+    """The loop watches the socket only while a call is open.
 
-    def __init__(self, shared: SharedConnection, loop: asyncio.AbstractEventLoop) -> None:
+    It keeps no reference to the loop, so one that its owner drops without closing it is freed."""
+
+    def __init__(self, shared: SharedConnection) -> None:
         self.shared = shared
-        self._loop = loop
         self._will_send = False
 
     async def ask(self, verb: str, args: Mapping[str, object], within_s: float) -> Iterator[Any]:
-        shared, loop = self.shared, self._loop
+        shared, loop = self.shared, asyncio.get_running_loop()
         woken = loop.create_future()
 
         def wake() -> None:
@@ -160,7 +166,7 @@ class _OnLoop:
         call = shared.begin(verb, args, wake)
         if shared.callers == 1:
             loop.add_reader(shared.fd, shared.receive)
-        self._send_soon()
+        self._send_soon(loop)
         timer = loop.call_later(within_s, wake)
         try:
             await woken
@@ -171,23 +177,23 @@ class _OnLoop:
                 loop.remove_writer(shared.fd)
             shared.leave(call)
             if not (call.has_ended or loop.is_closed()):
-                self._send_soon()
+                self._send_soon(loop)
         return _reply(shared, call, within_s)
 
-    def _send_soon(self) -> None:
+    def _send_soon(self, loop: asyncio.AbstractEventLoop) -> None:
         """The calls that begin in one pass of the loop share a write."""
         if not self._will_send:
             self._will_send = True
-            self._loop.call_soon(self._send)
+            loop.call_soon(self._send)
 
     def _send(self) -> None:
         self._will_send = False
         if not self.shared.send() and self.shared.callers:
-            self._loop.add_writer(self.shared.fd, self._send_rest)
+            asyncio.get_running_loop().add_writer(self.shared.fd, self._send_rest)
 
     def _send_rest(self) -> None:
         if self.shared.send():
-            self._loop.remove_writer(self.shared.fd)
+            asyncio.get_running_loop().remove_writer(self.shared.fd)
 
 
 def _reply(shared: SharedConnection, call: OpenCall, within_s: float) -> Iterator[Any]:

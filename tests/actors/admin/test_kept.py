@@ -1,6 +1,7 @@
 """Calls that share a kept connection, from threads and from event loops."""
 
 import asyncio
+import gc
 import os
 import pickle
 import signal
@@ -191,6 +192,15 @@ def test_a_copy_opens_its_own_connection_and_a_dropped_client_closes_it(node, cl
     echo(pickle.loads(pickle.dumps(client)))
     assert len(set(verbs.connections)) == 2
     until(lambda: len(node.endpoint._running) == 1)
+
+
+@pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning")
+def test_a_loop_that_is_dropped_without_closing_takes_its_connection_along(node, client):
+    for _ in range(3):
+        rows = asyncio.new_event_loop().run_until_complete(client.aask("echo", {}, WAIT_S))
+        assert list(rows) == [""]
+    gc.collect()
+    until(lambda: not node.endpoint._running)
 
 
 def test_a_signal_handler_can_call_while_its_thread_waits(client, verbs):
