@@ -36,7 +36,7 @@ def gateway_of(turn: Turn) -> Gateway | None:
 
 
 def fix_of_last_refusal(turn: Turn) -> str:
-    """Return how to allow the host or path that the turn was last refused, or ''."""
+    """Return how to allow the host, path or ref that the turn was last refused, or ''."""
     refusals = refusals_at(gateway_of(turn))
     return "" if refusals is None else refusals.last_fix
 
@@ -92,7 +92,7 @@ def serve_git(
     """Add `/git`, and return the variables that make git use it."""
     allowed = None if spec.pushes is None else partial(allows_push, turn, spec)
     base = f"{gateway.url}/git"
-    refusals = refusals_of(turn)
+    refusals = refusals_at(gateway) or refusals_of(turn)
     on_push = partial(_pushed, turn, on_push)
     if spec.is_http:
         route = GitRoute(spec.repo, base, partial(_token, turn, spec), allowed, refusals, on_push)

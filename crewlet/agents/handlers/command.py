@@ -336,8 +336,10 @@ def _closed_doors(turn: Turn, stderr: str) -> str:
     if (job := job_of(turn)).gateway is None:
         return ""
     from crewlet.agents.gateway.closed_doors import explained  # it imports httpx
+    from crewlet.agents.gateway.turn_gateway import fix_of_last_refusal
 
-    return explained(job, stderr).replace("\n", "; ")
+    # git names the key of a refused push, but not in its last line.
+    return explained(job, stderr).replace("\n", "; ") or fix_of_last_refusal(turn)
 
 
 def exit_reason(child: ChildProcess) -> str:

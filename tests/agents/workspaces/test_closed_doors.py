@@ -8,6 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from crewlet import Node
+from crewlet.company import parse_company
+from crewlet.errors import TaskFailed
 from tests.agents.programs.company import Company
 from tests.agents.programs.company import running as running_program
 from tests.agents.programs.company import until as eventually
@@ -54,6 +57,20 @@ def test_an_agent_is_not_told_whether_a_hidden_file_exists(tmp_path, origin, fol
     calls = [("run", {"command": f"cat {folder}/{name}"}) for name in "ab"]
     there, missing = Seat(tmp_path, *calls).work()
     assert "workspace.read" in there and there.replace(f"{folder}/a", f"{folder}/b") == missing
+
+
+def test_the_caller_of_a_command_gets_the_key_of_its_refused_push(tmp_path, origin):
+    line = "git commit -q --allow-empty -m Release && git push -q origin HEAD:release"
+    handler = {"command": ["sh", "-c", line]}
+    dev = {"name": "dev", "handler": handler, "workspace": {"repo": str(origin)}}
+    company = parse_company(json.dumps({"name": "T", "retry": {"attempts": 1}, "roles": [dev]}))
+
+    async def main():
+        async with Node(company, data=tmp_path / "data", web=False) as node:
+            await node.request("dev", "go")
+
+    with pytest.raises(TaskFailed, match=r'add "release" to `workspace\.push`'):
+        asyncio.run(main())
 
 
 def test_a_program_that_calls_its_provider_itself_is_held_with_the_host(tmp_path, site):
