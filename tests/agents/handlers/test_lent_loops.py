@@ -95,6 +95,9 @@ def test_the_first_overlap_sends_no_request_twice(is_shared):
     inside, errors = [], []
     request = {"model": "m", "messages": [{"role": "user", "content": "Hello"}]}
 
+    def client_of(seat):
+        return clients["a" if is_shared else seat]
+
     async def post(client):
         try:
             return await client.post(f"{vendor.url}/v1/chat/completions", json=request)
@@ -105,12 +108,15 @@ def test_the_first_overlap_sends_no_request_twice(is_shared):
     def ask(turn):
         if inside:
             return inside.pop()()
-        return run_sync(post(clients["a" if is_shared else turn.seat.handle])).status_code
+        return run_sync(post(client_of(turn.seat.handle))).status_code
 
     with Vendor("Hi").serving() as vendor:
         handler = wrap(ask)
         assert [play(handler, seat) for seat in "ab"] == ["200", "200"]
         overlap(handler, "a", "b", inside)
+        for seat in "ba":
+            inside.append(lambda seat=seat: run_sync(client_of(seat).aclose()))
+            play(handler, seat)
     assert len(vendor.seen) == 3
     assert len(errors) == 1
     assert "async def" in errors[0]
