@@ -268,6 +268,25 @@ async def test_the_retention_ends_finished_turns_and_spares_unfinished_ones(seat
     assert "done" in str(await lines(seat, "superseded"))
 
 
+@pytest.mark.certifies(402)
+@pytest.mark.parametrize("stops_after_s", [0, 10], ids=["before the fold", "before the erasure"])
+def test_a_finished_turn_expires_while_its_node_is_off(stops_after_s):
+    @on_seat
+    async def test(seat):
+        await turn(seat, "a")
+        await asyncio.sleep(stops_after_s)
+        seat.restart()
+        await asyncio.sleep(29 * DAY_S)
+        assert "answer to a" in str(await lines(seat))
+        await asyncio.sleep(2 * DAY_S)
+        assert await lines(seat) == []
+        assert (await seat.open("a")).log.answer == "answer to a"  # it was never acknowledged
+        await swept(seat)
+        assert await keys(seat) == []
+
+    test()
+
+
 @pytest.mark.certifies(2700)
 @on_seat
 async def test_the_rows_of_a_turn_outlast_a_node_that_dies_before_their_fold(seat):

@@ -42,5 +42,5 @@ class Format2Log:
 
 
 class Format2Logs(Transcripts):
-    async def open(self, handle, conversation, fence):
+    async def open(self, handle, conversation, fence, event_ids=()):
         return Format2Log(self.store, handle, conversation)

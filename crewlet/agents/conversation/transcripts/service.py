@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from datetime import timedelta
 from functools import partial
 from itertools import islice
@@ -83,12 +83,16 @@ class Transcripts:
         self._running: set[str] = set()
         self._stopped = False
 
-    async def open(self, handle: str, conversation: str, fence: Fence | None) -> StoredLog:
-        """The log for one attempt."""
+    async def open(
+        self, handle: str, conversation: str, fence: Fence | None, event_ids: Collection[str] = ()
+    ) -> StoredLog:
+        """The log for one attempt at these messages."""
         # Otherwise each turn of a busy conversation would read all that wait for their fold.
         if (due := self._ended.pop(key_of(handle, conversation), None)) is not None:
             await self._fold(due[1])
-        stored = Transcript(self.keeping, handle, conversation, fence, on_end=self._fold_soon)
+        stored = Transcript(
+            self.keeping, handle, conversation, fence, on_end=self._fold_soon, event_ids=event_ids
+        )
         return _Announced(stored, partial(self._on_rows, handle)) if self._on_rows else stored
 
     async def reader(self, handle: str, conversation: str) -> Transcript:

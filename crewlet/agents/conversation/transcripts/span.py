@@ -17,13 +17,16 @@ from crewlet.agents.conversation.log_store import Numbered, decoded, started_at
 _END: Final = re.compile(rb'{"row": ?"end"')
 
 
-class Span(Struct, frozen=True, kw_only=True):
-    """Rows from the position `first`. They stay encoded, so those of later versions are kept."""
+class Span(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Rows from the position `first`. They stay encoded, so those of later versions are kept.
+
+    The write that ends a turn has `ended_at`."""
 
     conversation: str
     log_id: str
     first: int
     rows: tuple[Raw, ...]
+    ended_at: datetime | None = None
 
     @property
     def last(self) -> int:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Collection, Iterable
 from datetime import datetime, timedelta
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from actors.failpoints import reached
 from actors.fleet.lease import Fence
@@ -21,8 +22,8 @@ from crewlet.agents.conversation.log_store import (
     encoded,
 )
 from crewlet.agents.conversation.rows import Row
-from crewlet.agents.conversation.transcripts.interrupted import Copies
-from crewlet.agents.conversation.transcripts.segments import Segment, Segments
+from crewlet.agents.conversation.transcripts.interrupted import Copies, ids_in
+from crewlet.agents.conversation.transcripts.segments import LEAST_AGE, Segment, Segments
 from crewlet.agents.conversation.transcripts.span import Span, joined, raw, span_decoder, turns_of
 from crewlet.broker.coordination.archive import OPEN_TURNS, Archive
 from crewlet.broker.coordination.store import Bucket
@@ -69,7 +70,8 @@ def positions_in(keys: Iterable[str]) -> list[int]:
 class Transcript:
     """Implements `StoredLog`.
 
-    `on_end` is called after each write that leaves the latest turn ended.
+    `on_end` is called after each write that leaves the latest turn ended. `event_ids` are the
+    messages of the attempt that reads the log.
     """
 
     def __init__(
@@ -80,11 +82,13 @@ class Transcript:
         fence: Fence | None = None,
         *,
         on_end: Callable[[Transcript], None] = lambda transcript: None,
+        event_ids: Collection[str] = (),
     ) -> None:
         self._keeping = keeping
         self._store = store = keeping.store
         self._conversation = conversation
         self._on_end = on_end
+        self._event_ids = event_ids
         self.key = key_of(handle, conversation)
         self._segments = Segments(store, self.key)
         self._copies = Copies(store, self.key)
@@ -121,11 +125,15 @@ class Transcript:
             listed = positions_in(names)
             known = copies[-1] if copies and folded is None else None
         self.last = known.last if known else folded.label.last if folded else 0
+        has_only_open_rows = folded is None and known is None
+        ended_at: datetime | None = None
         while known or listed:
             key = f"{self.key}.{self.last + 1}"
             value = await self._open.read(key)
             if value is not None and value != LOST:
-                known = joined(known, span_decoder.decode(value))
+                span = span_decoder.decode(value)
+                ended_at = span.ended_at or ended_at
+                known = joined(known, span)
                 self.last = known.last
                 self._last_key = key
             elif later := [one for one in listed if one > self.last + 1]:
@@ -137,10 +145,22 @@ class Transcript:
                 self.last = self.last + 1
         if self._keeping.clock.monotonic() >= self._fresh_until:
             raise StoreUnavailable("the conversation log took too long to read; try again")
+        if has_only_open_rows and self._has_expired(known, ended_at):
+            known = None
         # Without a `start` row the log has expired, and a new id starts anew.
         self._known = known if known and known.last == self.last and known.starts else None
         if self._known is not None:
             self.log_id = self._known.log_id
+
+    def _has_expired(self, known: Span | None, ended_at: datetime | None) -> bool:
+        """Open rows have no TTL, and stay if the node stops before it has erased them.
+
+        A message that comes again still finds its turn, so that it repeats no write."""
+        keeping = self._keeping
+        if ended_at is None or keeping.clock.now() < ended_at + max(keeping.retention, LEAST_AGE):
+            return False
+        latest = turns_of(known)[-1:]
+        return any(turn.ended and ids_in(turn).isdisjoint(self._event_ids) for turn in latest)
 
     async def _rows_before_open(self) -> Span | None:
         return None if self._folded is None else await self._segments.rows_of(self._folded)
@@ -153,14 +173,16 @@ class Transcript:
             first=self.last + 1,
             rows=raw(map(encoded, rows)),
         )
+        has_end = span.ended
+        stored = replace(span, ended_at=self._keeping.clock.now()) if has_end else span
         key = f"{self.key}.{span.first}"
         now = self._keeping.clock.monotonic()
-        await self._open.create(key, encoded(span), free=now < self._fresh_until)
+        await self._open.create(key, encoded(stored), free=now < self._fresh_until)
         self._fresh_until = now + FRESH_S
         self._known = joined(self._known, span)
         self.last = span.last
         self._last_key = key
-        self._ended = span.ended or (self._ended and not span.starts)
+        self._ended = has_end or (self._ended and not span.starts)
         if self._ended:
             self._on_end(self)
 
