@@ -46,7 +46,9 @@ MERGES = {"before_merge_pushed", "after_merge_pushed"}
 """Reached only when the node merges a branch (tests/features/landing/checks)."""
 
 MIGRATION = {
-    name for name in failpoints.NAMES if name.startswith(("migration_", "fold_", "memory_"))
+    name
+    for name in failpoints.NAMES
+    if name.startswith(("migration_", "upgrade_", "fold_", "memory_"))
 }
 """Reached only when stored data is migrated or folded (tests/upgrade)."""
 
