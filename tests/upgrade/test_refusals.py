@@ -52,6 +52,12 @@ def waiting_state(node, url, *, has_usage):
     return state
 
 
+def assert_unchanged(url, before, *, running):
+    """The running node notes in the background how far it has counted its usage."""
+    own = {("subject", f"crewlet.LOG.usage.{running}.progress"): None}
+    assert asyncio.run(broker_state(url)) | own == before | own
+
+
 @pytest.mark.certifies(283, 2520)
 @pytest.mark.parametrize("stored", cases(FORMATS))
 def test_a_new_node_refuses_beside_an_old_one(stored, code_of, tmp_path, url, cleanup):
@@ -67,7 +73,7 @@ def test_a_new_node_refuses_beside_an_old_one(stored, code_of, tmp_path, url, cl
         "process whose id is in `node.lock` of its data folder, then start this node again"
     )
 
-    assert asyncio.run(broker_state(url)) == before
+    assert_unchanged(url, before, running="old")
     os.kill(int((old.data / "node.lock").read_text()), signal.SIGTERM)
     assert node.process.wait(30) == 0
     new.up(*settings(new, url)).call("seat.resume", handle="s1")
@@ -89,7 +95,7 @@ def test_an_old_node_refuses_beside_a_new_one(stored, is_migrated, code_of, tmp_
     said = refused_start(old, *settings(old, url), "--apply")
 
     assert ("has subjects" if stored.number == 1 else "has storage format 4") in said
-    assert asyncio.run(broker_state(url)) == before
+    assert_unchanged(url, before, running="new")
     node.call("seat.resume", handle="s1")
     new.wait_for("end", "s1")
 
