@@ -80,6 +80,8 @@ def test_each_new_field_is_kept_when_its_row_is_written_again(old):
         for name in names.split():
             del flags[name]
     del fields["passed"]["turn"]
+    fields["source"]["given_up"] = []  # later releases have added these three
+    fields["source"]["origin"] |= {"for_chat": False, "outsider": False}
     assert msgspec.json.decode(stored.encode(stored.decode(row))) == fields
     for value, kind in ((link, Link), (wording, Wording)):
         assert msgspec.json.encode(msgspec.json.decode(value, type=kind)) == value
