@@ -3,8 +3,8 @@
 # ruff: noqa: F401 - these tests run again, on the data of this file's `old`
 import pytest
 
-from tests.features.landing.checks.shop import claim, work
-from tests.features.landing.checks.test_upgrade import ASK
+from tests.features.landing.checks.shop import claim, running, unclaimed, work
+from tests.features.landing.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.features.landing.forge.rig import HURRIED, on_github
 from tests.features.landing.forge.team import working
 from tests.released.checkout import (
@@ -22,9 +22,10 @@ from tests.upgrade.test_landings import (
     test_an_open_review_is_finished,
     test_half_a_merge_in_a_persons_checkout_is_made_whole,
     test_landings_merges_and_the_base_are_kept,
+    upgrade,
 )
 from tests.upgrade.test_reasons import (
-    test_only_what_still_has_a_reason_is_merged_after_the_upgrade,
+    AUTO,
     test_submitted_work_keeps_its_claim_its_yes_and_its_review,
     test_waiting_approved_and_failed_work_lands_once,
 )
@@ -106,3 +107,25 @@ def test_a_refusal_takes_a_pull_request_out_of_githubs_queue(old, tmp_path):
         team.text("refuse", key)
         team.wait(lambda: forge.server.queue == [])
         assert forge.writes.count(f"PUT pulls/{pull}/merge-async") == 1
+
+
+@pytest.mark.certifies(1317)
+def test_only_what_still_has_a_reason_is_merged_after_the_upgrade(old):
+    """Before 0.5.0, a new commit ended no claim."""
+    with running({"dev": AUTO}, code=old) as shop:
+        stands, ended = (offered(shop, name, state="review") for name in "ab")
+        shop.commit("dev", "echo BUG > bad.txt")
+        lapsed = offered(shop, "c", *unclaimed("echo more >> c.txt"))
+        for key in (stands, ended):
+            shop.say(key, "yes")
+            shop.landing(key, "failed")
+        shop.plans[ended] = [claim(), "It is right."]
+        shop.text("refuse", ended)
+        shop.after(ended, 2)
+
+        upgrade(shop)
+        shop.commit("dev", "rm bad.txt")
+
+        assert_merged_once(shop, stands)
+        shop.wait(lambda: shop.waiting(ended) and shop.waiting(lapsed))
+        assert not shop.has("dev", "b.txt c.txt")

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from tests.features.landing.checks.shop import claim, running, unclaimed, work
+from tests.features.landing.checks.shop import claim, running, work
 from tests.features.landing.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.features.landing.forge.rig import HURRIED, on_github
 from tests.features.landing.forge.team import working
@@ -59,11 +59,10 @@ def test_submitted_work_keeps_its_claim_its_yes_and_its_review(old, tmp_path):
         assert len(forge.pulls()) == 3
 
 
-def test_only_what_still_has_a_reason_is_merged_after_the_upgrade(old):
+def test_a_yes_stands_after_the_upgrade_unless_it_was_refused(old):
     with running({"dev": AUTO}, code=old) as shop:
         stands, ended = (offered(shop, name, state="review") for name in "ab")
         shop.commit("dev", "echo BUG > bad.txt")
-        lapsed = offered(shop, "c", *unclaimed("echo more >> c.txt"))
         for key in (stands, ended):
             shop.say(key, "yes")
             shop.landing(key, "failed")
@@ -75,5 +74,5 @@ def test_only_what_still_has_a_reason_is_merged_after_the_upgrade(old):
         shop.commit("dev", "rm bad.txt")
 
         assert_merged_once(shop, stands)
-        shop.wait(lambda: shop.waiting(ended) and shop.waiting(lapsed))
-        assert not shop.has("dev", "b.txt c.txt")
+        shop.wait(lambda: shop.waiting(ended))
+        assert not shop.has("dev", "b.txt")
