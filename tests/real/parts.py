@@ -112,7 +112,10 @@ PARTS = {
         f"{MCP}/server-everything@2026.8.31 {MCP}/server-filesystem@2026.8.31 "
         f"{MCP}/server-memory@2026.8.31 @playwright/mcp@0.0.86",
     ),
-    "mcp-python": Part(pip, "mcp-server-git==2026.10.19 mcp-server-time==2026.10.19"),
+    # GitPython 3.3 refuses a git before 2.52.
+    "mcp-python": Part(
+        pip, "mcp-server-git==2026.10.19 mcp-server-time==2026.10.19 GitPython==3.1.62"
+    ),
     "fastmcp": Part(pip, "fastmcp==4.2.11"),
     "mcp-1.2": Part(pip, f"mcp==1.2.0 {OLD_SERVER}"),
     "mcp-1.9": Part(pip, f"mcp==1.9.0 {OLD_SERVER}"),
