@@ -56,6 +56,12 @@ async def erase_ended(store: Store, rule: Rule, now: datetime) -> int:
             return count
 
 
+async def first_row(store: Store, bucket: Bucket) -> Entry | None:
+    """The row with the earliest write. Raises StoreUnavailable."""
+    async with aclosing(_oldest_first(store, bucket)) as entries:
+        return await anext(entries, None)
+
+
 async def _old_rows(
     store: Store, rule: Rule, now: datetime
 ) -> tuple[list[Entry], list[tuple[str, int]]]:

@@ -40,7 +40,7 @@ from crewlet.node.tasks.state import (
     status_of,
     why_not_cancelled,
 )
-from crewlet.node.tasks.sweep import erase_covered_values, run_sweeps
+from crewlet.node.tasks.sweep import erase_covered_values, run_sweeps, sweep_if_overdue
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, Timer, decoded, key_of
 from crewlet.turns.ledger import Result
@@ -106,6 +106,9 @@ class Tasks:
     async def stop(self) -> None:
         if self._served is not None:
             await self._served.close()
+
+    async def sweep_if_overdue(self) -> None:
+        await sweep_if_overdue(self._host)
 
     async def run_timers(self, lease: SeatLease) -> None:
         """Act on the timers and erase ended work, until cancelled."""

@@ -18,7 +18,13 @@ from crewlet.agents.conversation import origins
 from crewlet.agents.conversation.transcripts.sweeper import erase_ended_turns
 from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import CHANNELS, LEDGER, RUNS, TASKS, Entry, Store
-from crewlet.broker.coordination.sweep import Rule, erase_covered, erase_deleted, erase_ended
+from crewlet.broker.coordination.sweep import (
+    Rule,
+    erase_covered,
+    erase_deleted,
+    erase_ended,
+    first_row,
+)
 from crewlet.events.ids import is_named
 from crewlet.node.open_work import OpenWork, open_work
 from crewlet.node.task_ids import KEPT
@@ -37,6 +43,11 @@ EVERY: Final = timedelta(hours=6)
 
 LOOK_S: Final = 60.0
 """The first sweep begins this late, so that the seats' own requests go first."""
+
+OVERDUE: Final = KEPT + timedelta(days=1)
+"""A row of this age shows that no sweep has run for a day, unless the row is still needed."""
+
+AT_STOP_S: Final = 5.0
 
 log = structlog.get_logger(__name__)
 
@@ -63,6 +74,18 @@ async def run_sweeps(host: TaskHost, lease: SeatLease) -> None:
                 log.warning("sweep_postponed", error=str(error))
             else:
                 swept_at = now
+
+
+async def sweep_if_overdue(host: TaskHost) -> None:
+    """For a node that stops. If it runs only within a script, it never lives until `LOOK_S`."""
+    try:
+        async with asyncio.timeout(AT_STOP_S):
+            first = await first_row(host.store, LEDGER)
+            at = None if first is None else _worked_at(first)
+            if at is not None and at + OVERDUE < host.clock.now():
+                await sweep(host)
+    except OUTAGES as error:
+        log.info("sweep_postponed", error=str(error))
 
 
 async def sweep(host: TaskHost) -> None:

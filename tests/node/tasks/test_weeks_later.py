@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 
 from crewlet import Node
 from crewlet.broker.coordination.leases import BucketLeases
-from crewlet.broker.coordination.store import OWNERSHIP, Bucket
+from crewlet.broker.coordination.store import LEDGER, OWNERSHIP, TASKS, Bucket
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.rewind import STREAM
 from crewlet.company import parse_company
@@ -103,6 +103,21 @@ def test_a_finished_reminder_is_forgotten_and_no_restart_runs_it(tmp_path, monke
         await desk.on_day(16)
         await desk.restart()
         assert desk.texts == ["remind"]
+
+    play(tmp_path, monkeypatch, test)
+
+
+def test_a_node_that_never_runs_for_a_minute_erases_ended_tasks_as_it_stops(tmp_path, monkeypatch):
+    async def test(desk):
+        monkeypatch.setattr(sweep, "LOOK_S", 3600.0)
+        await desk.restart()
+        await desk.node.request("desk", "old", id="a")
+        await desk.node.send("desk", "open", id="b", delay_s=29 * DAY_S)
+        await desk.on_day(9)
+        await desk.node.stop()
+        await desk.node.start()
+        assert [await desk.values(bucket) for bucket in (LEDGER, TASKS)] == [0, 1]
+        assert await desk.state("b") == "delayed"
 
     play(tmp_path, monkeypatch, test)
 
