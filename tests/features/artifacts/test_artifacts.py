@@ -300,7 +300,7 @@ def test_every_route_of_artifacts_and_data_with_every_kind_of_token():
             for method in methods
             if path.startswith(("/artifacts", "/data"))
         ]
-        assert len(routes) == 14
+        assert len(routes) == 16
         for method, path, body in [*routes, ("post", "/artifacts", {"files": {"f": ("a", b"")}})]:
             for secret in ("", "wrong", revoked):
                 answer = await http.request(method, path, headers=bearer(secret), **body)
