@@ -5,10 +5,10 @@ from __future__ import annotations
 from actors.delivery import Defer
 from crewlet.broker.coordination.store import PAUSES
 from crewlet.errors import StoreUnavailable
-from crewlet.framework.feature import Host, Parts
+from crewlet.framework.feature import Host
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.turn import Outcome, Turn
-from crewlet.turns.hooks import Call, TurnHooks
+from crewlet.turns.hooks import Call
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.steps import AGAIN_S
 from crewlet.turns.stops import Stop, key_of, saved_stops
@@ -54,9 +54,3 @@ class EarlierStops:
         if handle not in self._read or self._read[handle][0] != fence:
             self._read[handle] = fence, await saved_stops(self._host.store, handle)
         return self._read[handle][1]
-
-
-async def setup(host: Host) -> Parts:
-    stops = EarlierStops(host)
-    hooks = TurnHooks(guards=(stops.guard,), wrap=(stops.wrap,))
-    return Parts(hooks=hooks, retire=(stops.retire,))
