@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from crewlet.features.supervision.cut_turns.notes import EarlierNotes
 from crewlet.features.supervision.cut_turns.stops import EarlierStops
 from crewlet.framework.feature import Host, Parts
 from crewlet.turns.hooks import TurnHooks
@@ -9,5 +10,9 @@ from crewlet.turns.hooks import TurnHooks
 
 async def setup(host: Host) -> Parts:
     stops = EarlierStops(host)
-    hooks = TurnHooks(guards=(stops.guard,), wrap=(stops.wrap,))
-    return Parts(hooks=hooks, retire=(stops.retire,))
+    notes = EarlierNotes(host)
+    return Parts(
+        hooks=TurnHooks(guards=(stops.guard,), wrap=(stops.wrap, notes.wrap)),
+        listeners=(notes.on_event,),
+        retire=(stops.retire, notes.retire),
+    )
