@@ -5,6 +5,7 @@ import pytest
 
 from crewlet.features.landing.checks.machine.hint import BY_COMMENT
 from tests.features.landing.checks.shop import claim, finished, work
+from tests.features.landing.forge.reopening import expect_ci
 from tests.features.landing.forge.team import working
 from tests.stories.test_comments import told
 from tests.stories.test_latest_word import is_asked, next_second, opened
@@ -38,6 +39,7 @@ def test_yes_and_approve_are_told_the_command_which_then_merges(forge):
 def test_an_approving_review_without_words_merges(forge):
     with working(forge, merge="ask") as team:
         for number, text in enumerate(("", "LGTM", "\U0001f44d")):
+            expect_ci(team)
             key, _ = team.hand_over(*work(f"touch {number}.txt"))
             forge.approve("ada", team.pull(key), text)
             team.ci(key)
