@@ -102,11 +102,11 @@ async def one_task(turn=work, count=1):
         return await ended(count)
 
 
-def task(trace, text="hello"):
+def task(trace, text="hello", kind=types.TASK_ASSIGNED):
     keys = {"partition_key": "c", "conversation_identity": "c"}
     at = LoopClock(asyncio.get_running_loop()).now()
     body = {"handle": "dev", "text": text, **keys}
-    return Event.new(types.TASK_ASSIGNED, at=at, trace=trace, payload=keys, body=body)
+    return Event.new(kind, at=at, trace=trace, payload=keys, body=body)
 
 
 @pytest.mark.real
@@ -218,7 +218,8 @@ def test_a_batch_links_its_other_events_and_survives_bad_ids(own):
     async def main():
         async with running() as (node, ended):
             for trace in traces:
-                await node.queue.publish(topics.inbox("dev"), task(trace))
+                batched = task(trace, kind="host_event")  # each task would get its own turn
+                await node.queue.publish(topics.inbox("dev"), batched)
             await ended()
             await node.queue.publish(topics.inbox("dev"), task(traces[2]))
             return await ended(2)
