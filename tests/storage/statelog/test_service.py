@@ -6,6 +6,7 @@ import asyncio
 import json
 import subprocess
 import sys
+from importlib.util import find_spec
 
 import pytest
 from msgspec.structs import replace
@@ -54,7 +55,8 @@ def test_keys_are_canonical_and_inherit_lead_and_tools():
     assert projects == [("ALL", "", ""), ("WEB", "Web", "boss")]
     assert [company.project_of(handle) for handle in ("boss", "dev")] == ["ALL", "WEB"]
     assert [company.space_of(handle) for handle in ("boss", "dev")] == ["", "web"]
-    assert (company.work_tools, company.page_tools) == ({"dev": "read"}, {"dev": "none"})
+    assert company.work_tools == {"boss": "all", "dev": "read"}
+    assert company.page_tools == {"dev": "none"}
     changed = parse_company(UNITS.replace("project: all", "space: all").replace("none", "read"))
     lines = ("- project ALL", "+ space all", "~ page_tools of dev")
     assert difference(company, changed).settings == lines
@@ -83,12 +85,18 @@ def test_a_broker_that_cannot_keep_a_log_is_refused_only_if_a_domain_is_used():
 
 @pytest.mark.long
 def test_a_node_without_a_domain_imports_none():
+    names = {
+        "crewlet.features.work.tracker.domain",
+        "crewlet.features.knowledge.pages.domain",
+        "crewlet.storage.statelog.replica",
+    }
+    assert all(map(find_spec, names))
     program = (
         "import sys; from tests.node.operated import on_nodes\n"
         "async def test(node): await node.ask('alarms')\n"
         "on_nodes(test)\n"
-        "names = ('domains.tracker', 'domains.pages', 'statelog.replica')\n"
-        "assert not [name for name in names if f'crewlet.{name}' in sys.modules]"
+        f"loaded = sys.modules.keys() & {names}\n"
+        "assert not loaded, loaded"
     )
     subprocess.run([sys.executable, "-c", program], check=True)
 
