@@ -83,8 +83,15 @@ def test_each_new_field_is_kept_when_its_row_is_written_again(old):
     fields["source"]["given_up"] = []  # later releases have added these three
     fields["source"]["origin"] |= {"for_chat": False, "outsider": False}
     assert msgspec.json.decode(stored.encode(stored.decode(row))) == fields
-    for value, kind in ((link, Link), (wording, Wording)):
-        assert msgspec.json.encode(msgspec.json.decode(value, type=kind)) == value
+    assert msgspec.json.encode(msgspec.json.decode(wording, type=Wording)) == wording
+    was = msgspec.json.decode(link)
+    again = msgspec.json.encode(msgspec.json.decode(link, type=Link))
+    # A post is now written without its defaults, and consent no longer reads two of its fields.
+    posts = msgspec.json.decode(again, type=Link).uncopied
+    for before, post in zip(was["uncopied"], posts, strict=True):
+        del before["turn"], before["asks"]
+        assert before == {name: msgspec.to_builtins(getattr(post, name)) for name in before}
+    assert msgspec.json.decode(again) | {"uncopied": was["uncopied"]} == was
 
 
 @pytest.mark.certifies(1317)
