@@ -33,7 +33,7 @@ ASK_EVERY_S: Final = 0.05
 
 ASK_S: Final = 1.0
 
-PAUSE_A_READER_S: Final = 0.0002
+PAUSE_A_READER_S: Final = 0.0006
 """After a reply with text, the next question waits this long for each reader of the node. A
 question costs in proportion to its readers, so many readers get larger pieces instead of more."""
 
@@ -185,7 +185,7 @@ class DraftReaders:
         next_at = clock.monotonic() + ASK_EVERY_S
         with suppress(BrokerError):  # the next round asks again
             if await self._fetch(owner, handle, readers):
-                next_at = clock.monotonic() + self._count * PAUSE_A_READER_S
+                next_at = clock.monotonic() + min(self._count * PAUSE_A_READER_S, ASK_EVERY_S)
         await asyncio.sleep(max(0.0, next_at - clock.monotonic()))
 
     async def _fetch(self, owner: str, handle: str, readers: list[_Reader]) -> bool:
