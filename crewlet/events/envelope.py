@@ -28,7 +28,7 @@ _encoder: Final = msgspec.json.Encoder()
 _fields: Final = msgspec.json.Decoder(dict[str, Raw])
 
 
-class Event(Struct, frozen=True, kw_only=True):
+class Event(Struct, frozen=True, kw_only=True, gc=False):
     """A record of something that happened.
 
     `payload` is a free-form map of extras. `body` has the fields of the event type; on the wire

@@ -23,7 +23,7 @@ def is_sampled(trace_id: str) -> bool:
     return all(samples(trace_id) for samples in root_samplers[-1:])
 
 
-class Trace(Struct, frozen=True):
+class Trace(Struct, frozen=True, gc=False):
     """An event's position in its trace: its own span and the parent span.
 
     `sampled` is the sampling decision of the trace's origin. Children keep it.

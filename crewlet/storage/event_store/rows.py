@@ -61,7 +61,7 @@ class Key(Struct, frozen=True, order=True, array_like=True):
     id: str
 
 
-class EventRow(Struct, frozen=True, kw_only=True):
+class EventRow(Struct, frozen=True, kw_only=True, gc=False):
     """An event as listings show it, without its body."""
 
     id: str

@@ -63,7 +63,7 @@ _ZLIB: Final = b"x"
 """The first byte of compressed data. The JSON of an event starts with a brace or a blank."""
 
 
-class Entry(Struct, frozen=True):
+class Entry(Struct, frozen=True, gc=False):
     """An event that is ready to be inserted. `spend` has its totals by model."""
 
     at: int
