@@ -33,6 +33,8 @@ HINTS: Final = {
 FREE_TEXT: Final = frozenset({"text", "brief", "reason", "title"})
 """The names of the arguments that take any text."""
 
+_IF_REMOVED: Final = "If an upgrade has removed it, crewlet's CHANGELOG.md has the step."
+
 _OPTION: Final = re.compile(r"--?[A-Za-z][\w-]*(=.*)?", re.DOTALL)
 
 
@@ -53,7 +55,12 @@ class OrderedGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if ctx.parent is None and args[0] in HINTS and not ctx.resilient_parsing:
             raise click.UsageError(f"No such command {args[0]!r}: {HINTS[args[0]]}.", ctx)
-        name, command, rest = super().resolve_command(ctx, args)
+        try:
+            name, command, rest = super().resolve_command(ctx, args)
+        except click.NoSuchOption:
+            raise
+        except click.UsageError as error:
+            raise click.UsageError(f"{error.format_message()}\n{_IF_REMOVED}", ctx) from None
         if command is not None and takes_free_text(command):
             rest = _with_texts_last(command, rest)
         return name, command, rest

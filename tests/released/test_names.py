@@ -2,6 +2,7 @@
 
 import io
 import re
+import shlex
 import sys
 import tarfile
 from importlib import import_module
@@ -11,7 +12,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from crewlet.cli.app import app
+from crewlet.cli.app import app, run
 from crewlet.cli.check import check
 from tests.released.checkout import LAST_RELEASE, ROOT, WITH_ALL_NAMES, archive
 
@@ -69,6 +70,12 @@ def test_each_command_and_option_of_the_released_reference_exists():
         today = {flag for one in command.params for flag in one.opts + one.secondary_opts}
         assert set(shown) <= today, line
     assert gone == ["seat keep", "seat memory"]
+
+
+@pytest.mark.parametrize("line", ["seat keep dev", "seat memory dev", "shell -c 'seat keep dev'"])
+def test_a_command_that_is_gone_leads_to_the_changelog(line, capsys):
+    assert run(shlex.split(line)) == 2
+    assert "CHANGELOG.md has the step" in capsys.readouterr().err
 
 
 def test_each_successor_exists():
