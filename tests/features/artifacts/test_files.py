@@ -88,6 +88,10 @@ def test_the_user_is_told_of_gaps_and_of_cells_that_keep_a_column_text():
     assert ["'#N/A'" in sheet.notes[0], "'ca. 2'" in sheet.notes[1]] == [True, True]
 
 
+def test_a_json_array_may_follow_a_comment():
+    assert values('// exported\n[\n{"a": 1}\n]') == [{"a": 1}]
+
+
 def test_a_single_column_keeps_its_commas():
     assert values("price\n1,5\n2,25\n") == [{"price": 1.5}, {"price": 2.25}]
 
@@ -115,6 +119,7 @@ def test_what_can_be_read_in_two_ways_needs_an_option_or_another_column():
         (b"id,b\n1,2\n1,3\n", "line 3: line 2 also has the id"),
         (b"n,b\n1,2\nmany,3\n", "line 3: the column 'n' takes a whole number"),
         (b'{"a": 1}\n[1]\n', "line 2: this is not a JSON object"),
+        (b'[\n{"a": 1},\n]', "this is not a JSON array of objects: .*trailing comma"),
         (b"a\n" + b"x\n" * 10_001, "at most 10000 rows"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",

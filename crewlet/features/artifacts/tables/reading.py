@@ -33,7 +33,9 @@ NO_KEY: Final = "\0"
 """As `key`, it makes a column called `id` an ordinary one."""
 
 _FENCED: Final = re.compile(r"```\w*(\r?\n.*\n)```", re.DOTALL)
-_JSON: Final = re.compile(r'(?:\s*(?:#|//)[^\n]*\n){0,20}\s*(?:\[\s*)?\{\s*["}]')
+_COMMENTS: Final = r"(?:\s*(?:#|//)[^\n]*\n){0,20}\s*"
+_JSON: Final = re.compile(_COMMENTS + r'(?:\[\s*)?\{\s*["}]')
+_BEFORE_ARRAY: Final = re.compile(_COMMENTS + r"(?=\[)")
 _TOTAL: Final = re.compile(r"(grand )?(totals?|sum|summe|gesamt):?", re.IGNORECASE)
 _WHOLE: Final = re.compile(r"(-?\d+)(?:[.,]00?)?")
 _NOT_TEXT: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0", b"\x1f\x8b")
@@ -177,12 +179,12 @@ def _check_width(count: int) -> None:
 
 
 def _read_json(text: str, options: Options, sheet: Sheet) -> None:
-    if text.lstrip().startswith("["):
-        objects = list(enumerate(_json(1, text, list[dict[str, Any]]), 1))
+    if before := _BEFORE_ARRAY.match(text):
+        objects = list(enumerate(_json_array(text[before.end() :]), 1))
     else:
         every = enumerate(map(str.strip, re.split(r"\r\n?|\n", text)), 1)
         lines = [(n, line) for n, line in every if line and not line.startswith(("#", "//"))]
-        objects = [(n, _json(n, line, dict[str, Any])) for n, line in lines[: limits.MAX_ROWS + 1]]
+        objects = [(n, _json_line(n, line)) for n, line in lines[: limits.MAX_ROWS + 1]]
     given = list(dict.fromkeys(name for _, one in objects for name in one))
     _check_width(len(given))
     names, key = _names(given, options, sheet)
@@ -201,9 +203,16 @@ def _read_json(text: str, options: Options, sheet: Sheet) -> None:
     sheet.columns.pop(ID, None)
 
 
-def _json(line: int, text: str, kind: type[T]) -> T:
+def _json_array(text: str) -> list[dict[str, Any]]:
     try:
-        return json.decode(text, type=kind)
+        return json.decode(text, type=list[dict[str, Any]])
+    except (MsgspecError, RecursionError) as error:
+        raise Rejected("bad_file", f"this is not a JSON array of objects: {error}") from None
+
+
+def _json_line(line: int, text: str) -> dict[str, Any]:
+    try:
+        return json.decode(text, type=dict[str, Any])
     except (MsgspecError, RecursionError) as error:
         raise bad_file(line, f"this is not a JSON object on one line: {error}") from None
 
