@@ -41,6 +41,8 @@ def test_tools_and_seats_are_read_in_each_usual_form(lines):
         (front("name: a"), "needs a `description`"),
         (front("name: a", "metadata: when: always"), "line 3: .* double quotes"),
         (front("name: a", "description: [b]"), "one text"),
+        (front("name: a", "description:\xa0b"), "line 3: .* no-break space"),
+        (front("name:\xa0a", "description:\xa0b"), "line 2: .* no-break space"),
         (front("name: a", f"description: {'b' * 2049}"), "2,049 characters"),
         (front(*NAMED, "name: b"), "given twice"),
         (front(*NAMED, "metadata: text"), "indented"),

@@ -13,6 +13,7 @@ import yaml
 from msgspec import Struct
 
 from crewlet.common.text_files import OR_NAME_IT, NotText, decoded
+from crewlet.company.typos import odd_spaces
 
 ID: Final = "crewlet_id"
 KEYS: Final = ("title", ID, "owner", "review_by")
@@ -119,6 +120,7 @@ def _entries(block: str, first_line: int) -> list[tuple[yaml.Node, yaml.Node]]:
     try:
         root = yaml.compose(block, Loader=yaml.SafeLoader)
     except _YAML_ERRORS as error:
+        _blame_odd_space(block, first_line)
         mark = error.problem_mark if isinstance(error, yaml.MarkedYAMLError) else None
         problem = error.problem if isinstance(error, yaml.MarkedYAMLError) else "bad characters"
         raise BadFile(
@@ -127,8 +129,15 @@ def _entries(block: str, first_line: int) -> list[tuple[yaml.Node, yaml.Node]]:
             "value that contains : or starts with a symbol in double quotes",
         ) from None
     if not isinstance(root, yaml.MappingNode) or root.flow_style:
+        _blame_odd_space(block, first_line)
         raise BadFile(first_line, "the front matter must have one `key: value` on each line")
     return list(root.value)
+
+
+def _blame_odd_space(block: str, first_line: int) -> None:
+    """Such a space changes the structure, so the parser's own error would mislead."""
+    for mark, problem in odd_spaces(block)[:1]:
+        raise BadFile(first_line + mark.line - 1, problem) from None
 
 
 def _value(name: str, node: yaml.Node, line: int) -> str:
