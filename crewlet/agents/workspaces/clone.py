@@ -174,7 +174,11 @@ class BareClone:
             return ""
         if b"\0" in data:
             return f"[{name} is not shown: it is binary or UTF-16, and must be saved as UTF-8]"
-        return data.decode("utf-8-sig", "replace").rstrip()
+        try:
+            return data.decode("utf-8-sig").rstrip()
+        except UnicodeDecodeError:  # a few lost characters do less harm than no rules at all
+            notice = f"[{name} has characters that cannot be shown, and must be saved as UTF-8]"
+            return f"{notice}\n{data.decode('utf-8-sig', 'replace').rstrip()}"
 
     async def _create(self, url: str, env: Mapping[str, str]) -> None:
         """`git clone` takes over the repository's hash format. HEAD appears last."""

@@ -71,3 +71,10 @@ def test_instructions_are_decoded_like_other_files(origin, encoding):
     person(origin, "cp ../AGENTS.md .; git add .; git commit -qm Add; git push -q")
     text = asyncio.run(BareClone(origin).text("trunk", "AGENTS.md"))
     assert text == "Prüfe alles." if encoding == "utf-8" else "must be saved as UTF-8" in text
+
+
+def test_instructions_in_another_encoding_say_that_they_are_garbled(origin):
+    (origin.parent / "AGENTS.md").write_bytes("Prüfe alles.\n".encode("cp1252"))
+    person(origin, "cp ../AGENTS.md .; git add .; git commit -qm Add; git push -q")
+    text = asyncio.run(BareClone(origin).text("trunk", "AGENTS.md"))
+    assert "must be saved as UTF-8" in text.splitlines()[0] and "fe alles." in text
