@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 from typing import Final
 
@@ -12,6 +11,7 @@ from crewlet.cli.node_client import ask as ask_node
 from crewlet.cli.options import remote_options
 from crewlet.cli.output import Output
 from crewlet.cli.remote_command import RemoteCommand, given_only, group, page_options
+from crewlet.cli.stdin import piped_text
 from crewlet.cli.table import columns_of
 
 CHANNEL: Final = (
@@ -72,7 +72,7 @@ def ask(handle: str, brief: str, turn: str, data: Path, out: Output) -> None:
     if not turn:
         raise click.UsageError("only a turn can ask: run this in a handler, or give --turn")
     if brief == "-":
-        brief = sys.stdin.buffer.read().decode("utf-8", "replace")
+        brief = piped_text()
     args = {"handle": handle, "brief": brief.encode("utf-8", "replace").decode(), "turn": turn}
     for row in ask_node(data, "ask", args):
         out.one(row)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 import threading
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -26,6 +25,7 @@ from crewlet.cli.remote_command import (
     handle,
     page_options,
 )
+from crewlet.cli.stdin import piped_text
 from crewlet.cli.table import columns_of
 from crewlet.cli.transcript import POLL_S, step_text
 from crewlet.cli.waiting import may_ask_again
@@ -65,7 +65,7 @@ def _text(name: str, *, required: bool = False) -> click.Argument:
 
 def _read(args: Args) -> Args:
     """Replace `-` with standard input, because a result may be too long for a command line."""
-    return {**args, "text": sys.stdin.read().strip()} if args["text"] == "-" else args
+    return {**args, "text": piped_text().strip()} if args["text"] == "-" else args
 
 
 @click.command(

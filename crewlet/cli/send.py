@@ -13,6 +13,7 @@ import click
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output
+from crewlet.cli.stdin import piped_text, text_of
 from crewlet.cli.task import checked_id, seconds_option
 from crewlet.cli.task_wait import TIMEOUT_S, TaskWait
 from crewlet.cli.terminal import visible
@@ -98,7 +99,7 @@ def send(
     The seat HANDLE gets TEXT as a task_assigned event; `-` reads it from standard input.
     """
     if text == "-":
-        text = sys.stdin.buffer.read().decode("utf-8", "replace")
+        text = piped_text()
     if not text.strip():
         raise click.UsageError("the task is empty")
     args: dict[str, object] = {"handle": handle, "text": _utf8(text)}
@@ -134,7 +135,7 @@ def chat(handle: str, conversation: str | None, data: Path, out: Output) -> None
         TerminalChat(handle, name, data, out).run()
         return
     for line in sys.stdin.buffer:
-        if text := line.decode("utf-8", "replace").strip():
+        if text := text_of(line).strip():
             message = {"handle": handle, "text": text, "conversation": name, "for_chat": True}
             (row,) = ask(data, "send", message)
             TaskWait(handle, json.loads(row), data).finish(out)

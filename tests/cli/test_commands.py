@@ -88,6 +88,21 @@ def test_send_reads_standard_input(node: FakeNode, shell: Shell):
     assert node.asked == [Send("dev", "a long\ntext é")]
 
 
+@pytest.mark.parametrize(
+    ("line", "encoding"),
+    [
+        ("send dev -", "cp1252"),
+        ("send dev -", "utf-16-le"),
+        ("ask dev - --turn t-1", "cp1252"),
+        ("run complete dev build-17 -", "cp1252"),
+    ],
+)
+def test_standard_input_is_never_garbled(node: FakeNode, shell: Shell, line: str, encoding: str):
+    run = shell.run(*line.split(), stdin="Refund 5 €".encode(encoding))
+    assert (run.returncode, node.asked) == (2, [])
+    assert "crewlet: standard input: " in stderr_of(run) and "UTF-8" in stderr_of(run)
+
+
 def test_a_refusal_prints_the_nodes_message_and_exit_code(node: FakeNode, shell: Shell):
     run = shell.run("send", "nobody", "hello")
     assert (run.returncode, stderr_of(run)) == (2, "crewlet: there is no seat called nobody\n")
