@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import json
 import os
 import re
@@ -15,6 +16,7 @@ import pytest
 from crewlet.broker import health
 from crewlet.cli.app import app
 from crewlet.cli.commands import LEAVE, console, run_line
+from crewlet.turns.pace import Pace
 from tests.cli.conftest import COMMAND, Shell
 from tests.cli.operated import FILE, Running
 from tests.cli.test_guide import commands
@@ -307,7 +309,8 @@ LINES = {
     "inbox peek": "inbox peek dev",
     "channel show": "channel show a2a-0123456789ab",
     "ask": "ask dev hello --turn turn-0",
-    **{f"task {word}": f"task {word} dev none" for word in ("show", "cancel")},
+    **{f"task {word}": f"task {word} dev none" for word in ("show", "cancel", "retry")},
+    "task reschedule": "task reschedule dev none --delay 1h",
     "task progress": "task progress half --turn turn-0",
     "seat episodes": "seat episodes dev",
     "schedule run": "schedule run none",
@@ -360,7 +363,7 @@ REFUSED = {
     "dlq drop",
     "channel show",
     "ask",
-    *("task show", "task cancel", "task progress"),
+    *("task show", "task cancel", "task retry", "task reschedule", "task progress"),
     *OF_A_RUN,
     *OF_A_LESSON,
     *("run logs", "run stop", "schedule run", "lesson add"),
@@ -493,6 +496,7 @@ def test_the_guide_has_every_reason_of_why():
     codes = set(re.findall(r'Reason\(\s*"(\w+)"', Path(module.__file__).read_text()))
     codes |= {health.STORAGE_FULL, health.SERVER_DOWN, *module._REQUESTS.values()}
     codes.add("landing")  # from `Parts.reasons`
+    codes |= set(re.findall(r'found\["(\w+)"\] = ', inspect.getsource(Pace.waits)))
     text = (GUIDE.parents[1] / "reference/troubleshooting.md").read_text()
     rows = text[text.index("| code | meaning |") :].partition("\n\n")[0]
     table = "".join(re.findall(r"^\| (`.*?) \|", rows, re.MULTILINE))
