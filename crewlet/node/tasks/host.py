@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Final
 
 from msgspec import Struct
 
+from actors.fleet.lease import WORKER
 from actors.ports import Clock
 from crewlet.broker.coordination.store import Store
 from crewlet.broker.port import CompanyBroker
@@ -17,6 +19,8 @@ from crewlet.turns.ledger import Ledger
 from crewlet.turns.running import TurnRegistry
 from crewlet.turns.runs.runs import Runs
 
+SCHEDULER: Final = WORKER + "scheduler"
+
 
 async def _nothing_known(handle: str) -> Mapping[str, str]:
     return {}
@@ -25,7 +29,8 @@ async def _nothing_known(handle: str) -> Mapping[str, str]:
 class TaskHost(Struct, frozen=True, kw_only=True):
     """`owner_of` returns the node of a seat, or None if it has none.
 
-    `waits` says what the oldest messages of a seat on this node wait for, by their ids."""
+    `waits` says what the oldest messages of a seat on this node wait for, by their ids.
+    `scheduler_node` returns the node that has the scheduler's lease, or ''."""
 
     node_id: str
     company: Callable[[], Company]
@@ -40,3 +45,4 @@ class TaskHost(Struct, frozen=True, kw_only=True):
     turns: TurnRegistry
     waits: Callable[[str], Awaitable[Mapping[str, str]]] = _nothing_known
     open_ids: Callable[[], Sequence[OpenIds]] = tuple
+    scheduler_node: Callable[[], str] = str

@@ -40,7 +40,7 @@ from crewlet.node.tasks.state import (
     status_of,
     why_not_cancelled,
 )
-from crewlet.node.tasks.sweep import erase_covered_values, run_sweeps, sweep_if_overdue
+from crewlet.node.tasks.sweep import Sweeps, erase_covered_values
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, Timer, decoded, key_of
 from crewlet.turns.ledger import Result
@@ -84,8 +84,8 @@ class Answer(Struct, frozen=True):
 class Tasks:
     """Joins the parts of this package.
 
-    `owner` goes into the turns' services, `owner.attend` runs beside each seat, and `run_timers`
-    under the scheduler's lease."""
+    `owner` goes into the turns' services, `owner.attend` runs beside each seat, `run_timers`
+    under the scheduler's lease, and `sweeps.run` on each node."""
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host
@@ -93,6 +93,7 @@ class Tasks:
         self._ids = TaskIds(host.broker)
         self._ender = TaskEnder(host)
         self.owner = TaskOwner(host)
+        self.sweeps = Sweeps(host)
         self._retrying: set[str] = set()
         self._served: Subscription | None = None
 
@@ -107,14 +108,9 @@ class Tasks:
         if self._served is not None:
             await self._served.close()
 
-    async def sweep_if_overdue(self) -> None:
-        await sweep_if_overdue(self._host)
-
     async def run_timers(self, lease: SeatLease) -> None:
-        """Act on the timers and erase ended work, until cancelled."""
-        async with asyncio.TaskGroup() as group:
-            group.create_task(run_sweeps(self._host, lease))
-            await Timers(self._host, self._expire, lease).run()
+        """Act on the timers, until cancelled."""
+        await Timers(self._host, self._expire, lease).run()
 
     async def end_seat(self, handle: str) -> None:
         """End the tasks of a seat whose inbox is about to be deleted. Raises one of OUTAGES."""

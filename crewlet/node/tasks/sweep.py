@@ -7,13 +7,13 @@ A task's row goes after its result. A row that a crash leaves behind counts as f
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Awaitable, Collection, Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final
 
 import structlog
 
-from actors.fleet.lease import SeatLease
 from crewlet.agents.conversation import origins
 from crewlet.agents.conversation.transcripts.sweeper import erase_ended_turns
 from crewlet.broker.coordination.archive import discard
@@ -47,6 +47,9 @@ LOOK_S: Final = 60.0
 OVERDUE: Final = KEPT + timedelta(days=1)
 """A row of this age shows that no sweep has run for a day, unless the row is still needed."""
 
+PROBE_S: Final = 1.0
+"""How long a stop waits to learn whether a sweep is overdue."""
+
 AT_STOP_S: Final = 5.0
 
 log = structlog.get_logger(__name__)
@@ -60,32 +63,56 @@ async def erase_covered_values(store: Store) -> None:
         await erase_covered(store, bucket)
 
 
-async def run_sweeps(host: TaskHost, lease: SeatLease) -> None:
-    """Run until cancelled. The wall clock decides, because it goes on while a machine sleeps."""
-    swept_at: datetime | None = None
-    while True:
-        await asyncio.sleep(LOOK_S)
-        now = host.clock.now()
-        is_due = swept_at is None or abs(now - swept_at) >= EVERY
-        if is_due and lease.may_start(host.clock.monotonic()):
-            try:
-                await sweep(host)
-            except OUTAGES as error:
-                log.warning("sweep_postponed", error=str(error))
-            else:
+class Sweeps:
+    """Any node may sweep: each role sees all open work, and two sweeps at once are safe."""
+
+    def __init__(self, host: TaskHost) -> None:
+        self._host = host
+        self._has_looked = False
+
+    async def run(self) -> None:
+        """Run until cancelled. The wall clock decides, because it goes on during a sleep."""
+        host = self._host
+        swept_at: datetime | None = None
+        while True:
+            await asyncio.sleep(LOOK_S)
+            now = host.clock.now()
+            is_due = swept_at is None or abs(now - swept_at) >= EVERY
+            # One node is enough, so the others leave it to that of the scheduler, if there is one.
+            if is_due and host.scheduler_node() in ("", host.node_id):
+                if not await _tolerantly(sweep(host)):
+                    continue
                 swept_at = now
+            self._has_looked = True
+
+    async def at_stop(self) -> None:
+        """A node that runs only within a script never lives until `LOOK_S`."""
+        if not self._has_looked:
+            await _tolerantly(_sweep_if_overdue(self._host))
 
 
-async def sweep_if_overdue(host: TaskHost) -> None:
-    """For a node that stops. If it runs only within a script, it never lives until `LOOK_S`."""
+async def _tolerantly(work: Awaitable[None]) -> bool:
+    """Return whether it has ended well. A failure must end neither later sweeps nor the stop."""
     try:
-        async with asyncio.timeout(AT_STOP_S):
-            first = await first_row(host.store, LEDGER)
-            at = None if first is None else _worked_at(first)
-            if at is not None and at + OVERDUE < host.clock.now():
-                await sweep(host)
+        await work
     except OUTAGES as error:
-        log.info("sweep_postponed", error=str(error))
+        log.warning("sweep_postponed", error=str(error) or "it took too long")
+    except Exception:
+        log.exception("sweep_failed")
+    else:
+        return True
+    return False
+
+
+async def _sweep_if_overdue(host: TaskHost) -> None:
+    first = None
+    with suppress(*OUTAGES):  # a broker that has stopped first is no news
+        async with asyncio.timeout(PROBE_S):
+            first = await first_row(host.store, LEDGER)
+    at = None if first is None else _worked_at(first)
+    if at is not None and at + OVERDUE < host.clock.now():
+        async with asyncio.timeout(AT_STOP_S):
+            await sweep(host)
 
 
 async def sweep(host: TaskHost) -> None:

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from actors import delivery
 from actors.consumer.seat import SeatSpec
 from actors.delivery import Outcome, PartialOutcome, Partition
-from actors.fleet.lease import WORKER, lease_resource
+from actors.fleet.lease import WORKER, SeatLease, lease_resource
 from actors.fleet.singleton import SingletonSpec
 from actors.fleet.spec import FleetSpec, Placeable
 from actors.machines.lease_cache import LeaseCache
@@ -131,7 +131,7 @@ class DeskNode:
 
         async def prepare(handle: str) -> SeatSpec | SingletonSpec:
             if handle == SCHEDULER:
-                return SingletonSpec(handle, self.tasks.run_timers)
+                return SingletonSpec(handle, self._schedule)
             return self._seat(handle) if handle in DESKS else await spec.prepare(handle)
 
         def companions(handle: str) -> Sequence[SingletonSpec]:
@@ -141,6 +141,11 @@ class DeskNode:
         return replace(
             spec, seats=lambda: places, prepare=prepare, companions=companions, cache=self._leases
         )
+
+    async def _schedule(self, lease: SeatLease) -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self.tasks.sweeps.run())
+            await self.tasks.run_timers(lease)
 
     def _seat(self, handle: str) -> SeatSpec:
         handler = CallableHandler(self._work, TURN_TIMEOUT_S)

@@ -43,11 +43,11 @@ class Fleet:
         self.starts = Counter()
         self.go = asyncio.Event()
 
-    async def start(self, id, company=COMPANY):
+    async def start(self, id, company=COMPANY, roles=()):
         node = Node(
             parse_company(company),
             turn=self._turn,
-            settings=NodeSettings(node=NodeIdentity(id=id)),
+            settings=NodeSettings(node=NodeIdentity(id=id, roles=roles)),
             broker=self.client(id),
             clock=LoopClock(asyncio.get_running_loop()) if self.is_virtual else None,
             web=False,
