@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.snapshot import with_head
 from crewlet.features.landing.checks.machine.stored import decode, encode
-from crewlet.features.landing.checks.machine.transitions import with_check
+from crewlet.features.landing.checks.machine.transitions import after_remarks, offered, with_check
 from crewlet.features.landing.checks.machine.yes import Pass
 from tests.guards.merging.rows import (
     BY_REVIEW,
@@ -28,6 +28,11 @@ from tests.guards.merging.rows import (
     at,
     expect,
     remark,
+)
+
+REQUEST = offered(PASSED, PASS).request
+AFTER_REQUEST = replace(
+    SUBMITTED, items=(replace(DONE, read=5), SECOND), request=REQUEST, requests=1, answered=REQUEST
 )
 
 
@@ -54,7 +59,7 @@ def test_a_review_that_rested_on_the_agents_claim_is_no_yes():
 
 @pytest.mark.certifies(1317)
 def test_a_yes_keeps_its_limits():
-    row = with_head(replace(SUBMITTED, items=(replace(DONE, read=5), SECOND)), waiver="slow")
+    row = with_head(AFTER_REQUEST, waiver="slow")
     row = with_flags(row, {"outranked": "blocked"}, approved_by="ada")
     expect(row, yes=replace(YES, despite="blocked", waives="slow"))
     expect(with_flags(SUBMITTED), yes=None, claim="a")
@@ -78,3 +83,13 @@ def test_no_comment_counts_for_an_offer_that_may_have_come_later():
     expect(with_flags(PASSED), passed=Pass(at=at(100)))
     row = with_flags(with_check(WAITING, replace(PASS, at=at(10))))
     expect(row, passed=Pass(at=at(10), shown_at=at(100)))
+
+
+@pytest.mark.certifies(1317)
+def test_words_that_may_have_followed_a_yes_end_it():
+    """0.4.0 kept a yes after a `no` on the item, if the agent then claimed its work again."""
+    row = with_flags(replace(AFTER_REQUEST, source=replace(CHAT, step="2")), approved_by="ada")
+    expect(row, approved_by="ada")
+    for words in (remark(50, position=4), remark(50, position=4, is_copied=True)):
+        expect(after_remarks(row, [words]), approved_by="")
+    expect(with_flags(replace(row, items=()), approved_by="ada"), approved_by="")

@@ -6,7 +6,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from crewlet.features.landing.checks.machine.row import ENDED, Landing
+from crewlet.features.approvals.approvals import run_id_of
+from crewlet.features.landing.checks.machine.row import ENDED, NEVER, Landing
 from crewlet.features.landing.checks.machine.snapshot import head_of
 from crewlet.features.landing.checks.machine.yes import Pass, Yes
 
@@ -46,4 +47,14 @@ def _from_flags(row: Landing, fields: dict[str, Any]) -> Landing:
         despite=pull.get("outranked", ""),
         waives=head_of(row).waiver,
     )
-    return replace(row, yes=yes)
+    if _has_no_turn_since_its_request(row):
+        return replace(row, yes=yes)
+    # 0.4.0 kept the yes if a person then wrote "no" and the agent claimed again. The row does not
+    # say when the yes came, so all words on its items end it. Those in a chat are not known.
+    return replace(row, yes=replace(yes, at=NEVER, heard=0)) if row.items else row
+
+
+def _has_no_turn_since_its_request(row: Landing) -> bool:
+    """The id of a request derives from the last turn that has answered."""
+    parts = (row.id, row.source.step, row.head, str(row.requests - 1))
+    return row.answered == run_id_of("approval", *parts)
