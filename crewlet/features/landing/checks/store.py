@@ -189,7 +189,10 @@ class LandingStore:
 
 
 def _may_expire(row: Landing) -> bool:
-    return not row.items and row.state not in ("waiting", "approved")
+    """A chat's next task goes on with its branch, so a hold must last as long as that work."""
+    is_in_chat = row.chat or row.source.origin.conversation_identity
+    is_held = row.has_edits and (row.needs_person or row.said or row.has_outsider)
+    return not (row.items or row.state in ("waiting", "approved") or (is_in_chat and is_held))
 
 
 def _ids(row: Landing) -> set[str]:

@@ -11,7 +11,8 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.errors import StoreUnavailable
 from crewlet.features.landing.checks.keeper import Keepers
 from crewlet.features.landing.checks.machine import inputs
-from crewlet.features.landing.checks.machine.row import Item
+from crewlet.features.landing.checks.machine.row import NEVER, Item
+from crewlet.features.landing.checks.machine.yes import Remark
 from crewlet.features.landing.checks.people import requests
 from crewlet.features.landing.checks.people.holds import Holds
 from crewlet.features.landing.checks.store import LandingStore
@@ -223,7 +224,7 @@ def test_a_purge_deletes_the_row_and_ends_its_request():
 
 
 @pytest.mark.certifies(957)
-def test_only_the_row_of_an_item_is_kept_for_good():
+def test_only_the_merged_row_of_an_item_is_kept_for_good():
     async def main():
         client = MemoryBroker().client("n1")
         await client.start()
@@ -235,5 +236,31 @@ def test_only_the_row_of_an_item_is_kept_for_good():
         await sleep(400 * DAY_S)
         assert await store.of_item(ITEM.id) == [of_item]
         assert await store.get(of_task.id) is None
+
+    run_virtual(main)
+
+
+@pytest.mark.parametrize(
+    ("hold", "is_kept"),
+    [
+        ({"state": "declined", "needs_person": "refused"}, True),
+        ({"said": (Remark(by="ada", position=0, at=NEVER),)}, True),
+        ({"has_outsider": True}, True),
+        ({"needs_person": "refused", "chat": ""}, False),
+        ({}, False),
+    ],
+    ids=["refusal", "words", "outsider", "no chat", "no hold"],
+)
+def test_a_hold_on_the_work_of_a_chat_does_not_expire(hold, is_kept):
+    """The chat's next task goes on with that branch, and `auto` would merge all of it."""
+
+    async def main():
+        client = MemoryBroker().client("n1")
+        await client.start()
+        store = LandingStore(client.store)
+        row = replace(START, work=work("1"), chat="slack:a")
+        await store.write(row, replace(row, **hold), await store.write(None, row, 0))
+        await sleep(400 * DAY_S)
+        assert (await store.get(row.id) is not None) == is_kept
 
     run_virtual(main)
