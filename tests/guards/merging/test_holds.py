@@ -17,7 +17,7 @@ from crewlet.features.landing.checks.machine.thread import Post
 from crewlet.features.landing.checks.machine.yes import Pass, Remark, Taken
 from crewlet.features.landing.checks.people.holds import Holds
 from crewlet.features.landing.checks.people.items import ItemWriter
-from crewlet.features.landing.checks.people.threads import thread_of
+from crewlet.features.landing.checks.people.threads import handed_over_at, thread_of
 from crewlet.features.work.tracker.lookup import note_id
 from crewlet.features.work.tracker.queries import ItemHistory, start_of
 from crewlet.features.work.tracker.schema import token
@@ -144,6 +144,18 @@ def test_an_agent_cannot_finish_a_goal_by_closing_its_parts_itself():
             await board.new(parent="ENG-1")
             await board.set(by, state=state)
             assert await holds.finished_goals(goal) == finished
+
+    on_board(test)
+
+
+def test_words_to_an_agent_that_has_left_the_company_are_not_the_task():
+    async def test(board, holds):
+        await board.new()
+        words = await board.say(ADA, "Please wait")
+        await board.set(ADA, assignee="ops")
+        changes = (await holds.record(board.key)).changes
+        renamed = [replace(one, new="gone") if one.new == "dev" else one for one in changes]
+        assert 0 < handed_over_at(board.host.company(), renamed) < words
 
     on_board(test)
 

@@ -18,7 +18,7 @@ from crewlet.features.landing.checks.machine.yes import Remark
 from crewlet.features.landing.checks.people.elsewhere import ForgeThreads, OnForge
 from crewlet.features.work.tracker.queries import start_of
 from crewlet.features.work.tracker.results import CommentView, Detail, Entry
-from crewlet.framework.domains.seats import is_agent
+from crewlet.framework.domains.seats import is_agent, is_person
 from crewlet.framework.feature import Host
 from crewlet.sources.native import NODE, TRACKER
 
@@ -78,8 +78,11 @@ async def thread_of(host: Host, row: Landing, record: Record) -> Thread:
 
 
 def handed_over_at(company: Company, changes: Sequence[Entry]) -> int:
-    """Return the position at which an agent first got the item. Up to it, all is the task."""
-    given = (one for one in changes if one.field == "assignee" and is_agent(company, one.new or ""))
+    """Return the position at which an agent first got the item. Up to it, all is the task.
+
+    A seat that has left the company may have been an agent."""
+    assigned = (one for one in changes if one.field == "assignee")
+    given = (one for one in assigned if one.new and not is_person(company, one.new))
     return next((start_of(one.position) for one in given), 0)
 
 
