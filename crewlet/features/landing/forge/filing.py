@@ -16,7 +16,7 @@ from crewlet.features.landing.forge.copying import number_of, sender_of
 from crewlet.features.landing.forge.links import Quoted, place_of
 from crewlet.features.landing.forge.posts import post_of, wordings_of
 from crewlet.features.landing.forge.round import Round
-from crewlet.features.landing.polling.deliveries import Delivery
+from crewlet.features.landing.polling.deliveries import AT_ONCE_S, Delivery
 from crewlet.features.landing.polling.poller import NotYet
 from crewlet.features.work.tracker.commands import UPDATE, CreateItem, UpdateItem
 from crewlet.features.work.tracker.items import OPEN_STATES
@@ -241,7 +241,15 @@ class Filing:
         copied = {copy.at.timestamp() for copy in link.copies}
         posts = await self._posts(link.issue, reopening) + await self._posts(link.pull, reopening)
         missed = (one for one in posts if one.at >= since and one.at not in copied)
-        return sorted(missed, key=lambda one: one.at)
+        new = [one for one in missed if not await self._was_quoted(one, since)]
+        return sorted(new, key=lambda one: one.at)
+
+    async def _was_quoted(self, post: Delivery, since: float) -> bool:
+        """`since` is a little early, so that opening may have quoted a post just after it."""
+        if post.at > since + 2 * AT_ONCE_S:
+            return False
+        known = await self._links.wordings(self._address, number_of(post)) or {}
+        return wordings_of([post]).items() <= known.items()
 
     async def _change(self, event: Delivery, item: Detail, **changes: Any) -> None:
         by = self._people.author(sender_of(event))

@@ -15,6 +15,7 @@ from tests.features.landing.forge.test_following import submit
 from tests.features.landing.forge.test_long_pauses import (
     DAY,
     STOP,
+    catch_up,
     dropped,
     expired,
     said,
@@ -87,6 +88,26 @@ def test_a_crash_just_after_a_reopening_repeats_no_quoted_post_and_loses_no_othe
         monkeypatch.undo()
         await start(scene, after_days=35)
         assert await said(scene) == [f"ada wrote:\n{STOP}", STOP]
+
+    played(story)
+
+
+@pytest.mark.certifies(2402)
+def test_a_reopening_repeats_no_comment_from_just_before_the_filing():
+    async def story(scene, forge):
+        issue = forge.open_issue("ada", "Add it", "Please")
+        forge.comment("ada", issue, "In blue")
+        forge.label("ada", issue, "crewlet")
+        await catch_up(scene, issue)
+        assert "In blue" in (await scene.item()).body
+        await sleep(10)
+        forge.edit_issue("ada", issue, state="closed")
+        await scene.polled()
+        forge.comment("ada", issue, STOP)
+        await sleep(5)
+        forge.edit_issue("ada", issue, state="open")
+        await scene.polled()
+        assert await said(scene) == [f"ada wrote:\n{STOP}"]
 
     played(story)
 
