@@ -2,12 +2,11 @@
 
 import os
 import sys
-from contextlib import suppress
 from datetime import timedelta
 
 if "up" in sys.orig_argv:
     from crewlet.features.landing.checks.machine import pull_rules, snapshot
-    from crewlet.features.landing.forge import times
+    from crewlet.features.landing.forge import ages, times
     from crewlet.features.landing.polling import poller
 
     poller.OVERLAP_S = float(os.environ.get("FORGE_OVERLAP_S", poller.OVERLAP_S))
@@ -19,11 +18,6 @@ if "up" in sys.orig_argv:
     pull_rules.SHOWN_WITHIN = timedelta(seconds=float(os.environ.get("FORGE_SHOWN_S", "300")))
 
     if month_s := float(os.environ.get("FORGE_MONTH_S", "0")):
-        if hasattr(poller, "POLLS"):  # the node is of an earlier release
-            poller.POLLS = poller.Bucket(poller.POLLS.name, age_s=month_s)
         poller.OVERLAP_S = month_s / 10
-        with suppress(ImportError):  # the node is of an earlier release
-            from crewlet.features.landing.forge import ages
-
-            ages.MONTH = timedelta(seconds=month_s * 28 / 30)
-            ages.DAY = timedelta(seconds=month_s / 30)
+        ages.MONTH = timedelta(seconds=month_s * 28 / 30)
+        ages.DAY = timedelta(seconds=month_s / 30)
