@@ -29,8 +29,14 @@ _COLOURS: Final = {"+": "green", "-": "red", "@": "cyan"}
 
 
 def branches_of(data: Path, key: str) -> list[Json]:
-    """Each has the id of the `request` that waits to merge it, or ''. Raises Failed."""
-    branches = [json.loads(row) for row in ask(data, "workspace.branches", {"key": key})]
+    """Each has the id of the `request` that waits to merge it, or ''. Raises Failed.
+
+    Those that colleagues were `asked` for come last."""
+    branches = [
+        {**json.loads(row), "asked": is_asked}
+        for is_asked in (False, True)
+        for row in ask(data, "workspace.branches", {"key": key, "asked": is_asked})
+    ]
     rows = map(json.loads, ask(data, "todo") if branches else ())
     merges = {
         (asked.branch, asked.commit): row["id"]
@@ -50,7 +56,8 @@ def verdict_on(data: Path, part: Json) -> str:
 
 
 def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
-    yield "branch", [work["branch"]]
+    is_asked = work.get("asked")
+    yield "branch", [work["branch"], *([f"asked of {work['seat']}"] if is_asked else [])]
     commits = [f"{one['id'][:7]} {one['subject']}" for one in work["commits"]]
     yield "commits", _with_rest(commits, work["commit_count"])
     yield "files", _with_rest([*map(_file, work["files"])], work["file_count"])
@@ -65,7 +72,10 @@ def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
     if work.get("state") == "submitted":
         yield "waits for", [work["waits_for"]]
     yield "reason", [work.get("reason", "")]
-    yield "diff", [f"crewlet work diff {argument(work['request'] or key)}"] if work["files"] else []
+    command = f"crewlet work diff {argument(work['request'] or key)}"
+    if is_asked and not work["request"]:  # the key names the item's own branch first
+        command = f"git diff {work['start'][:12]} {work['head'][:12]}"
+    yield "diff", [command] if work["files"] else []
     if work["approved"]:
         yield "merge", ["approved" if url else "approved; the node is merging it"]
     if id := work["request"] or (work.get("mergeable") and argument(key)):

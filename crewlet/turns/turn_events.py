@@ -14,6 +14,8 @@ from crewlet.events.bodies import (
     AgentTurnCompleted,
     AgentTurnStarted,
     AgentTurnStopped,
+    Basis,
+    WorkItem,
     end_in_words,
 )
 from crewlet.events.bodies.turns import InquiryState
@@ -37,6 +39,7 @@ TRACEBACK_CHARS: Final = 8000
 def started(attempt: Attempt, woken_by: str) -> Event:
     turn = attempt.turn
     seat = attempt.work.seat
+    item, basis = _charge(attempt)
     body = AgentTurnStarted(
         turn_id=turn.turn_id,
         agent_id=seat.agent_id,
@@ -46,11 +49,17 @@ def started(attempt: Attempt, woken_by: str) -> Event:
         attempt=turn.attempt,
         woken_by=woken_by,
         woken_as=turn.events[-1].event_type,
-        work_item=turn.work_item or UNSET,
-        work_item_basis=turn.work_item_basis or UNSET,
+        work_item=item or UNSET,
+        work_item_basis=basis or UNSET,
         resumed=turn.turn_id == resumed_turn_id(attempt.work),
     )
     return Event.new(types.AGENT_TURN_STARTED, at=attempt.started, trace=attempt.trace, body=body)
+
+
+def _charge(attempt: Attempt) -> tuple[WorkItem | None, Basis | None]:
+    if (helped := attempt.context.state.helped_item) is not None:
+        return helped, "asked_by"
+    return attempt.turn.work_item, attempt.turn.work_item_basis
 
 
 def broken(work: PendingTurn, turn_id: str, trace: Trace, reason: str, now: datetime) -> Event:
@@ -93,8 +102,7 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
     answer = outcome.answer if isinstance(outcome, Ack) else None
     spend = attempt.context.state.spend()
     used = "" if spend is None else str(spend)
-    item = turn.work_item
-    basis = turn.work_item_basis
+    item, basis = _charge(attempt)
     if item is None and len(written_to := attempt.context.state.written_to) == 1:
         item = next(iter(written_to))
         basis = "sole_write"

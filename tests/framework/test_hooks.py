@@ -32,6 +32,7 @@ def test_a_plain_seat_passes_no_hook_of_a_workspace_a_tracker_a_budget_or_lesson
     async def test(one):
         hooks = one.node.parts.features.hooks.of_seat(parse_company(COMPANY), "dev")
         passed = (*hooks.answers, *hooks.guards, *hooks.prepare, *hooks.wrap, *hooks.enter)
+        assert not hooks.helped_item
         features = {getattr(hook, "func", hook).__module__.split(".")[2] for hook in passed}
         assert "approvals" in features
         assert features.isdisjoint({"checks", "coding", "board", "budgets", "learning"})

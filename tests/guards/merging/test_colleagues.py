@@ -75,7 +75,7 @@ async def test_a_reply_is_missed_if_a_later_turn_has_given_it_up(monkeypatch, fa
 @virtual
 async def test_a_question_leads_back_to_its_item(monkeypatch, first, is_for_item):
     host = host_with(monkeypatch, question("a", **first), question("b", "ops", answering("a")))
-    assert await colleagues.is_for_item(host, answering("b")) is is_for_item
+    assert bool(await colleagues.item_behind(host, answering("b"))) is is_for_item
 
 
 @virtual
@@ -90,4 +90,4 @@ async def test_a_question_of_a_handler_without_a_log_leads_back_to_its_item(monk
     second = question("b", "ops")
     second.work_key = work_key([request_id("a")])
     host = host_with(monkeypatch, question("a", backend="tracker"), second)
-    assert await colleagues.is_for_item(host, answering("b"))
+    assert await colleagues.item_behind(host, answering("b"))

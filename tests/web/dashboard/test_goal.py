@@ -97,6 +97,18 @@ def test_the_reviewers_verdict_stands_beside_merge_on_a_phone(open_tab, axe, ver
             assert tab.violations(axe) == []
 
 
+def test_an_item_shows_the_work_that_a_colleague_was_asked_for(open_tab, axe):
+    with running(goal.SEATS) as shop:
+        draft = shop.task(run("echo drafted > a.txt"), PUSH, "Pushed.")
+        key = shop.file("lead", call("a2a_ask", handle="dev", brief=draft), "Asked.")
+        shop.wait(lambda: shop.call("workspace.branches", key=key, asked=True), 20)
+        tab = open_tab(shop)
+        block = tab.go(f"/work/{key}").locator(".item-work", has_text="Asked of colleagues")
+        block.locator("ins", has_text="drafted").wait_for()
+        assert not block.get_by_role("button", name="Merge", exact=True).count()
+        assert tab.violations(axe) == []
+
+
 def test_a_goal_without_prices_shows_the_tokens_of_its_parts(open_tab):
     with running({"dev": goal.SEATS["dev"]}, price=None) as shop:
         key = shop.file("ada")

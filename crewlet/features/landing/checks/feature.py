@@ -27,7 +27,7 @@ from crewlet.features.landing.checks.machine.row import ENDED
 from crewlet.features.landing.checks.people.requests import merge_of
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.landing.checks.turn.claims import Claims, can_mend, has_checkout
-from crewlet.features.landing.checks.turn.finish import Finishing, is_asked_on_item, note_help
+from crewlet.features.landing.checks.turn.finish import Finishing, asked_on_item, helped_item
 from crewlet.features.landing.checks.upkeep import upkeep
 from crewlet.features.landing.checks.verbs import VERBS
 from crewlet.features.work.tracker.answers import ItemComments
@@ -56,6 +56,10 @@ def _has_any_workspace(company: Company, handle: str) -> bool:
     return bool(company.workspaces)
 
 
+def _may_send_help_back(company: Company, handle: str) -> bool:
+    return bool(company.projects) and any(spec.merges for spec in company.workspaces.values())
+
+
 async def setup(host: Host) -> Parts:
     checks = Checks(host)
     host.runs.on_verdict = checks.take_answer
@@ -66,6 +70,7 @@ async def setup(host: Host) -> Parts:
         answers=(checks.take_mail,), wrap=(checks.wrap,), enter=(checks.enter, checks.start)
     )
     on_items = TurnHooks(answers=(checks.take_comments, checks.skip_reviews))
+    on_help = TurnHooks(helped_item=(partial(helped_item, host),)).only_for(_may_send_help_back)
     return Parts(
         running=(
             partial(freeing_checkouts, host),
@@ -74,7 +79,7 @@ async def setup(host: Host) -> Parts:
         verbs=VERBS.bound(host),
         tools=(Finishing(host),),
         briefing=(checks.text,),
-        hooks=own.only_for(has_workspace) + on_items.only_for(_has_any_workspace),
+        hooks=own.only_for(has_workspace) + on_items.only_for(_has_any_workspace) + on_help,
         companions=(Companion("lander", checks.land, checks.needs_lander),),
         reasons=(checks.reasons,),
         retire=(LandingStore(host.store).unlist_all,),
@@ -196,7 +201,7 @@ class Checks:
         if await Finishing(self._host).tools(turn):
             states.append(sentences.WITHOUT_ITEM)
             again += [sentences.FINISH_AGAIN for row in own if row.hold and not row.claims]
-        elif spec.merges and is_asked_on_item(turn):
+        elif spec.merges and asked_on_item(turn):
             states.append(sentences.AS_HELP)
         elif spec.forge and not states:
             states.append("Set an item to done when its work is finished.")
@@ -223,8 +228,6 @@ class Checks:
             state_of(turn).owner_of = partial(self._owner_of, turn, spec.repo)
             try:
                 await self._continue_task(turn, spec)
-                if spec.merge == "auto":
-                    await note_help(self._host, turn)
             except SeatBlocked as error:
                 return ended_with(error)
             except (OSError, StoreUnavailable) as error:
@@ -292,7 +295,11 @@ class Checks:
     def _spec_of(self, turn: Turn) -> WorkspaceSpec | None:
         """None unless the turn has a checkout for its own work, and a check or an item."""
         spec = None if state_of(turn).reviews else spec_of(turn)
-        if spec is None or not spec.repo or not (spec.check or item_of(turn)):
+        if (
+            spec is None
+            or not spec.repo
+            or not (spec.check or item_of(turn) or asked_on_item(turn))
+        ):
             return None
         return spec if has_checkout(self._host.company(), turn.seat.handle) else None
 

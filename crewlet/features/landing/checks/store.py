@@ -6,6 +6,7 @@
 | `open.HANDLE.ID` | nothing; it lists the row for the seat's lander |
 | `item.ITEM.ID` | the row as the item last had it, because a branch may go on for other items |
 | `unmerged.HANDLE.ID` | an `Unmerged`; it lists passed work that no item looks after |
+| `help.NAME.ID` | nothing; it lists work that a colleague has asked for on an item |
 | `searched.HANDLE` | when the seat's rows were searched for such work that has no note |
 | `merged.DAY.ID.HEAD` | the row at a merge, without its files |
 
@@ -81,6 +82,14 @@ class LandingStore:
         entries = await self._store.list(LANDINGS, _help_prefix(key))
         rows = [await self.get(entry.key.rpartition(".")[2]) for entry in entries]
         return [row for row in rows if row is not None]
+
+    async def note_asked(self, key: str, id: str) -> None:
+        """List the row for `asked_on`, whether or not its work is ever offered."""
+        await self._store.put(_WITHOUT_ITEM, _help_prefix(f"asked {key}") + id, b"{}")
+
+    async def asked_on(self, key: str) -> list[Landing]:
+        """The rows of all work that colleagues were asked for on an item. One may be repeated."""
+        return await self.help_for(key) + await self.help_for(f"asked {key}")
 
     async def merged_since(self, since: datetime, until: datetime) -> list[Landing]:
         """The merges of that time, oldest first. `changed_at` is the time of each."""

@@ -16,7 +16,7 @@ from crewlet.features.landing.checks.keeper import Keepers
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.inputs import Decided, Stale
-from crewlet.features.landing.checks.people.views import as_reported, view_of, work_of
+from crewlet.features.landing.checks.people.views import as_reported, help_on, view_of, work_of
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.domains.verbs import refused
@@ -30,7 +30,10 @@ VERBS: Final = Verbs[Host]()
 
 
 class OfItem(Struct, frozen=True, forbid_unknown_fields=True):
+    """With `asked`, the branches are those that colleagues were asked for on the item."""
+
     key: str
+    asked: bool = False
 
 
 class DiffOf(Struct, frozen=True, forbid_unknown_fields=True):
@@ -61,7 +64,7 @@ class Decision(Struct, frozen=True, forbid_unknown_fields=True):
     row=Work,
 )
 async def branches(host: Host, args: OfItem, caller: Caller) -> Rows:
-    for work in await _work_on(host, args.key):
+    for work in await _work_on(host, args.key, asked=args.asked):
         yield as_reported(work)
 
 
@@ -138,13 +141,14 @@ async def _span(host: Host, args: DiffOf) -> tuple[str, str, str]:
     run = await host.runs.find(args.handle, args.of)
     if run and run.request and (asked := publication_of(run.request.tool, run.request.arguments)):
         return asked.start, asked.tree or asked.commit, asked.branch if asked.tree else ""
-    for work in await _work_on(host, args.of):
-        if work.seat == args.handle and work.files:
-            return work.start, work.head, ""
+    for is_asked in (False, True):
+        for work in await _work_on(host, args.of, asked=is_asked):
+            if work.seat == args.handle and work.files:
+                return work.start, work.head, ""
     raise Refused("not_found", f"{args.handle} has pushed no change for {args.of[:SHOWN]!r}")
 
 
-async def _work_on(host: Host, key: str) -> list[Work]:
+async def _work_on(host: Host, key: str, *, asked: bool = False) -> list[Work]:
     """`key` may also be the id of a request to merge. A purged item shows nothing."""
     if key.startswith("approval-"):
         rows = await LandingStore(host.store).open()
@@ -155,4 +159,4 @@ async def _work_on(host: Host, key: str) -> list[Work]:
         raise refused(error) from None
     if item is None:
         raise Refused("not_found", f"there is no item {key[:SHOWN]!r}")
-    return await work_of(host, item)
+    return await (help_on if asked else work_of)(host, item)

@@ -29,7 +29,7 @@ from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import fence_of, runs_model
 from crewlet.turns.contract.decision import Approved, Decision, Parked
 from crewlet.turns.contract.outcomes import OverBudget
-from crewlet.turns.contract.turn import Abandon, Outcome, Suspend, Turn
+from crewlet.turns.contract.turn import Abandon, Outcome, Suspend, Turn, state_of
 from crewlet.turns.hooks import Call, TurnHooks
 from crewlet.turns.runs.actions import RAISE
 from crewlet.turns.runs.actions import Raise as Raise
@@ -59,7 +59,7 @@ class ItemBudgets:
         self._approver = approver
 
     async def __call__(self, call: Call, turn: Turn) -> Outcome | Stopped:
-        item = turn.work_item
+        item = turn.work_item or state_of(turn).helped_item
         if item is None or item.backend != TRACKER or not self._reserves(turn):
             return await call(turn)
         try:

@@ -3,6 +3,9 @@
 # ruff: noqa: F811 - a fixture of another file
 import pytest
 
+from crewlet.cli.work_code import branch_facts, branches_of
+from crewlet.turns.runs.publication import MERGE
+from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.relay import (
     SEATS,
     ask,
@@ -54,3 +57,51 @@ def test_a_blocked_item_starts_with_the_help_and_auto_does_not_merge_that(relay,
         shop.reaches("ENG-2", "review")
         assert "unmerged work of ENG-1" in str(shop.branch("ENG-2"))
         assert on_main(shop) == set()
+
+
+@pytest.mark.certifies(2754)
+@pytest.mark.parametrize(
+    "workspace",
+    [SEATS["dev"], {"check": "sh check.sh", "merge": "off"}, {}],
+    ids=["merge", "check", "neither"],
+)
+def test_the_item_shows_the_work_that_was_asked_for(relay, workspace):
+    with embedded(SEATS | {"dev": workspace}) as shop:
+        job = relay.job(ask("dev", relay.job(push("draft"))))
+        shop.write("work.new", title=job, assignee="lead")
+        ended(shop, 3)
+        (work,) = branches_of(shop.data, "ENG-1")
+        facts = dict(branch_facts("ENG-1", work))
+        assert facts["branch"] == [*branches(shop), "asked of dev"]
+        assert facts["files"] == ["draft.txt +1 -0"]
+        assert facts.get("merge", []) == [f"crewlet approve {one['id']}" for one in offers(shop)]
+        assert list(shop.diff("dev", "ENG-1")) == ["draft.txt"]
+        assert shop.call("workspace.branches", key="ENG-1") == []
+
+
+@pytest.mark.certifies(2754)
+def test_the_item_pays_for_a_send_back_which_does_not_close_it(relay):
+    with embedded(SEATS, price={"input": 30, "output": 150}) as shop:
+        job = relay.job(ask("dev", relay.job(push("draft"))))
+        shop.write("work.new", title=job, assignee="lead")
+        ended(shop, 3)
+        state = shop.item("ENG-1")["state"]
+        shop.write("work.set", key="ENG-1", budget_usd=0.01)
+        back = relay.job(push("correction"), ask("qa", relay.job()))
+        decide(shop, *offers(shop), back)
+        shop.wait(lambda: len(asked_turns(shop, "agent_turn_completed")) >= 2)
+        assert not relay.requests[back], "the item's budget is used up"
+
+        shop.write("work.set", key="ENG-1", budget_usd=10_000)
+        shop.wait(lambda: len(asked_turns(shop, "agent_turn_completed")) >= 5)
+        for type in ("agent_turn_started", "agent_turn_completed"):
+            assert {one["work_item"]["id"] for one in asked_turns(shop, type)} == {"ENG-1"}
+        (offer,) = shop.wait(lambda: [one for one in offers(shop) if one["tool"] == MERGE])
+        assert on_main(shop) == set()
+        decide(shop, offer)
+        assert shop.wait(lambda: on_main(shop)) == {"draft", "correction"}
+        assert shop.item("ENG-1")["state"] == state
+
+
+def asked_turns(shop, type):
+    return [one for one in shop.call("events", type=type, last=50) if one["agent_role"] != "lead"]

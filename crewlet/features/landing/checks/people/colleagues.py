@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator
 
 from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.agents.conversation.origins import saved_origin
+from crewlet.events.bodies import WorkItem
 from crewlet.events.ids import is_derived, is_named, work_key
 from crewlet.features.delegation.a2a.channel import Channel
 from crewlet.features.delegation.a2a.events import request_id
@@ -63,14 +64,14 @@ async def checkouts_of_task(host: Host, seat: str, task: str) -> set[str]:
     return {task, *(log_of_event(reply_id(one.id)) for one in asked)}
 
 
-async def is_for_item(host: Host, task: str) -> bool:
-    """Whether the task is a question that goes back to an item, also through other seats.
+async def item_behind(host: Host, task: str) -> WorkItem | None:
+    """Return the item to which the task's question goes back, also through other seats.
 
     Lead works on ENG-1 and asks Dev, which asks Ops. The tasks of Dev and Ops are for ENG-1."""
     async for question in _questions_behind(host, task):
         if question.work_item is not None:
-            return question.work_item.backend == TRACKER
-    return False
+            return question.work_item if question.work_item.backend == TRACKER else None
+    return None
 
 
 async def cancelled_asker(host: Host, task: str) -> str:

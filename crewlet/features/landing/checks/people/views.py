@@ -20,13 +20,29 @@ async def work_of(host: Host, item: Detail) -> list[Work]:
     """Return the item's branches, the latest change first. Raises StoreUnavailable."""
     rows = await LandingStore(host.store).of_item(item.id)
     found = {row.branch: view_of(host, row) for row in rows}
-    earlier = (one.old for one in reversed(item.history) if one.field == "key" and one.old)
-    for key in (item.key, *earlier):
+    for key in _keys_of(item):
         for work in await read_work(host.store, key):
             if is_newer(work, found.get(work.branch)):
                 is_mergeable = work.verdict == "passed" and item.state == "review"
                 found[work.branch] = _with_choices(host, work, is_mergeable=is_mergeable)
     return [work for work in found.values() if work.files or work.unpushed or work.check]
+
+
+async def help_on(host: Host, item: Detail) -> list[Work]:
+    """Like `work_of`, for what colleagues were asked for. A yes on the item merges none of it."""
+    store = LandingStore(host.store)
+    rows = {row.id: row for key in _keys_of(item) for row in await store.asked_on(key)}
+    return [
+        replace(view_of(host, row), mergeable=False)
+        for row in sorted(rows.values(), key=lambda row: row.changed_at, reverse=True)
+        if row.has_edits or row.check
+        if all(one.id != item.id for one in row.items)
+    ]
+
+
+def _keys_of(item: Detail) -> list[str]:
+    earlier = (one.old for one in reversed(item.history) if one.field == "key" and one.old)
+    return [item.key, *earlier]
 
 
 def view_of(host: Host, row: Landing) -> Work:

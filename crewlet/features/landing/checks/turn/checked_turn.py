@@ -27,6 +27,7 @@ from crewlet.features.landing.checks.git.work import work_on
 from crewlet.features.landing.checks.keeper import Keeper
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.row import Item, Landing
+from crewlet.features.landing.checks.turn.finish import asked_on_item
 from crewlet.features.landing.checks.turn.reading import note_reading
 from crewlet.features.landing.checks.turn.review import AnswerReview
 from crewlet.features.landing.checks.turn.start import lets_outsider_write
@@ -95,6 +96,8 @@ class CheckedTurn:
         # A merge during the turn has ended the mark from its start.
         has_edited = bool(branch.unpushed) or branch.head not in ("", row.head)
         has_outsider = has_edited and lets_outsider_write(self._host.company(), turn, self._spec)
+        if has_edited and (asked := asked_on_item(turn)):
+            await self._keeper.store.note_asked(asked, row.id)
         await self._keeper.apply(row, inputs.Pushed(work, items, has_outsider=has_outsider))
 
     async def _row(self, turn: Turn, branch: Branch) -> Landing:

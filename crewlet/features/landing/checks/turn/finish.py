@@ -7,9 +7,11 @@ from typing import Any, Final
 
 from crewlet.agents.conversation.origins import origin_of
 from crewlet.agents.turn_workspace import spec_of
+from crewlet.events.bodies import WorkItem
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.verdict import NO_ITEM
-from crewlet.features.landing.checks.people.colleagues import is_for_item
+from crewlet.features.landing.checks.people.colleagues import item_behind
+from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.landing.checks.turn.claims import can_mend, has_checkout, note_claim
 from crewlet.features.work.tracker.lookup import item_of
 from crewlet.framework.feature import Host
@@ -32,17 +34,21 @@ FINISH: Final = Tool(
 )
 
 
-def is_asked_on_item(turn: Turn) -> bool:
-    """Whether the turn works on a colleague's question about an item. Only a yes merges that."""
-    is_on_item = turn.work_item is not None and turn.work_item.backend == TRACKER
-    return _was_asked(turn) and (is_on_item or state_of(turn).helps_on_item)
+def asked_on_item(turn: Turn) -> str:
+    """Return the key of the item about which a colleague has asked, or ''. Only a yes merges."""
+    item = turn.work_item or state_of(turn).helped_item
+    return item.id if item is not None and item.backend == TRACKER and _was_asked(turn) else ""
 
 
-async def note_help(host: Host, turn: Turn) -> None:
+async def helped_item(host: Host, turn: Turn) -> WorkItem | None:
     """Help that is sent back has lost its item, as have its questions. Raises StoreUnavailable."""
-    if turn.work_item is None and _was_asked(turn) and can_mend(host.company(), turn.seat.handle):
-        task = (await origin_of(host.store, turn)).conversation
-        state_of(turn).helps_on_item = await is_for_item(host, task)
+    if turn.work_item is not None or not _was_asked(turn):
+        return None
+    task = (await origin_of(host.store, turn)).conversation
+    for row in await LandingStore(host.store).help_for(task):  # it outlasts the question
+        if row.helps and row.source.conversation == task:
+            return WorkItem(backend=TRACKER, id=row.helps)
+    return await item_behind(host, task)
 
 
 def _was_asked(turn: Turn) -> bool:
@@ -60,7 +66,7 @@ class Finishing:
         if spec is None or spec.merge != "auto":
             return ()
         # `tools ls` asks with a turn that has no events.
-        if turn.events and (item_of(turn) or is_asked_on_item(turn)):
+        if turn.events and (item_of(turn) or asked_on_item(turn)):
             return ()
         company = self._host.company()
         handle = turn.seat.handle

@@ -11,7 +11,7 @@ import { Answer } from "./parts/answer.js";
 import { MERGE } from "./parts/code.js";
 import { Description, Links, Properties, Title } from "./parts/item-fields.js";
 import { ItemThread } from "./parts/item-thread.js";
-import { Work, useWork } from "./parts/item-work.js";
+import { AskedWork, Work, useWork } from "./parts/item-work.js";
 import { DomainPage } from "./parts/served.js";
 import { Status, statusOf, useSeats } from "./parts/status.js";
 import { useConversation } from "./parts/thread.js";
@@ -108,6 +108,7 @@ export default function Item({ params: { key } }) {
         <div class="stack">
           <${Description} item=${item} />
           <${Work} item=${item} work=${work} busy=${busy} />
+          <${AskedWork} item=${item} work=${work} />
           <${Activity} data=${data} more=${more} conversation=${{ ...conversation, rows }}
             answer=${setQuestion} />
         </div>

@@ -14,8 +14,8 @@ const REFRESH_S = 3;
 const TONES = { passed: "good", merged: "good", failed: "bad" };
 
 /** The item's branches. A viewer may not read code, and gets none. */
-export function useBranches(key, every = 0) {
-  return useGet(useOperator() && key ? `${itemPath(key)}/branches` : null, {}, { every });
+export function useBranches(key, every = 0, query = {}) {
+  return useGet(useOperator() && key ? `${itemPath(key)}/branches` : null, query, { every });
 }
 
 /** The merges among `rows` whose very commit the page shows. */
@@ -60,7 +60,7 @@ export function PullRequest({ work: { pull_request: url, waits_for: wait, state 
   </p>`;
 }
 
-function Branch({ item, work, merge }) {
+function Branch({ item, work, merge, hasDiff = true }) {
   const { seat, branch, head, commits, commit_count: count, file_count: files, check } = work;
   const commit = ({ id, subject }) =>
     html`<li><code>${id.slice(0, 7)}</code> <bdi>${subject}</bdi></li>`;
@@ -91,7 +91,25 @@ function Branch({ item, work, merge }) {
         </ul>
       <//>`}
     </div>
-    ${files > 0 && html`<${Changes} handle=${seat} of=${merge?.id ?? item.key} head=${head} />`}
+    ${files > 0 && hasDiff &&
+    html`<${Changes} handle=${seat} of=${merge?.id ?? item.key} head=${head} />`}
+  </div>`;
+}
+
+/** What colleagues were asked for. The inbox decides on it, because the item does not merge it. */
+export function AskedWork({ item, work: { branches } }) {
+  const rows = useBranches(item.key, REFRESH_S, { asked: true }).data?.rows ?? [];
+  if (!rows.length) return null;
+  // The item's key names one diff for each seat.
+  const firstOf = ({ seat }) => [...branches, ...rows].find((one) => one.seat === seat && one.file_count);
+  const branch = (work) => html`<${Branch} key=${work.branch} item=${item} work=${work}
+    hasDiff=${firstOf(work) === work} />`;
+  return html`<div class="item-work">
+    <${Section} title="Asked of colleagues">
+      ${rows.some((work) => work.state === "waiting") &&
+      html`<p class="muted">The request to merge it is in the <a href="#/">inbox</a>.</p>`}
+      ${rows.map(branch)}
+    <//>
   </div>`;
 }
 
