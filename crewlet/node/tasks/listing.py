@@ -93,7 +93,7 @@ class TaskList:
         cursor = await self._cursor(after, state) if after else Cursor()
         found: dict[str, TaskStatus] = {}  # an inbox can have two copies of a task
         async with aclosing(self._candidates(state, cursor)) as candidates:
-            while batch := await _take(candidates, min(AT_ONCE, limit - len(found))):
+            while batch := await take(candidates, min(AT_ONCE, limit - len(found))):
                 statuses = await asyncio.gather(*(self._read(id, kind) for id, kind in batch))
                 for (id, kind), status in zip(batch, statuses, strict=True):
                     if id != after and _belongs(status, kind, state):
@@ -205,7 +205,7 @@ def _later(places: Sequence[ByTime], after: ByTime) -> list[str]:
     return [place[1] for place in sorted(places) if place > after]
 
 
-async def _take(items: AsyncGenerator[T], count: int) -> list[T]:
+async def take(items: AsyncGenerator[T], count: int) -> list[T]:
     taken: list[T] = []
     while len(taken) < count and (item := await anext(items, None)) is not None:
         taken.append(item)

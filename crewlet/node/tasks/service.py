@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Final, Literal
@@ -18,6 +19,7 @@ from crewlet.broker.port import DeadLetter, Subscription
 from crewlet.common.task_arguments import check_delay, check_handle, check_id, check_page
 from crewlet.common.task_status import DelayedTask, TaskStatus
 from crewlet.errors import NodeRefused, StoreUnavailable
+from crewlet.events import Event
 from crewlet.events.ids import named_id
 from crewlet.node.dead_letters import event_of, summary_of
 from crewlet.node.open_work import messages_in
@@ -28,7 +30,7 @@ from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.cancels import Cancel, SeatCancels
 from crewlet.node.tasks.ending import SEAT_REMOVED, TaskEnder
 from crewlet.node.tasks.host import TaskHost
-from crewlet.node.tasks.listing import SeatView, TaskList
+from crewlet.node.tasks.listing import AT_ONCE, SeatView, TaskList, take
 from crewlet.node.tasks.owner import OUTAGES, TaskOwner
 from crewlet.node.tasks.retry import retry
 from crewlet.node.tasks.state import (
@@ -115,14 +117,21 @@ class Tasks:
     async def end_seat(self, handle: str) -> None:
         """End the tasks of a seat whose inbox is about to be deleted. Raises one of OUTAGES."""
         host = self._host
-        for entry in await host.store.list(TIMERS, key_of("due", handle, "")):
-            if (timer := decoded(entry)) is not None:
-                await self._ender.end_tasks_of(handle, timer.event, SEAT_REMOVED)
         for stored in await RunStore(host.store).list(handle):
             if not stored.run.over:
                 await self._ender.end_tasks(handle, stored.run.origin.triggers, SEAT_REMOVED)
-        async for _, event in messages_in(host.broker, topics.inbox_of(handle)):
-            await self._ender.end_tasks_of(handle, event, SEAT_REMOVED)
+        end = partial(self._ender.end_tasks_of, handle, result=SEAT_REMOVED)
+        async with aclosing(self._messages_for(handle)) as messages:
+            while batch := await take(messages, AT_ONCE):
+                await asyncio.gather(*map(end, batch))
+
+    async def _messages_for(self, handle: str) -> AsyncGenerator[Event]:
+        """The seat's delayed tasks, and then its inbox, which one of them may enter meanwhile."""
+        for entry in await self._host.store.list(TIMERS, key_of("due", handle, "")):
+            if (timer := decoded(entry)) is not None:
+                yield timer.event
+        async for _, event in messages_in(self._host.broker, topics.inbox_of(handle)):
+            yield event
 
     async def drop(self, letter: DeadLetter) -> bool:
         """Delete a dead letter and end its tasks. False if it was gone. Raises one of OUTAGES.

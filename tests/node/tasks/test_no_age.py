@@ -218,13 +218,14 @@ def test_the_tasks_of_a_removed_seat_can_be_read_and_cancelled_and_they_expire()
 def test_a_retirement_ends_the_seats_tasks():
     async def test(fleet):
         await pause(fleet)
-        await fleet.far.send("dev", "waits", id="a")
-        await fleet.far.send("dev", "delayed", id="b", delay_s=DAY_S)
+        ids = [str(number) for number in range(40)]
+        for id in ids:
+            await fleet.far.send("dev", "hello", id=id, delay_s=int(id) % 2 * DAY_S)
         await fleet.restart(company=WITHOUT_DEV)
         await asyncio.sleep(70)
         await fleet.verb("seat.retire", handle="dev", yes="dev")
         await fleet.restart()
-        reasons = {(await fleet.far.status("dev", id)).reason for id in "ab"}
+        reasons = {(await fleet.far.status("dev", id)).reason for id in ids}
         assert reasons == {"its seat was removed from the company"}
         assert await fleet.far.delayed() == []
 
