@@ -24,6 +24,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "waiting": "CPU time of a node and the time of its commands, while 2,000 callers wait",
     "streams": "the delay and CPU time of a streamed chunk, beside the streams of DBOS",
     "task_control": "`request` beside the last release; `status`; many delayed tasks",
+    "task_calls": "each call about tasks, by each way in, at 200 and at 2,000 tasks",
     "agents": "a model round, a tool call and a log, beside pydantic-ai and openai-agents",
     "busy_seat": "twelve items and a chat on an agent with five turns at once, beside the ideal",
     "cache": "the share of a request that a provider's prompt cache can serve",
