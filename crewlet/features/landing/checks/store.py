@@ -197,11 +197,15 @@ class LandingStore:
         await self._store.put(MERGES, f"{_day_prefix(row.changed_at)}{row.id}.{row.head}", value)
 
 
-def _may_expire(row: Landing) -> bool:
+def is_held_in_chat(row: Landing) -> bool:
     """A chat's next task goes on with its branch, so a hold must last as long as that work."""
     is_in_chat = row.chat or row.source.origin.conversation_identity
     is_held = row.has_edits and (row.needs_person or row.said or row.has_outsider)
-    return not (row.items or row.state in ("waiting", "approved") or (is_in_chat and is_held))
+    return bool(is_in_chat and is_held)
+
+
+def _may_expire(row: Landing) -> bool:
+    return not (row.items or row.state in ("waiting", "approved") or is_held_in_chat(row))
 
 
 def _ids(row: Landing) -> set[str]:
