@@ -192,7 +192,7 @@ def a_hanging_check_keeps_its_place(patch: Patches) -> None:
     patch.set(bases, "GRACE_S", 86_400.0)
 
 
-@TIER.fault(f"{KEEPER}only_the_row_of_an_item_is_kept_for_good", lines=(957,))
+@TIER.fault(f"{KEEPER}only_the_merged_row_of_an_item_is_kept_for_good", lines=(957,))
 def a_verdict_expires(patch: Patches) -> None:
     """An item loses its evidence after 30 days."""
     patch.set(store, "LANDINGS", replace(store.LANDINGS, age_s=30 * 86_400.0))
