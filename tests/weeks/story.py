@@ -140,8 +140,7 @@ class Story:
             await self._settle()
             await self._check_list()
             await self._leftovers.check(self._node)
-            if self.books.unscheduled_since is None:
-                await self._check_rows()
+            await self._check_rows()
 
     # -- the plot -----------------------------------------------------------------------
 
