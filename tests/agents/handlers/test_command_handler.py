@@ -114,7 +114,7 @@ class TestPipes:
         )
         with capture_logs() as logs:
             outcome = run(python(script), turn=a_turn(body="x" * 4_000_000))
-        assert isinstance(outcome, Ack) and outcome.answer == "o" * 1024 * 1024
+        assert isinstance(outcome, Ack) and outcome.answer == " [cut]".rjust(2**20, "o")
         assert "handler_answer_cut" in [entry["event"] for entry in logs]
 
     def test_a_grandchild_that_holds_the_pipes_does_not_hold_the_turn(self, tmp_path: Path) -> None:
