@@ -29,8 +29,8 @@ YOUNG: Final = (20_000, 50)
 NEVER: Final = 1_000_000
 """Threshold of generation 2: so high that Python starts no full collection itself."""
 
-USUAL: Final = (2000, 10, 10)
-"""The thresholds of Python 3.13. Young collections alone would not do: a large cycle, such as a
+USUAL: Final = (700, 10, 10)
+"""The thresholds of Python 3.11. Young collections alone would not do: a large cycle, such as a
 parsed document, reaches generation 2 while it is built."""
 
 
