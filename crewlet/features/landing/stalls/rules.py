@@ -42,8 +42,8 @@ class Facts(Struct, frozen=True, kw_only=True):
     """`pending` has the open runs, asks and dead letters, by conversation.
 
     Only an item that has changed from `chased_from` on is chased. `merging` has the seat for each
-    item whose approved merge is under way. `mergeable` has the commit for each item and seat whose
-    work a go-ahead would merge."""
+    item whose merge is requested or under way. `mergeable` has the commit for each item and seat
+    whose work a go-ahead would merge."""
 
     company: Company
     now: datetime

@@ -83,10 +83,15 @@ async def facts_about(host: Host, items: Sequence[OpenItem], letters: int = FAIL
         seats=await states_of(host, (handle for handle in agents if handle in wanted)),
         with_mail=with_mail,
         pending=_of_landings(landings, with_mail) | pending,
-        merging={key: row.seat for row in landings if row.is_under_way for key in row.keys},
+        merging={key: row.seat for row in landings if _needs_no_review(row) for key in row.keys},
         mergeable=_mergeable(landings, company, now),
         disabled=host.disabled.known,
     )
+
+
+def _needs_no_review(row: Landing) -> bool:
+    """Its request and its item's state follow the row, so a reader may not find them yet."""
+    return row.is_under_way or row.state in ("waiting", "merged")
 
 
 def _mergeable(

@@ -17,6 +17,7 @@ from crewlet.features.landing.checks.people import requests
 from crewlet.features.landing.checks.people.holds import Holds
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.outbound.poster import Poster, Receipt
+from crewlet.features.supervision.report import reader
 from tests.features.landing.checks.exploration import ITEM, SOURCE, START, answered, finding, work
 from tests.features.supervision.board.team import COMPANY, in_team
 from tests.features.work.wakes.scene import ADA, seat
@@ -264,3 +265,20 @@ def test_a_hold_on_the_work_of_a_chat_does_not_expire(hold, is_kept):
         assert (await store.get(row.id) is not None) == is_kept
 
     run_virtual(main)
+
+
+def test_a_request_that_is_not_open_yet_is_not_reported_as_a_review(monkeypatch):
+    """The report reads the requests and the items at different moments."""
+
+    async def none_yet(*_):
+        return []
+
+    async def test(team):
+        await offer(team)
+        await sleep(1)
+        assert (await team.item()).state == "review"
+        monkeypatch.setattr(reader, "open_requests", none_yet)
+        (report,) = await team.first.ask("report", history=False)
+        assert "review" not in [row["kind"] for row in report["needs_you"]]
+
+    in_shop(test)
