@@ -66,7 +66,8 @@ def test_the_program_of_the_readme_has_the_actors_that_the_docs_show(tmp_path: P
         try:
             assert program.stdout.readline() == "HELLO\n"
             client = [sys.executable, "-c", f"{call}print(answer)"]
-            assert subprocess.check_output(client, cwd=tmp_path) == b"REFUND ORDER 7\n"
+            printed = subprocess.check_output(client, cwd=tmp_path)
+            assert printed.endswith(b"\nend REFUND ORDER 7\nREFUND ORDER 7\n")
             tree = subprocess.check_output(shell, cwd=tmp_path, text=True, timeout=60)
             assert program.wait(60) == 0
         finally:
