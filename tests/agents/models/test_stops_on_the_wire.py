@@ -81,7 +81,7 @@ def test_a_cancel_closes_the_connection_and_the_next_task_is_answered(api, strea
     assert (len(vendor.seen), vendor.refused) == (4, [])
 
 
-@pytest.mark.parametrize("api", [api for api in APIS if api != "the handler openai"])
+@pytest.mark.parametrize("api", ["chat", "responses", "anthropic", "gemini"])  # those that stream
 @pytest.mark.certifies(2421)
 def test_an_answer_stands_if_only_the_end_of_its_body_is_missing(api, monkeypatch):
     # All events are sent, and the body lacks its last bytes.
