@@ -275,6 +275,9 @@ def test_a_start_removes_the_cancelled_timers_that_a_killed_broker_brings_back(
             await desk.node.send("desk", "never", id=id, delay_s=20 * DAY_S)
             await store.erase(FILLER, id, revision)
             await begin_a_file()
+        for row in await store.list(TASKS):  # each timer must be the last message of its file
+            await store.put(TASKS, row.key, row.value)
+            await store.erase(TASKS, row.key, row.revision)
         for id in ids:
             await desk.node.cancel("desk", id)
         pid = broker.server_pid
