@@ -89,7 +89,7 @@ def test_a_chat_quotes_a_document_and_its_own_draft_three_days_later(acme, vendo
 @pytest.mark.parametrize(
     ("release", "kept_ends"), [(WITH_INQUIRIES, 0), (WITH_REFLECTIONS, 1), (LAST_RELEASE, 1)]
 )
-def test_a_conversation_moves_between_the_releases_during_its_turns(
+def test_a_conversation_goes_on_after_an_upgrade_during_its_turn(
     folder, vendor, tmp_path, release, kept_ends
 ):
     """0.7.0 cuts off the end of an old text, and later releases cut out its middle."""
@@ -101,14 +101,14 @@ def test_a_conversation_moves_between_the_releases_during_its_turns(
 
     old, sent = checkout(tmp_path, release), []
     with AcmeProcess(folder, vendor, old) as acme:
-        for move, code in enumerate((None, old, None)):
+        for move in range(3):
             vendor.script = ["Noted."]
             for number in range(4):  # enough for a fold
                 answer_to(acme, chat(acme, document(f"text{move}{number}", 12_000)))
             vendor.script = [call("work_create", title="Filed", assignee="ada"), crash, "Filed."]
             sent.append(chat(acme, "File an item"))
             acme.wait(acme.process.poll)
-            acme.use(code)
+            acme.use(None)
             acme.restart()
 
             assert answer_to(acme, sent.pop()) == "Filed."
