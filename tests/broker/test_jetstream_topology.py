@@ -40,7 +40,7 @@ def test_the_five_streams_have_their_retention_subjects_and_age(tmp_path: Path) 
                 (names.NOTIFICATIONS, "interest", topics.NOTIFICATIONS, 0),
                 (names.EVENTS, "limits", topics.EVENTS, 30 * 24 * 3600),
                 (names.CONFIG, "limits", topics.CONFIG, 3600),
-                (names.DLQ, "limits", topics.DEAD_LETTERS, 30 * 24 * 3600),
+                (names.DLQ, "limits", topics.DEAD_LETTERS, 0),
             ):
                 config = await _config(client, stream)
                 assert config["retention"] == retention
@@ -60,8 +60,8 @@ def test_the_age_of_events_is_a_setting(tmp_path: Path) -> None:
         async with serving(tmp_path) as real:
             client = JetStreamBroker(real.server.address, event_retention_hours=2)
             await client.start()
-            for stream in (names.EVENTS, names.DLQ):
-                assert (await _config(client, stream))["max_age"] == 2 * 3600 * SECOND
+            assert (await _config(client, names.EVENTS))["max_age"] == 2 * 3600 * SECOND
+            assert (await _config(client, names.DLQ))["max_age"] == 0
             await client.stop()
             # A different age affects only capacity, so it is logged and the stream is kept.
             client = JetStreamBroker(real.server.address)
