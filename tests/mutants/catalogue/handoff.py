@@ -99,7 +99,7 @@ def a_leaving_seat_is_not_fenced(patch: Patches) -> None:
     patch.item(handoff._TABLE, (State.LEAVING, handoff.Fence), lambda machine, _: None)
 
 
-@TIER.fault(default("L1", 3), lines=(272, 2181))
+@TIER.fault(default("L1", 45), lines=(272, 2181))
 def a_lost_claim_is_not_reported(patch: Patches) -> None:
     """A node that lost the race for a seat goes on claiming it, and so can never take it."""
     patch.item(handoff._TABLE, (State.CLAIMING, handoff.NotClaimed), lambda machine, _: None)
