@@ -42,7 +42,7 @@ SEATS = {
     "ask": {**TESTED, "merge": "ask"},
     "keyless": AUTO,
     "first": {**TESTED, "check": FIRST_CHECK},
-    "linked": {**AUTO, "check": "sh check.sh"},
+    "linked": {**AUTO, "check": "sh check.sh", "read": ["linked/ignored-venv"]},
 }
 
 TEST = "tests/test_add.py"
