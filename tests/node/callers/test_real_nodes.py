@@ -142,12 +142,10 @@ def test_the_open_questions_of_an_earlier_release_go_on(tmp_path):
         node.use(None)
         node.restart()
         node.call("seat.resume", handle="dev")
-        node.use(old)  # for the commands
         assert node.text("send", "dev", waiting, "--id", "second", "--wait") == "Second.\n"
         third = asks("qa", node.task("42"), "Third.")
         assert node.text("send", "dev", third, "--wait") == "Third.\n"
         node.wait(lambda: "QA says 42." in node.requests[first][-1])
         assert Client(node.data).request("lead", first, id="first") == receipt
-        node.use(None)
         node.restart()
         assert Client(node.data).request("dev", waiting, id="second") == "Second."
