@@ -255,7 +255,7 @@ def test_the_advice_names_the_colleague_whose_request_for_changes_stands(forge):
         forge.status(head, "success")
         team.until_waits(key, "a new review")
         forge.comment("ada", pull, "crewlet approve")
-        step = "Ask `reviewer` to approve in a review to merge."
+        step = "Ask `reviewer` to approve in a review without a text to merge."
         team.wait(lambda: told(forge, pull)[-1].endswith(step), 30)
         review(team, pull)
         team.until_state(key, "done")
