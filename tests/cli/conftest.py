@@ -15,6 +15,7 @@ from msgspec import Struct
 
 from actors.admin import Caller, Refused, Verb
 from actors.admin.protocol import AnyVerb
+from crewlet.cli.events import NO_HEAD
 from tests.actors.admin.served import Served, served
 from tests.cli.operated import Running
 from tests.cli.operated import operated as running_node
@@ -158,6 +159,11 @@ class FakeNode:
 
             await asyncio.Event().wait()
 
+    async def search(self, args: Events, caller: Caller) -> AsyncGenerator[object, None]:
+        yield NO_HEAD
+        async for row in self.events_(args, caller):
+            yield row
+
     async def status(self, args: Nothing, caller: Caller) -> AsyncGenerator[object, None]:
         yield {"node": "n1", "company": "Octo", "draining": False}
 
@@ -170,6 +176,7 @@ class FakeNode:
             "dlq.replay": Verb(Ids, self.replay),
             "dlq.drop": Verb(Ids, self.drop),
             "events": Verb(Events, self.events_, follows=True),
+            "history.search": Verb(Events, self.search, follows=True),
             "status": Verb(Nothing, self.status),
             "drain": Verb(Nothing, self.status),
         }
