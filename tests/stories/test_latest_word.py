@@ -46,7 +46,7 @@ def test_a_later_word_ends_an_approval_until_the_next(forge, stop):
         forge.approve("reviewer", pull)
         stops = {
             "issue": lambda: forge.comment("reviewer", issue, "Wait until Friday"),
-            "no": lambda: forge.comment("ada", pull, "crewlet refuse"),
+            "no": lambda: forge.comment("ada", pull, "crewlet refuse Not yet"),
             "refuse": lambda: team.text("refuse", key, "Do not merge this"),
             "item": lambda: team.write("work.comment", key=key, text="Wait"),
         }
