@@ -152,6 +152,8 @@ def test_edits_outlast_a_kill_and_a_cut_after_a_clean_end(machine, end):
         shop.start()
         shop.plans[key] = [PUSH, claim(), "Done."]
         shop.write("work.comment", key=key, text="80 is right")
+        shop.landing(key, "waiting")
+        shop.despite_words(key)
         shop.landing(key, "merged")
         assert_merged_once(shop)
         assert TOLD not in shop.requests[key][-1]
