@@ -155,7 +155,7 @@ def test_a_goal_that_is_dropped_during_ci_asks(forge):  # noqa: F811
 @pytest.mark.certifies(1342)
 @pytest.mark.parametrize(("author", "asks"), [("triage", True), ("ada", False)])
 def test_an_item_that_is_filed_for_a_strangers_issue_asks(forge, author, asks):  # noqa: F811
-    with working(forge) as team:
+    with working(forge, work_tools="all") as team:
         key, _ = team.hand_over(call("work_create", title="More", assignee="me"), author=author)
         team.after(key)
         reopen(team, "ENG-2", *work(A))
@@ -167,7 +167,7 @@ def test_an_item_that_is_filed_for_a_strangers_issue_asks(forge, author, asks): 
 @pytest.mark.certifies(1342)
 def test_the_strangers_mark_passes_on_in_a_turn_that_you_woke(forge):  # noqa: F811
     more = call("work_create", title="More", assignee="me")
-    with working(forge) as team:
+    with working(forge, work_tools="all") as team:
         team.after(team.hand_over(more, author="triage")[0])
         reopen(team, "ENG-2", more)
         reopen(team, "ENG-3", *work(A))

@@ -15,7 +15,7 @@ class Team(Shop):
 
     def __init__(self, folder, vendor, forge, account, keys, env):
         self.forge = forge
-        top = {"stalled_after_s": keys.pop("stalled_after_s", None)}
+        top = {key: keys.pop(key, None) for key in ("stalled_after_s", "work_tools")}
         colleagues = keys.pop("colleagues", [])
         (forge.checkout.parent / "check.sh").write_text(CHECK.format(hold=folder / "hold"))
         forge.status(forge.push("main", "cp ../check.sh .; echo hello > hello.txt"), "success")
