@@ -4,7 +4,6 @@ The cases follow from `STEPS` and from the modules in `samples`, so a new step n
 """
 
 import asyncio
-import itertools
 import pkgutil
 import shutil
 import signal
@@ -18,6 +17,7 @@ import pytest
 
 from actors.protocol_version import PROTOCOL
 from actors.system import SystemClock
+from crewlet.agents.conversation.transcripts.upgrade import MOVE_LOGS
 from crewlet.broker import open_broker
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.batch_write import TTL
@@ -188,8 +188,10 @@ def test_a_node_that_is_killed_at_each_step_goes_on_and_then_has_the_old_logs(tm
     company, before = logs_and_notes.written(tmp_path, cleanup)
     old_env, company.code = company.env, CURRENT
     (company.folder / "upgrade_handler.py").write_text("async def work(turn): pass")
-    each_step = itertools.chain(*[("upgrade_after_step", "upgrade_after_step_stored")] * len(STEPS))
-    points = ["upgrade_before_format", "upgrade_after_format", "fold_before_segment", *each_step]
+    points = ["upgrade_before_format", "upgrade_after_format"]
+    for step in STEPS:
+        points += ["fold_before_segment"] if step is MOVE_LOGS else []
+        points += ["upgrade_after_step", "upgrade_after_step_stored"]
 
     for point in points:
         failpoint = {"CREWLET_FAILPOINT": f"{point}:1=kill", "CREWLET_TEST_BUILD": "1"}
