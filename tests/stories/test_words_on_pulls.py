@@ -7,11 +7,10 @@ from crewlet.features.landing.checks.machine.hint import BY_COMMENT
 from tests.features.landing.checks.shop import claim, finished, work
 from tests.features.landing.forge.reopening import expect_ci
 from tests.features.landing.forge.team import working
-from tests.stories.test_comments import told
+from tests.stories.test_comments import ada_says, told
 from tests.stories.test_latest_word import is_asked, next_second, opened
 from tests.stories.test_pull_requests import forge, stays_open
 from tests.stories.test_wanted_work import A, meanwhile
-from tests.upgrade.test_comments import as_ada
 
 pytestmark = pytest.mark.real
 
@@ -134,6 +133,6 @@ def test_a_yes_on_the_goal_frees_a_pull_request(forge):
         forge.status(head, "success")
         assert is_asked(team, key, pull)
 
-        as_ada(team)(goal, YES)
+        ada_says(team, goal, YES)
         team.until_state(key, "done")
         assert team.work(key)["reason"] == "dev called it finished"
