@@ -79,7 +79,7 @@ def test_a_model_remembers_across_a_restart_and_its_answers_are_posted(tmp_path)
                 if sender == "stranger":
                     assert note["text"] in crewlet(company.data, "lesson", "ls").stdout
                     crewlet(company.data, "lesson", "rm", f"dev/{note['key']}")
-                    assert not node.call("lesson.ls")
+                    assert [row["state"] for row in node.call("lesson.ls")] == ["proposed"]
             finally:
                 node.end()
     assert [post.shown for post in vendors.posts] == ["Noted.", "Tuesday."]
