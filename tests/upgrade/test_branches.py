@@ -54,7 +54,7 @@ def test_stranded_branches_are_offered_and_merge_only_by_a_yes(relay, old):
         assert on_main(shop) == set()
         decide(shop, first)
         assert len(shop.wait(lambda: on_main(shop))) == 1
-        change_to(shop, old)  # as in a mixed fleet
+        change_to(shop, None)  # the second request outlasts a restart
         decide(shop, *shop.wait(lambda: offers(shop)))
         shop.wait(lambda: on_main(shop) == {"a", "b"})
 
