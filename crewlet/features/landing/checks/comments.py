@@ -107,8 +107,10 @@ class _Comment:
 
     async def _take_for(self, row: Landing, *, is_only: bool) -> bool:
         post, effect, answers = await self._read(row)
-        if post is None or post.meaning == "words":
+        if post is None:
             return False
+        if post.meaning == "words":
+            return await self._was_verdict(row)
         if effect == "answer" or not (is_only or post.run_id):
             effect = "words"  # no other request has taken it, or it may mean two branches
         if effect == "yes" and self._act.namesake_of == row.seat:
@@ -137,6 +139,11 @@ class _Comment:
             if post.position == self._position and not post.is_approval:
                 return post, effect, request_for(row, thread, post) is not None
         return None, "words", False
+
+    async def _was_verdict(self, row: Landing) -> bool:
+        """A stored yes or no stands, also if its text is words today."""
+        taken = (one.effect for one in row.taken if one.event_id == self._event.id)
+        return next(taken, await self._given(row)) in ("yes", "no")
 
     async def _given(self, row: Landing) -> CommentEffect | None:
         """Return its answer to the row's request, if an earlier delivery has given one."""
