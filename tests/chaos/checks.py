@@ -129,11 +129,12 @@ def turns_of(lines: Sequence[Mapping[str, Any]], died: Mapping[str, float]) -> l
 
 def judge(recorded: Recorded, turns: Sequence[Turn]) -> Verdicts:
     """Run every check."""
-    rows = Counter(row.key for row in recorded.completed)
-    unknown = [row.key for row in recorded.completed if row.key not in recorded.sent]
+    completed = without_copies(recorded.completed)
+    rows = Counter(row.key for row in completed)
+    unknown = [row.key for row in completed if row.key not in recorded.sent]
     done = {recorded.sent[key] for key in rows if key in recorded.sent}
     starts = Counter(key for turn in turns for key in turn.keys)
-    both, zombies = overlapping(turns, {row.turn for row in recorded.completed})
+    both, zombies = overlapping(turns, {row.turn for row in completed})
     twice = {id for id, n in recorded.worked.items() if n > 1}
     twice |= {recorded.sent.get(key, key) for key, n in rows.items() if n > 1}
     twice |= {id for id, n in recorded.dead.items() if n > 1}
@@ -145,12 +146,24 @@ def judge(recorded: Recorded, turns: Sequence[Turn]) -> Verdicts:
         lost=sorted(sent - done - set(recorded.dead)),
         doubled=sorted(twice),
         unexpected=sorted({*unknown, *(recorded.worked.keys() - sent)}),
-        stale=stale(recorded.seat_rows, recorded.completed),
+        stale=stale(recorded.seat_rows, completed),
         both=both,
         zombies=zombies,
         again=sum(1 for n in starts.values() if n > 1),
-        by_node=dict(Counter(row.node for row in recorded.completed)),
+        by_node=dict(Counter(row.node for row in completed)),
     )
+
+
+def without_copies(rows: Sequence[Completed]) -> list[Completed]:
+    """The migration writes the record of a turn again, without a fence, if its message remains."""
+    seen: set[tuple[str, str, str]] = set()
+    kept = []
+    for row in sorted(rows, key=lambda one: one.sequence):
+        record = (row.key, row.node, row.turn)
+        if row.fence or record not in seen:
+            kept.append(row)
+        seen.add(record)
+    return kept
 
 
 def stale(seat_rows: Sequence[LeaseRow], completed: Sequence[Completed]) -> list[str]:

@@ -64,6 +64,16 @@ def test_two_completions_are_doubled(how: str) -> None:
     assert judge(recorded, []).faults == {"doubled": ["m1"]}
 
 
+@pytest.mark.parametrize(
+    ("fence", "turn", "faults"),
+    [(0, "t1", set()), (1, "t1", {"doubled"}), (0, "t2", {"doubled", "stale"})],
+)
+def test_only_the_migrations_copy_of_a_record_is_no_second_completion(fence, turn, faults) -> None:
+    recorded = _good()
+    recorded.completed.append(Completed(KEY, 3, fence, "n1", turn))
+    assert set(judge(recorded, []).faults) == faults
+
+
 def test_a_completion_of_an_unsent_message_is_unexpected() -> None:
     recorded = _good()
     recorded.completed.append(Completed("s00.other", 3, 1, "n1", "t2"))
