@@ -20,7 +20,9 @@ import json, os, subprocess, sys, time
 turn = json.load(sys.stdin)
 if turn["seat"]["handle"] == "ops":
     run = subprocess.run(COMMAND + [WORDS], capture_output=True, text=True, timeout=60)
-    print(json.dumps({"code": run.returncode}))
+    while os.path.exists("stay"):
+        time.sleep(0.05)
+    print(json.dumps({"code": run.returncode, "error": run.stderr}))
 else:
     while not os.path.exists("go"):
         time.sleep(0.05)
@@ -98,7 +100,6 @@ def worked(shell: Shell, seat: str) -> int:
     [
         ["node", "drain", "--wait"],
         pytest.param(["shell", "-c", "seat quiesce ops"], marks=pytest.mark.long),
-        pytest.param(["apply", "without-ops.yaml", "--wait"], marks=pytest.mark.long),
     ],
     ids=" ".join,
 )
@@ -121,11 +122,30 @@ def test_a_turn_that_requests_a_drain_completes_once(
     (own,) = ended(shell, "ops")
     answer = json.loads(str(own["answer"]))
     assert (own["outcome"], answer["code"]) == ("ack", 0)
-    if "apply" in words:
-        assert [row["handle"] for row in rows(shell, "seats")] == ["dev"]
     if "drain" in words:
         assert rows(shell, "ps") == [], "--wait returned while a turn was running"
         assert shell.run("node", "undrain").returncode == 0
     until(lambda: worked(shell, "dev") == 3)
     assert {event["outcome"] for event in ended(shell, "dev")} == {"ack"}
     assert len(ended(shell, "ops")) == 1
+
+
+@pytest.mark.long
+@pytest.mark.field("C11")
+def test_a_turn_whose_seat_a_revision_removes_completes_once(
+    shell: Shell, up: Callable[[list[str]], None]
+):
+    apply = ["apply", "without-ops.yaml", "--wait"]
+    up(apply)
+    (stay := shell.folder / "stay").touch()
+    assert shell.run("send", "ops", "repair, then ask").returncode == 0
+    until(lambda: bool(rows(shell, "ps")))
+    assert shell.run(*apply).returncode == 0
+    assert not ended(shell, "ops")
+    stay.unlink()
+    until(lambda: bool(ended(shell, "ops")))
+    (own,) = ended(shell, "ops")
+    answer = json.loads(str(own["answer"]))
+    assert (own["outcome"], answer["code"]) == ("ack", 3), "only a person may apply a file"
+    assert "turn" in answer["error"]
+    assert [row["handle"] for row in rows(shell, "seats")] == ["dev"]
