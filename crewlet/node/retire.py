@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import structlog
@@ -62,7 +63,7 @@ class Retirement:
         leases: LeaseStore,
         cache: LeaseCache,
         erasers: Sequence[Callable[[str], Awaitable[None]]],
-        end_tasks: Callable[[str], Awaitable[None]],
+        end_tasks: Callable[[str, Callable[[], Awaitable[bool]]], Awaitable[bool]],
     ) -> None:
         self._end_tasks = end_tasks
         self._erasers = erasers
@@ -187,7 +188,21 @@ class Retirement:
         if seat_lease is None:
             return
         try:
-            await self._end_tasks(handle)  # without a time limit: the inbox may be long
+            # Without a time limit, because the inbox may be long.
+            if await self._end_tasks(handle, partial(self._is_removed, handle)):
+                await self._delete(handle, known, own_lease, is_ordered=is_ordered)
+        finally:
+            await self._release(seat_lease)
+
+    async def _is_removed(self, handle: str) -> bool:
+        """False also if this node cannot tell."""
+        wanted = await self._wanted()
+        return wanted is not None and handle not in wanted
+
+    async def _delete(
+        self, handle: str, known: Known, own_lease: SeatLease, *, is_ordered: bool
+    ) -> None:
+        try:
             async with asyncio.timeout(WORK_S):
                 # Read under the seat's lease, when no turn can add anything.
                 holds = (await self._removed.of(handle, known.record)).holds
@@ -197,7 +212,6 @@ class Retirement:
             log.warning("seat_not_retired_in_time", seat=handle)
         finally:
             await self._restore(handle)
-            await self._release(seat_lease)
 
     async def _acquire(self, handle: str, own_lease: SeatLease) -> Lease | None:
         """Acquire the seat lease under this node's session; None if the seat has an owner."""
@@ -221,8 +235,7 @@ class Retirement:
         by = self._core.node_id
         marked = retirement.retiring(known.record, by=by, now=clock.now(), mail=mail)
         mark = await roster.write(handle, marked, known)
-        wanted = await self._wanted()
-        if wanted is None or handle in wanted:  # added again while the lease was acquired
+        if not await self._is_removed(handle):  # added again while the lease was acquired
             await roster.write(handle, retirement.spared(marked), mark)
             return
         await self._runs.end_all(handle, f"the company has no agent {handle} any more")

@@ -7,6 +7,7 @@ import pytest
 
 from crewlet.features.knowledge.learning.lesson import Version
 from crewlet.features.knowledge.learning.lessons import Lessons
+from crewlet.node.tasks import service
 from crewlet.turn import Suspend
 from tests.node.revised import FIRST
 from tests.node.test_retirement import (  # noqa: F401
@@ -99,5 +100,24 @@ def test_the_handle_brings_everything_back_after_days():
         assert [body for _, _, body in fleet.worked] == ["left 0"]
         assert len(await one.node.parts.features.get(Lessons).of_seat("ops")) == 1
         assert not await asked(one)
+
+    over_days(test)
+
+
+def test_a_retirement_under_way_ends_no_task_of_a_seat_that_is_back(monkeypatch):
+    async def test(fleet):
+        one = fleet["n1"]
+        await left_behind(fleet)
+
+        async def after_the_return(*args, take=service.take):
+            monkeypatch.setattr(service, "take", take)
+            await one.one("apply", text=FIRST)
+            await one.node.send("ops", "new", id="new")
+            return await take(*args)
+
+        monkeypatch.setattr(service, "take", after_the_return)
+        refusal = await one.refused("seat.retire", handle="ops", yes="ops")
+        assert (await one.node.status("ops", "new")).state == "waiting"
+        assert "ops is in the company again" in refusal.message
 
     over_days(test)

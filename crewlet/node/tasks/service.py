@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress
 from datetime import datetime, timedelta
 from functools import partial
@@ -114,8 +114,10 @@ class Tasks:
         """Act on the timers, until cancelled."""
         await Timers(self._host, self._expire, lease).run()
 
-    async def end_seat(self, handle: str) -> None:
-        """End the tasks of a seat whose inbox is about to be deleted. Raises one of OUTAGES."""
+    async def end_seat(self, handle: str, is_removed: Callable[[], Awaitable[bool]]) -> bool:
+        """End the tasks of a seat whose inbox is about to be deleted. Raises one of OUTAGES.
+
+        Return False as soon as the seat is no longer removed, because it then gets new tasks."""
         host = self._host
         for stored in await RunStore(host.store).list(handle):
             if not stored.run.over:
@@ -123,7 +125,10 @@ class Tasks:
         end = partial(self._ender.end_tasks_of, handle, result=SEAT_REMOVED)
         async with aclosing(self._messages_for(handle)) as messages:
             while batch := await take(messages, AT_ONCE):
+                if not await is_removed():
+                    return False
                 await asyncio.gather(*map(end, batch))
+        return True
 
     async def _messages_for(self, handle: str) -> AsyncGenerator[Event]:
         """The seat's delayed tasks, and then its inbox, which one of them may enter meanwhile."""
