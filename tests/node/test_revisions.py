@@ -53,7 +53,7 @@ def test_a_revision_applied_on_one_node_changes_routing_on_both():
         answer = await one.one("apply", text=SECOND)
         assert (answer["revision"], answer["changed"]) == (2, True)
         assert (answer["added"], answer["removed"]) == (["qa"], ["ops"])
-        assert "messages of ops are kept for 24 hours" in answer["note"]
+        assert answer["note"] == "every node uses it from its next event"
         await all_at(fleet, 2)
         states = await one.node.broker.list(topics.INBOXES)
         assert {topics.handle_of(state.mailbox.topic) for state in states} == {"dev", "ops", "qa"}
