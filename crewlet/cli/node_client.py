@@ -74,6 +74,13 @@ def ask(
         yield from rows
 
 
+def ask_one(data: Path, verb: str, args: Mapping[str, object]) -> bytes:
+    """Wait without a time limit for a reply of one row. A node that stops ends it without any."""
+    if not (rows := list(ask(data, verb, args, follow=True))):
+        raise NoReply("the node stopped during the call, which may have taken effect", FAILED)
+    return rows[0]
+
+
 def _rows(
     data: Path, verb: str, args: Mapping[str, object], *, follow: bool = False
 ) -> Generator[bytes, None, None]:

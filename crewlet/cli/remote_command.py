@@ -11,7 +11,7 @@ from typing import Any, Final, TypeAlias
 import click
 
 from crewlet.cli.groups import OrderedGroup
-from crewlet.cli.node_client import ask
+from crewlet.cli.node_client import ask, ask_one
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.table import Column, Row, columns_of
@@ -50,7 +50,7 @@ class RemoteCommand:
     `words` joined by dots is the verb. Parameter names are the verb's argument names; those that
     start with `_` are not sent. Without `columns` the reply is printed as one object. `prepared`
     runs before the request and may prompt the user, `shown` converts a row for the table, and
-    `then` runs after the reply.
+    `then` runs after the reply. A command that `is_slow` waits for its one row without a limit.
     """
 
     words: str
@@ -60,6 +60,7 @@ class RemoteCommand:
     params: tuple[click.Parameter, ...] = ()
     columns: Sequence[Column] = ()
     follows: bool = False
+    is_slow: bool = False
     prepared: Callable[[Args], Args] = _as_given
     shown: Callable[[Row], Row] | None = None
     then: Callable[[Path, Args], None] | None = None
@@ -90,7 +91,10 @@ class RemoteCommand:
     def run(self, data: Path, out: Output, args: Args) -> None:
         args = self.prepared(args)
         request = {key: value for key, value in args.items() if not key.startswith("_")}
-        rows = ask(data, self.verb, request, follow=self.follows)
+        if self.is_slow:
+            rows = iter([ask_one(data, self.verb, request)])
+        else:
+            rows = ask(data, self.verb, request, follow=self.follows)
         if out.format == "table" and self.shown is not None:
             rows = _shown(rows, self.shown)
         if not self.columns:

@@ -224,7 +224,7 @@ ACTS: Final = (
             click.Option(["--yes"], metavar="HANDLE", help="Confirm without a prompt."),
         ),
         columns=DONE,
-        follows=True,  # a long inbox takes minutes
+        is_slow=True,  # a long inbox takes minutes
         prepared=partial(_confirmed, what="all messages, delayed tasks, runs and lessons"),
         examples="seat retire support\nseat retire support --yes support",
     ),

@@ -12,7 +12,7 @@ import click
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import Failed
 from crewlet.cli.groups import OrderedGroup
-from crewlet.cli.node_client import ask
+from crewlet.cli.node_client import ask, ask_one
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.table import columns_of
@@ -65,14 +65,14 @@ def ls(handle: str, every: bool, data: Path, out: Output) -> None:
 @remote_options
 def show(handle: str, tool: str, data: Path, out: Output) -> None:
     """Show a tool's description, rules and arguments."""
-    for row in ask(data, "tools.show", {"handle": handle, "tool": tool}, follow=True):
-        if out.format != "table":
-            out.one(row)
-            continue
-        facts = json.loads(row)
-        schema = json.dumps(facts.pop("parameters"), indent=2, ensure_ascii=False)
-        out.one(encode(facts))
-        _print(f"\n{schema}")
+    row = ask_one(data, "tools.show", {"handle": handle, "tool": tool})
+    if out.format != "table":
+        out.one(row)
+        return
+    facts = json.loads(row)
+    schema = json.dumps(facts.pop("parameters"), indent=2, ensure_ascii=False)
+    out.one(encode(facts))
+    _print(f"\n{schema}")
 
 
 @tools.command(
@@ -112,12 +112,10 @@ def call(
     """
     request = {"handle": handle, "tool": tool, "arguments": _decoded(arguments), "yes": yes}
     request |= {"answers": answers} if answers else {}
-    rows = list(ask(data, "tools.call", request, follow=True))
-    if not rows:
-        raise Failed("the node stopped during the call, which may have taken effect")
-    result = json.loads(rows[0])
+    row = ask_one(data, "tools.call", request)
+    result = json.loads(row)
     if out.format != "table":
-        out.one(rows[0])
+        out.one(row)
     elif not result["failed"]:
         _print(result["text"])
     if result["failed"]:
@@ -152,11 +150,11 @@ def login(handle: str, server: str, port: int, no_browser: bool, data: Path, out
 
     which = {"handle": handle, "server": server}
     with Callback(port) as callback:
-        started = json.loads(_only(data, "tools.authorize", {**which, "port": callback.port}))
+        started = json.loads(ask_one(data, "tools.authorize", {**which, "port": callback.port}))
         click.echo(f"Open this address to log in:\n{visible(started['url'])}", err=True)
         click.echo("If the browser cannot load the last page, paste its address here.", err=True)
         url = callback.wait(started["state"], "" if no_browser else started["url"])
-    row = _only(data, "tools.login", {**which, "callback": url})
+    row = ask_one(data, "tools.login", {**which, "callback": url})
     if out.format != "table":
         out.one(row)
     else:
@@ -169,18 +167,12 @@ def login(handle: str, server: str, port: int, no_browser: bool, data: Path, out
 @remote_options
 def logout(handle: str, server: str, data: Path, out: Output) -> None:
     """Delete a login's tokens, and ask their issuer to revoke them."""
-    row = _only(data, "tools.logout", {"handle": handle, "server": server})
+    row = ask_one(data, "tools.logout", {"handle": handle, "server": server})
     if out.format != "table":
         out.one(row)
     else:
         revoked = "revoked" if json.loads(row)["revoked"] else "did not revoke any of"
         _print(f"logged out of {server}; the issuer {revoked} the tokens")
-
-
-def _only(data: Path, verb: str, request: dict[str, Any]) -> bytes:
-    if not (rows := list(ask(data, verb, request, follow=True))):
-        raise Failed("the node stopped before it answered; try again")
-    return rows[0]
 
 
 def _decoded(text: str) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import termios
@@ -11,6 +12,7 @@ from datetime import UTC, datetime
 import pytest
 from rich.console import Console
 
+from actors.admin import Verb
 from crewlet.cli import node_client, seat, top
 from crewlet.cli.app import app
 from crewlet.cli.event_text import describe
@@ -151,6 +153,25 @@ def test_a_command_waits_for_a_node_that_is_starting(tmp_path, crewlet, monkeypa
     assert codes == [0]
     folder.release()
     assert "no crewlet node runs" in crewlet("status")[2]
+
+
+@pytest.mark.real
+@pytest.mark.parametrize("words", ["seat retire old --yes old", "tools show dev work_show"])
+def test_a_slow_command_fails_if_the_node_stops_before_its_reply(tmp_path, crewlet, words):
+    asked, results = threading.Event(), []
+
+    async def slow(args, caller):
+        asked.set()
+        yield await asyncio.Event().wait()
+
+    command = threading.Thread(target=lambda: results.append(crewlet(*words.split())))
+    verb = ".".join(words.split()[:2])
+    with served(tmp_path / "data", {verb: Verb(dict, slow, follows=True)}):
+        command.start()
+        assert asked.wait(20)
+    command.join(20)
+    [(code, out, err)] = results
+    assert (code, out) == (1, "") and "the node stopped during the call" in err
 
 
 @pytest.mark.field("A17.10")
