@@ -20,7 +20,7 @@ from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.table import Column
 from crewlet.cli.terminal import visible
-from crewlet.common.task_arguments import LISTED, MAX_PAGE, MAX_WAIT_S
+from crewlet.common.task_arguments import LISTED, LONGEST_STREAM_S, MAX_PAGE, MAX_WAIT_S
 from crewlet.common.wording import argument
 
 ENDED: Final = ("done", "failed")
@@ -96,7 +96,7 @@ def show(handle: str, id: str, follow: bool, data: Path, out: Output) -> None:
 
 def _pieces(handle: str, id: str, data: Path) -> Iterator[dict[str, Any]]:
     """Raises Failed after the end of an unknown task, and if the node stops."""
-    args = {"handle": handle, "id": checked_id(id), "timeout_s": 10 * MAX_WAIT_S}
+    args = {"handle": handle, "id": checked_id(id), "timeout_s": LONGEST_STREAM_S}
     for piece in filter(None, map(json.loads, ask(data, "task.stream", args, follow=True))):
         yield piece
         if piece["kind"] == "end":

@@ -11,7 +11,7 @@ import msgspec
 from crewlet.client.query import check_named
 from crewlet.client.transport import Cause, Miss
 from crewlet.client.tries import GRACE_S, Ask, Steps, Target, Tries
-from crewlet.common.task_arguments import checked_cursor, seconds
+from crewlet.common.task_arguments import LONGEST_STREAM_S, checked_cursor, seconds
 from crewlet.common.task_status import Piece
 from crewlet.common.wording import stream_timeout
 from crewlet.errors import CrewletError, TaskTimeout
@@ -49,6 +49,7 @@ class Reading(Tries):
             raise self._with_id(self._timeout())
         # The node's own limit is the whole call's, also if no node has replied yet.
         left_s = max(self._began + self._limit_s - self._now(), 0.001)
+        left_s = min(left_s, LONGEST_STREAM_S)
         args = {"handle": self._handle, "id": self._id, "after": self._cursor, "timeout_s": left_s}
         return Ask(self._target.transport, "task.stream", args, left_s + GRACE_S)
 

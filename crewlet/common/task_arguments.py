@@ -17,6 +17,9 @@ MAX_NAME: Final = 200
 
 MAX_ID: Final = 200
 
+LONGEST_STREAM_S: Final = 10 * 365 * 24 * 3600
+"""It stands for no time limit, because JSON has no infinity."""
+
 MAX_WAIT_S: Final = 30 * 24 * 3600
 """The longest `delay_s`, and the longest `expires_s`."""
 

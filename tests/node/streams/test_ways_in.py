@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import math
 import os
 import select
 import subprocess
@@ -141,6 +142,15 @@ def test_a_time_limit_holds_and_a_cancel_ends_the_stream(client, served):
         next(pieces)
         Client(served.socket).cancel("dev", id)
         assert [(piece.text, piece.status.outcome) for piece in pieces] == [("", "stopped")]
+
+
+def test_a_stream_may_have_no_time_limit(client, served):
+    id = served.new_task()
+    served.write(id, "Draft.")
+    with closing(client.stream("dev", id, timeout_s=math.inf)) as pieces:
+        assert text_of(next(pieces)) == ("replace", "Draft.")
+        served.answer(id, "Done.")
+        assert [text_of(piece) for piece in pieces] == [("end", "Done.")]
 
 
 def test_a_client_without_a_node_says_so(kind, tmp_path):
