@@ -42,6 +42,7 @@ SEATS = {
     "ask": {**TESTED, "merge": "ask"},
     "keyless": AUTO,
     "first": {**TESTED, "check": FIRST_CHECK},
+    "cloned": {**AUTO, "check": "sh check.sh"},
     "linked": {**AUTO, "check": "sh check.sh", "read": ["linked/ignored-venv"]},
 }
 
@@ -183,6 +184,15 @@ def test_an_editable_install_of_the_persons_folder_makes_nothing_pass(shop):
 @pytest.mark.parametrize("folder", ["src", "."])
 def test_an_editable_install_of_the_persons_folder_finds_the_work(shop, folder):
     check = attempt_with_editable_install(shop, folder, f"echo 'ONE = 1' > {folder}/one.py")
+    assert check["verdict"] == "merged"
+
+
+def test_a_clone_that_the_nodes_python_imports_has_the_work_without_any_key(shop, monkeypatch):
+    clone = shop.folder / "clone"
+    files = {"src/word": "old", "check.sh": f"test $(cat {clone}/src/word) = new"}
+    shop.git("cloned", f"git clone -q . {clone}; mkdir {clone}/src; echo old > {clone}/src/word")
+    monkeypatch.syspath_prepend(clone / "src")
+    _, check = attempt(shop, "cloned", files, "echo new > src/word")
     assert check["verdict"] == "merged"
 
 

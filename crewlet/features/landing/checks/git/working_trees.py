@@ -41,11 +41,10 @@ async def hidden_sources(
     trees = set()
     if spec.is_local:
         trees.add(Path(repository.url.removeprefix("file://").removesuffix("/.git")))
-    if spec.read:  # it may show other checkouts too
-        imported = (Path(one) for one in sys.path if one.startswith("/"))
-        for other in checkouts_around([company, *tools, *imported]) - trees:
-            if await is_checkout_of(repository, other):
-                trees.add(other)
+    imported = (Path(one) for one in sys.path if one.startswith("/"))
+    for other in checkouts_around([company, *tools, *imported]) - trees:
+        if await is_checkout_of(repository, other):
+            trees.add(other)
     needed = [company, *tools, *_named_in(spec, company)]
     return {
         path: path.relative_to(tree) for tree in trees for path in _outermost(tree, tracked, needed)
