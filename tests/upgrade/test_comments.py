@@ -57,11 +57,15 @@ def as_ada(shop):
     return partial(comment, shop, token["token"])
 
 
-def comment(shop, token, key, text):
+def comment(shop, token, key, text, **changes):
     *_, site = re.findall(r"(?m)^dashboard +(\S+)", shop.log.read_text())
-    url = f"{site}/work/{key}/comments"
+    url = f"{site}/work/{key}"
     headers = {"Authorization": f"Bearer {token}"}
-    sent = httpx.post(url, json={"text": text}, headers=headers, trust_env=False, timeout=60)
+    with httpx.Client(headers=headers, trust_env=False, timeout=60) as client:
+        if changes:
+            sent = client.patch(url, json={"comment": text, **changes})
+        else:
+            sent = client.post(f"{url}/comments", json={"text": text})
     assert sent.is_success, sent.text
 
 
@@ -108,6 +112,17 @@ def test_an_answer_that_was_taken_but_not_acked_starts_no_turn(never_acks, text,
             ada_says(key, "crewlet approve")
         assert_merged_once(shop, key)
         assert len(shop.requests[key]) == before
+
+
+def test_a_change_that_came_with_a_stored_no_still_gets_its_turn(never_acks):
+    with running({"dev": ASK}, code=never_acks) as shop:
+        ada_says = as_ada(shop)
+        key = offered(shop, "a", *AGAIN)
+        before = len(shop.requests[key])
+        ada_says(key, "no", title="Other work")
+        shop.landing(key, "declined")
+        upgrade(shop)
+        shop.wait(lambda: "Other work" in "".join(shop.requests[key][before:]))
 
 
 def test_comments_on_pull_requests(old, tmp_path):

@@ -109,8 +109,9 @@ class _Comment:
         post, effect, answers = await self._read(row)
         if post is None:
             return False
+        is_only_comment = self._found.event_type.startswith("comment")
         if post.meaning == "words":
-            return await self._was_verdict(row)
+            return is_only_comment and await self._was_verdict(row)
         if effect == "answer" or not (is_only or post.run_id):
             effect = "words"  # no other request has taken it, or it may mean two branches
         if effect == "yes" and self._act.namesake_of == row.seat:
@@ -118,7 +119,7 @@ class _Comment:
         if row.seat == self._keeper.seat:
             effect = await self._given(row) or await self._apply(row, post, effect, answers=answers)
             await hints.tell_on_items(self._host, await self._keeper.apply(row))
-        if effect == "words" or not self._found.event_type.startswith("comment"):
+        if effect == "words" or not is_only_comment:
             return False
         # A turn of other handlers costs no model, and their code may want each comment.
         return effect != "courtesy" or self._host.is_agent_or_program(self._keeper.seat)
