@@ -141,7 +141,7 @@ class Day:
         second, change = self.rng.choice([correct, (next(self.names), {"assignee": other})])
         command = f"{self.rng.choice(CATCH_UP)}; echo second > {second}"
         self.turn(command, claim(), key=key, **change)
-        if change.get("assignee", seat) == "asks":
+        if "comment" in change or change["assignee"] == "asks":  # words make `auto` ask too
             self.person.expect({})
             self.person.act()
             self.shop.say(key, "yes")
