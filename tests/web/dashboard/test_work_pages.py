@@ -316,6 +316,22 @@ def test_markdown_runs_and_loads_nothing(open_tab, scratch):
     tab.check()
 
 
+def test_markdown_hides_no_words(open_tab, scratch):
+    texts = (
+        "[tests]: WORD",
+        "- [ENG-1]: WORD",
+        '[x]: # "WORD"',
+        '[a](https://example.com "WORD")',
+        "| Check | Result |\n|---|---|\n| `ls | wc` | WORD |",
+        "> a | b\n> -|-\n> c | d \\| e | WORD",
+        "```Error: WORD\n```",
+    )
+    page = write(scratch, "page.new", space="eng", title="Results", body="\n\n".join(texts))["id"]
+    text = open_tab(scratch).go(f"/pages/{page}").locator(".markdown")
+    assert text.inner_text().count("WORD") == len(texts)
+    assert text.locator("td").count() == 6
+
+
 def test_an_operator_files_changes_and_answers(open_tab, scratch):
     tab = open_tab(scratch)
     dialog = tab.page.get_by_role("dialog")

@@ -14,6 +14,7 @@ const PAGE_LINK = /\[\[((?:[^[\]\n]|\[[^[\]\n]{0,100}\]){1,600}?)\]\]/y;
 const BOXES = { "[ ] ": "☐ ", "[x] ": "☑ " };
 
 const parser = new MarkdownIt({ html: false, linkify: true });
+parser.disable("reference"); // it would hide a line such as `[tests]: failed`
 parser.validateLink = () => true; // `link` decides, and shows the others as they were written
 parser.normalizeLink = (url) => url;
 parser.inline.ruler.before("link", "page_link", (state, silent) => {
@@ -48,6 +49,13 @@ function words(text, { inLink, projects }) {
   const isItem = (part, at) => at % 2 && !inLink && projects.includes(part.split("-")[0]);
   const parts = text.split(ITEM_KEY);
   return parts.map((part, at) => (isItem(part, at) ? h("a", { href: href("work", part) }, part) : part));
+}
+
+/** The parser drops the cells for which a table has no column. */
+function surplusCells({ token, children }, { lines }) {
+  if (children[0]?.token.tag !== "td") return [];
+  const cells = lines[token.map[0]].replace(/^[\s>]*\|?/, "").split(/(?<!\\)\|/);
+  return cells.slice(children.length).filter((cell) => cell.trim()).map((cell) => h("td", null, cell));
 }
 
 function link(node, context) {
@@ -85,6 +93,9 @@ function tick({ children: [paragraph] }) {
   if (box) first.content = box + first.content.slice(4);
 }
 
+/** One word after the opening fence is the language. More may be the text's first line. */
+const headOf = ({ info }) => (/\S\s+\S/.test(info) ? `${info.trim()}\n` : "");
+
 function element(node, context) {
   const { token } = node;
   const inside = (props = null) => h(token.tag, props, render(node.children, context));
@@ -97,12 +108,12 @@ function element(node, context) {
       return h("code", null, token.content);
     case "fence":
     case "code_block":
-      return h("pre", { tabindex: 0 }, token.content.replace(/\n$/, ""));
+      return h("pre", { tabindex: 0 }, headOf(token) + token.content.replace(/\n$/, ""));
     case "page_link":
       return (!context.inLink && context.pageLink?.(token.content)) || `[[${token.content}]]`;
     case "link_open":
     case "image":
-      return link(node, context);
+      return [link(node, context), token.attrGet("title") && ` "${token.attrGet("title")}"`];
     case "heading_open":
       return heading(node, context);
     case "paragraph_open":
@@ -114,6 +125,8 @@ function element(node, context) {
       return inside();
     case "table_open":
       return h("div", { class: "wide", tabindex: 0 }, inside());
+    case "tr_open":
+      return h("tr", null, render(node.children, context), surplusCells(node, context));
     case "th_open":
     case "td_open":
       return inside({ class: token.attrGet("style")?.endsWith("right") ? "number" : null });
@@ -131,7 +144,8 @@ export function Markdown({ text, pageLink, relativeLink, below = 2, wrapped = fa
   const projects = domains.use().tracker;
   return useMemo(() => {
     const context = { pageLink, relativeLink, projects: projects ?? [], below, wrapped, sizes: [] };
-    const elements = render(treeOf(parser.parse(text ?? "", {})), context);
+    const lines = (text ?? "").split(/\r\n?|\n/);
+    const elements = render(treeOf(parser.parse(text ?? "", {})), { ...context, lines });
     return h("div", { class: wrapped ? "markdown wrapped" : "markdown" }, elements);
   }, [text, pageLink, relativeLink, projects]);
 }
