@@ -77,3 +77,25 @@ def test_merge_stays_after_a_no(lumen, open_tab):
     tab.shot("merge-declined")
     main.get_by_role("button", name="Merge", exact=True).click()
     main.locator(".verdict", has_text="Merged into main").wait_for()
+
+
+def test_the_comment_box_takes_the_command_that_the_request_names_and_no_plain_yes(lumen, open_tab):
+    key = lumen.file("dev", *work("echo typed > typed.txt"), "Noted.")
+    lumen.after(key)
+    (request,) = lumen.wait(lambda: lumen.waiting(key))
+    tab = open_tab(lumen)
+    main = tab.go(f"/work/{key}")
+
+    def comment(text):
+        main.get_by_role("button", name="Merge", exact=True).wait_for()
+        main.get_by_label("New comment").fill(text)
+        main.get_by_role("button", name="Comment", exact=True).click()
+
+    comment(words := f"yes {request['id']}")
+    lumen.wait(lambda: words in lumen.comments(key))
+    lumen.after(key, 2)
+    assert not lumen.has("dev", "typed.txt")
+    (request,) = lumen.wait(lambda: lumen.waiting(key))
+    main = tab.go(f"/work/{key}")
+    comment(f"crewlet approve {request['id']}")
+    main.locator(".verdict", has_text="Merged into main").wait_for()

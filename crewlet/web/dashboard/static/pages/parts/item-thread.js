@@ -158,7 +158,9 @@ function entriesOf({ item, comments, changes, conversation, answer, retry }) {
 /** The request that a text answers, if the node would not count it as a comment of this session. */
 function answeredByAct(text, rows) {
   const { person } = session.get();
-  const [, id] = /^\s*`?(?:yes|no) (approval-[0-9a-f]{10})`?\s*$/i.exec(text) ?? [];
+  const [, approved] = /^\s*`?crewlet approve (approval-[0-9a-f]{10})`?[.!]?\s*$/i.exec(text) ?? [];
+  const [, refused] = /^\s*`?crewlet refuse (approval-[0-9a-f]{10})\b/i.exec(text) ?? [];
+  const id = approved ?? refused;
   return rows.find((row) => row.id === id && !row.people.includes(person));
 }
 
