@@ -161,3 +161,17 @@ def test_a_turns_page_says_that_tools_were_withheld_and_a_phone_loses_no_column(
     banner = tab.page.locator("main .banner", has_text="tools are withheld")
     assert "an outsider woke this turn: work_*" in banner.inner_text()
     tab.shot("turn-withheld")
+
+
+def test_the_item_of_a_removed_seat_is_reassigned(open_tab):
+    company = COMPANY.format(url="http://127.0.0.1:9")
+    with site.running(company) as node:
+        key = write(node, "work.new", title="Sort the beans", assignee="broken")["key"]
+        until(lambda: node.call("dlq.list"))
+        node.call("apply", text=company.replace("  - {name: Broken}\n", ""))
+        until(lambda: "broken" not in [one["handle"] for one in node.call("seats")])
+        main = open_tab(node).go("/")
+        button(main, "Reassign").click()
+        main.get_by_role("option", name="Dev").click()
+        until(lambda: not node.call("dlq.list"))
+        assert read(node, "work.show", key=key)["assignee"] == "dev"

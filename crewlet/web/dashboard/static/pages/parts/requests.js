@@ -7,7 +7,7 @@ import { Markdown } from "../../components/markdown.js";
 import { counted, money } from "../../format.js";
 import { HEADLINES, isMine } from "../../inbox.js";
 import { html, useState } from "../../lib.js";
-import { nameOf } from "../../roster.js";
+import { nameOf, roster } from "../../roster.js";
 import { href } from "../../router.js";
 import { toolName } from "../../words.js";
 import { act, write } from "../../writes.js";
@@ -92,7 +92,8 @@ function Reassign({ row }) {
     if (item) {
       // The news of the change would fail too. It skips an assignee that stops following with it.
       const failing = [row.handle];
-      await write("PATCH", itemPath(item), { followers: { add: failing } });
+      const isInCompany = roster.get().has(row.handle);
+      if (isInCompany) await write("PATCH", itemPath(item), { followers: { add: failing } });
       await write("PATCH", itemPath(item), { assignee: handle, followers: { remove: failing } });
     } else {
       const [{ event }] = (await get(letterPath(row))).rows;
