@@ -50,7 +50,8 @@ export function Confirm({ class: look, onDone, ...form }) {
 /** A button that runs `verb`; viewers do not see it. With `confirm` (a title) it first shows its
  *  children in a dialog, whose `Form` also gets `form`. `args` is an object, or a function of that
  *  form's values and version. `done(rows)` returns the text of the notice. `name` is the label for
- *  screen readers. */
+ *  screen readers. An `undoable` act keeps its id as a button does, and not in the dialog's draft,
+ *  so that a Pause after a Resume is no repeat of an unconfirmed one. */
 export function ActButton(props) {
   const { verb, args, label, name, confirm, danger, primary, done, form, children } = props;
   const [open, setOpen] = useState(false);
@@ -58,6 +59,7 @@ export function ActButton(props) {
   if (!useOperator()) return null;
   const argsOf = (values, version) => (typeof args === "function" ? args(values, version) : args);
   const report = (rows) => notify(done?.(rows) ?? `${name ?? label}: ${rows[0]?.note || "done"}`);
+  const run = (values, sent) => (props.undoable ? act : sent.act)(verb, argsOf(values, sent.version));
   async function clicked() {
     if (confirm) return setOpen(true);
     if (busy) return;
@@ -69,6 +71,6 @@ export function ActButton(props) {
       aria-busy=${busy} onClick=${clicked}>${label}</button>
     ${open &&
     html`<${Confirm} title=${confirm} draft="${verb} ${JSON.stringify(argsOf({}))}" label=${label}
-      danger=${danger} run=${(values, sent) => sent.act(verb, argsOf(values, sent.version))}
-      onDone=${report} onClose=${() => setOpen(false)} ...${form}>${children}<//>`}`;
+      danger=${danger} run=${run} onDone=${report} onClose=${() => setOpen(false)}
+      ...${form}>${children}<//>`}`;
 }

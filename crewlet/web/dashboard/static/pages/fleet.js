@@ -19,7 +19,7 @@ function Drain({ node, last }) {
   }
   if (node.state !== "serving") return null;
   return html`<${ActButton} verb="node.drain" args=${args} label="Drain" name="Drain ${node.id}"
-    confirm="Drain ${node.id}" danger=${last}>
+    confirm="Drain ${node.id}" undoable danger=${last}>
     <p>The node finishes its running turns and gives up ${counted(node.seats, "seat")}.</p>
     ${last &&
     html`<p class="banner warn">No other node is serving: all mail waits until you undrain it.</p>`}

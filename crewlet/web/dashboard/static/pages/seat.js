@@ -54,7 +54,8 @@ function Pause({ seat: { handle, paused_at } }) {
     return html`<${ActButton} verb="seat.resume" args=${{ handle }} label="Resume" primary />`;
   }
   const args = ({ stop, reason }) => ({ handle, reason, stop_running: Boolean(stop) });
-  return html`<${ActButton} verb="seat.pause" args=${args} label="Pause" confirm="Pause ${handle}">
+  return html`<${ActButton} verb="seat.pause" args=${args} label="Pause" confirm="Pause ${handle}"
+    undoable>
     <p>The seat starts no turn, on any node, until it is resumed. Its mail waits.</p>
     <${TextField} label="Why (optional)" name="reason" maxlength="200" />
     <${CheckField} label="Also stop its running turn" name="stop" />
@@ -78,7 +79,7 @@ function Acts({ seat, working }) {
   return html`${seat.holds.filter((hold) => !NOT_RELEASED.includes(hold)).map(release)}
     <${Pause} seat=${seat} />
     <${ActButton} verb="seat.hold" args=${({ reason }) => ({ handle, reason })} label="Hold"
-      confirm="Hold ${handle}" form=${{ initial: { reason: "operator" } }}>
+      confirm="Hold ${handle}" undoable form=${{ initial: { reason: "operator" } }}>
       <p>The seat starts no turn until the hold is released, or the seat leaves its node.</p>
       <${TextField} label="Reason" name="reason" required maxlength="60" />
     <//>
