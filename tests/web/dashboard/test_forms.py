@@ -278,6 +278,52 @@ def test_a_button_acts_once_after_a_double_click_or_a_lost_reply(node, tab):
 
 
 @in_browser
+def test_the_unsent_texts_of_the_last_release_are_kept(node, tab):
+    item = write(node, "work.new", title="Old drafts")
+    comment = f"comment {read(node, 'work.show', key=item['key'])['id']}"
+    page = {"mine": {"title": "Plan", "body": "A long page"}, "base": {"title": "", "body": "x"}}
+    old = {comment: "Half a comment", "page 1": page, "new item": {"title": "Idea", "body": ""}}
+    tab.page.evaluate(
+        """async (old) => {
+          const { login, person } = (await import("./static/api.js")).session.get();
+          const keyOf = (name) => JSON.stringify([location.pathname, login ?? person, name]);
+          const entries = Object.entries(old).map(([name, value]) => [keyOf(name), value]);
+          localStorage.setItem("crewlet.drafts", JSON.stringify(entries));
+        }""",
+        old,
+    )
+    tab.page.reload()
+    main = tab.go(f"/work/{item['key']}")
+    shows(main, "Your draft is restored")
+    assert main.get_by_label("New comment").input_value() == "Half a comment"
+    tab.page.locator(".side .menu").get_by_role("button", name="Drafts").click()
+    for text in ("A long page", "Idea"):
+        shows(tab.page.get_by_role("dialog"), text)
+    tab.check()
+
+
+@in_browser
+def test_a_pause_after_a_resume_is_no_repeat_of_an_unconfirmed_one(node, tab):
+    def pause():
+        button(tab.go("/seats/dev"), "Pause").click()
+        button(tab.page.get_by_role("dialog"), "Pause").click()
+
+    def is_paused():
+        return node.call("seat.show", handle="dev")[0]["paused_at"]
+
+    lost = lose_next_reply(tab)
+    pause()
+    wait(tab, lambda: lost and is_paused())
+    tab.page.reload()
+    button(tab.go("/seats/dev"), "Resume").click()
+    shows(tab.page, "Resume: ")
+    pause()
+    shows(tab.page, "Pause: ")
+    assert is_paused()
+    node.call("seat.resume", handle="dev")
+
+
+@in_browser
 @pytest.mark.certifies(2801)
 def test_what_is_typed_during_a_slow_write_stays(node, tab):
     editor = Filling(tab, forms.FORMS["page"], forms.page(node)).open()

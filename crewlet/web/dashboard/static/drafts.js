@@ -12,7 +12,25 @@ import { newOpId } from "./writes.js";
 const PREFIX = "crewlet.draft ";
 const TAB = newOpId();
 
+/** 0.9 kept all texts under one key. A message opens in its form again, and the others are listed. */
+function migrate(oldKey = "crewlet.drafts") {
+  for (const [id, value] of JSON.parse(localStorage.getItem(oldKey)) ?? []) {
+    const [path, login, form] = JSON.parse(id);
+    const { title, body } = value.mine ?? value;
+    const [name, typed] = typeof value === "string" ? [form, { text: value }] : [id, { title, body }];
+    const about = { key: PREFIX + id, user: `${path} ${login ?? ""}`, name, title: "Unsent text" };
+    const draft = { ...about, tab: null, at: Date.now(), base: { values: {} }, typed };
+    localStorage.setItem(draft.key, JSON.stringify(draft));
+  }
+  localStorage.removeItem(oldKey);
+}
+
 function stored() {
+  try {
+    migrate();
+  } catch {
+    // The storage is full, so the next load tries again.
+  }
   const found = new Map();
   for (const key of Object.keys(localStorage).filter((one) => one.startsWith(PREFIX))) {
     found.set(key, JSON.parse(localStorage.getItem(key)));
