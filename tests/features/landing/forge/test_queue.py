@@ -79,6 +79,16 @@ def test_an_update_keeps_the_pass_the_review_and_the_place():
     assert story.read(reviews=(APPROVAL,)) == "merge"
 
 
+@pytest.mark.certifies(1400)
+def test_new_settings_cost_no_place_and_are_checked_before_the_merge():
+    story = Story("auto")
+    story.read(waits_in_queue=True)
+    changed = {"has_new_settings": True, "is_checked": False}
+    assert story.read(waits_in_queue=True, **changed) == ""
+    assert holds_up_others(story)
+    assert story.read(**changed) == "check"
+
+
 @pytest.mark.certifies(1401)
 @pytest.mark.parametrize(
     "facts",

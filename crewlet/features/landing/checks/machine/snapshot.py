@@ -243,7 +243,9 @@ def _queued(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _new_settings(row: Landing, seen: Seen) -> Landing | None:
-    return _doing(row, "check", "its check") if seen.has_new_settings else None
+    """Work in the queue keeps its place, because the queue checks it when it is the first."""
+    is_due = seen.has_new_settings and head_of(row).place is None
+    return _doing(row, "check", "its check") if is_due else None
 
 
 def _protected(row: Landing, seen: Seen) -> Landing | None:
