@@ -110,11 +110,12 @@ def _arguments_of_reads(shop, began, sent, dead):
     dev = {"handle": "dev"}
     table = {
         "answer": {"event_id": sent["event_id"]},
+        "answer.stream": {"handle": "dev", "event_id": sent["event_id"]},
         "artifact.read artifact.show": {"artifact": artifact["id"]},
         "channel.ls": {"all": True},
         "channel.show": {"channel": channel["channel"]},
         "company.diff": {"number": 2},
-        "data.get": {"store": "sums"},
+        "data.export data.get": {"store": "sums"},
         "dlq.show": {"id": dead["id"]},
         "events": {"type": "agent_*", "last": 500},
         "history.details history.events history.integrations history.search": night,
@@ -135,6 +136,7 @@ def _arguments_of_reads(shop, began, sent, dead):
         "skill.show": {"name": "review"},
         "stalls.seats": {"handles": list(SEATS)},
         "task.show": dev | {"id": "tomorrow"},
+        "task.stream": dev | {"id": "unknown"},
         "tools.show": dev | {"tool": "billing__get_customer"},
         "turn.position": dev | {"turn_id": turn["turn_id"]},
         "work.history work.show workspace.branches": {"key": "ENG-2"},
