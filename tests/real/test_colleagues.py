@@ -107,9 +107,14 @@ def test_a_reopened_pull_request_needs_a_turn_only_for_news(forge, words):
             forge.comment("ada", issue, words)
         forge.status(team.work(key)["head"], "success")
         forge.edit_issue("ada", pull, state="open")
-        team.wait(lambda: len(team.requests[key]) > 4 or forge.pull(pull)["merged"])
-        assert forge.pull(pull)["merged"] == (not words)
-        assert words in team.requests[key][-1]
+        team.wait(lambda: len(team.requests[key]) > 4 or team.waiting(key))
+        assert not forge.pull(pull)["merged"]
+        if words:
+            team.wait(lambda: words in team.requests[key][-1])
+        else:
+            team.say(key, "yes")
+            team.wait(lambda: forge.pull(pull)["merged"])
+            assert len(team.requests[key]) == 4
 
 
 @pytest.mark.certifies(1375)

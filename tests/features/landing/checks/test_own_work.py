@@ -45,11 +45,15 @@ def begun(shop, command=A, seat="dev"):
     return key
 
 
-def go_on(shop, key, *steps, **change):
+def next_turn(shop, key, *steps, **change):
     turns = len(shop.events(key, "agent_turn_completed"))
     shop.plans[key] = list(steps)
     shop.write("work.set", key=key, **(change or {"comment": "Go on."}))
     shop.after(key, turns + 1)
+
+
+def go_on(shop, key, *steps, **change):
+    next_turn(shop, key, *steps, **change)
     shop.despite_words(key)
 
 
@@ -224,7 +228,7 @@ def test_auto_asks_about_work_that_has_taken_in_other_commits(shop, agent, why):
     key = begun(shop)
     shop.git("dev", AMEND)
     push = call("workspace_push", message="All in one", force=True)
-    go_on(shop, key, run(f"{agent}; {A}"), push, claim(), "Done.")
+    next_turn(shop, key, run(f"{agent}; {A}"), push, claim(), "Done.")
     assert not shop.has("dev", "a.txt")
     assert why in shop.waiting(key)[0]["check"]
 
@@ -294,7 +298,7 @@ def test_a_new_assignee_with_another_repository_starts_anew(shop):
     go_on(shop, key, *work("echo b > b.txt"), assignee="far")
     assert "passed work of dev on crewlet/dev/eng-1" in shop.requests[key][-1]
     assert not shop.has("far", "b.txt")
-    go_on(shop, key, claim("review"), "Ready.")
+    next_turn(shop, key, claim("review"), "Ready.")
     shop.say(key, "yes")
     shop.reaches(key, "done")
     assert shop.git("far", "git diff --name-only main~ main") == "b.txt"
