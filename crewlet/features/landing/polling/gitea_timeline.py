@@ -19,6 +19,8 @@ from crewlet.sources.fields import Payload
 MAX_EMPTY_PAGES: Final = 100
 """In a row, while an entry is missing."""
 
+_CLOSINGS: Final = ("close", "merge_pull")
+
 
 async def read_timeline(
     api: VendorApi, repo: str, issue: Payload, reviews: Sequence[Payload] = ()
@@ -35,18 +37,23 @@ async def read_timeline(
     if is_unpaged and missing <= _names(entries):
         return entries
     if changed_at := fields.moment(issue, "updated_at"):  # a closing or a label is in no list
-        missing |= _names(await _read(api, path, set(), since=changed_at))
+        has_closed = fields.moment(issue, "closed_at") == changed_at
+        missing |= _names(await _read(api, path, set(), to_closing=has_closed, since=changed_at))
     return await _read(api, path, missing)
 
 
-async def _read(api: VendorApi, path: str, missing: set[str], **query: str) -> list[Payload]:
+async def _read(
+    api: VendorApi, path: str, missing: set[str], *, to_closing: bool = False, **query: str
+) -> list[Payload]:
+    """A missing closing is no error, because an imported issue has no entry for it."""
     found: list[Payload] = []
     empty = 0
     async for page in lists.pages(api, path, query=query):
         found += page or ()
         missing = missing - _names(page or ())
+        to_closing = to_closing and not any(one.get("type") in _CLOSINGS for one in page or ())
         empty = empty + 1 if page is None else 0
-        if empty >= (MAX_EMPTY_PAGES if missing else lists.EMPTY_PAGES):
+        if empty >= (MAX_EMPTY_PAGES if missing or to_closing else lists.EMPTY_PAGES):
             break
     if missing:
         raise PostFailed("refused", f"gitea's timeline lacks {min(missing)}")
