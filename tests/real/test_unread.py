@@ -76,9 +76,10 @@ def test_what_follows_pages_of_hidden_rows_is_read(forge, pull, hidden, request)
 
 @pytest.mark.certifies(2600)
 def test_a_closing_after_pages_of_drafts_is_read(forge, pull):
+    """Gitea shows everyone the text of a draft that was sent by its API, but not its lines."""
     remarks(forge, "reviewer", pull, "PENDING")
     forge.edit_issue("ada", pull, state="closed")
-    assert history(forge, pull) == ["opened", "closed"]
+    assert history(forge, pull) == ["opened", "Remarks", "closed"]
 
 
 @pytest.mark.certifies(2600)
@@ -86,7 +87,7 @@ def test_a_closing_after_pages_of_drafts_is_read(forge, pull):
 def test_a_review_after_a_page_of_drafted_reviews_is_read(forge, pull):
     forge.server.review("reviewer", pull, "PENDING", "Draft")
     forge.request_changes("ada", pull, STOP)
-    assert history(forge, pull) == ["opened", STOP]
+    assert history(forge, pull) == ["opened", "Draft", STOP]
 
 
 @pytest.mark.certifies(2601)
@@ -234,7 +235,7 @@ def test_a_pull_request_that_shows_an_old_commit_is_not_merged_until_its_page_re
         forge.fault = hide_the_closing
         forge.edit_issue("ada", pull, state="closed")
         team.plans[key] = work("echo two > b.txt")
-        team.say(key, "Add b")
+        team.write("work.comment", key=key, text="Add b")
         team.after(key, 2)
         head = team.work(key)["head"]
         team.wait(lambda: forge.server.api("ada", "GET", f"commits/{head}/status"))
