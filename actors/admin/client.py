@@ -9,7 +9,7 @@ import os
 import select
 import socket
 import time
-from collections.abc import AsyncGenerator, Iterator, Mapping
+from collections.abc import AsyncGenerator, Generator, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
@@ -17,7 +17,7 @@ from msgspec import UNSET
 
 from actors.admin import protocol as frames
 from actors.admin import unix_socket as peer
-from actors.admin.protocol import Failure
+from actors.admin.protocol import End, Failure
 from actors.admin.unix_socket import owner_of, socket_candidates
 from actors.admin.upgrade import explained
 from actors.syscalls import can_poll
@@ -104,8 +104,8 @@ class AdminClient:
         endless: bool = False,
         output: int | None = None,
         within_s: float = math.inf,
-    ) -> Iterator[bytes]:
-        """Yield the rows as JSON bytes, exactly as the node wrote them.
+    ) -> Generator[bytes, None, End]:
+        """Yield the rows as JSON bytes, exactly as the node wrote them, and return the last line.
 
         `endless` removes the timeout between rows. `output` is the descriptor to which the caller
         writes the rows: if its reader closes it, the call raises ReaderGone, even while no rows
@@ -120,7 +120,7 @@ class AdminClient:
             connection.setblocking(False)
             wait_s = None if endless else SILENCE_S
             lines = _lines(connection, wait_s, output, deadline)
-            yield from checked_rows(peer.pid_of(connection), lines)
+            return (yield from checked_rows(peer.pid_of(connection), lines))
 
     def _request(self, verb: str, args: Mapping[str, object] | None) -> bytes:
         return frames.encode_request(verb, args or {})
@@ -204,7 +204,7 @@ async def _alines(
         _check_silence(connection, math.inf, min(SILENCE_S, within_s))
 
 
-def checked_rows(pid: int, lines: Iterator[bytes]) -> Iterator[bytes]:
+def checked_rows(pid: int, lines: Iterator[bytes]) -> Generator[bytes, None, End]:
     """Yield the rows of a reply from the process `pid`. Raises CallFailed or NoAnswer."""
     for line in lines:
         try:
@@ -214,7 +214,7 @@ def checked_rows(pid: int, lines: Iterator[bytes]) -> Iterator[bytes]:
         if frame.error is not UNSET:
             raise CallFailed(explained(frame.error, pid))
         if frame.end is not UNSET:
-            return
+            return frame.end
         if frame.row is not UNSET:
             yield bytes(frame.row)
     raise NoAnswer(_DIED)

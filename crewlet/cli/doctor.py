@@ -113,7 +113,7 @@ def _tool_servers(file: Path, data: Path) -> Iterator[Finding]:
         check = f"tools of {seat.handle}"
         fix = f"`crewlet tools ls {seat.handle}` has the details"
         try:
-            rows = [*map(json.loads, ask(data, "tools.ls", {"handle": seat.handle}, follow=True))]
+            rows = [*map(json.loads, ask(data, "tools.ls", {"handle": seat.handle}, is_slow=True))]
         except NoNode:
             yield from _without_node(file, data, offline=False)
             return

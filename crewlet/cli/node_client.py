@@ -48,6 +48,8 @@ class NotServed(Failed):
     """The verb is not for a turn's process, or has too many callers."""
 
 
+_STOPPED: Final = "the node stopped during the call, which may have taken effect"
+
 _FAILURES: Final[Mapping[str, type[Failed]]] = {
     "people_only": NotServed,
     "too_many": NotServed,
@@ -58,14 +60,20 @@ _FAILURES: Final[Mapping[str, type[Failed]]] = {
 
 
 def ask(
-    data: Path, verb: str, args: Mapping[str, object] | None = None, *, follow: bool = False
+    data: Path,
+    verb: str,
+    args: Mapping[str, object] | None = None,
+    *,
+    follow: bool = False,
+    is_slow: bool = False,
 ) -> Iterator[bytes]:
     """Send a request and yield the rows of the reply as JSON bytes. Raise Failed on an error.
 
     With `--on`, the local node forwards the request to that node. With `follow` there is no time
-    limit, and BrokenPipeError is raised as soon as standard output is closed.
+    limit, and BrokenPipeError is raised as soon as standard output is closed. A reply that
+    `is_slow` is read in the same way, but has an end, so it fails if the node stops before that.
     """
-    rows = _rows(data, verb, args or {}, follow=follow)
+    rows = _rows(data, verb, args or {}, follow=follow, is_slow=is_slow)
     first = list(islice(rows, 1))  # the caller may wait for a long time after this row
     if notice := lesson_notice(verb, args or {}, partial(_rows, data)):
         click.echo(f"crewlet: {notice}", err=True)
@@ -75,27 +83,33 @@ def ask(
 
 
 def ask_one(data: Path, verb: str, args: Mapping[str, object]) -> bytes:
-    """Wait without a time limit for a reply of one row. A node that stops ends it without any."""
-    if not (rows := list(ask(data, verb, args, follow=True))):
-        raise NoReply("the node stopped during the call, which may have taken effect", FAILED)
+    """Return the row of a slow reply. There is none if it was forwarded to a node that stopped."""
+    if not (rows := list(ask(data, verb, args, is_slow=True))):
+        raise NoReply(_STOPPED, FAILED)
     return rows[0]
 
 
 def _rows(
-    data: Path, verb: str, args: Mapping[str, object], *, follow: bool = False
+    data: Path,
+    verb: str,
+    args: Mapping[str, object],
+    *,
+    follow: bool = False,
+    is_slow: bool = False,
 ) -> Generator[bytes, None, None]:
     # Imported late, so that commands without a node do not load the node's packages.
     from actors.admin import AdminClient, CallFailed, NoAnswer, NotRunning
 
-    verb, args = _routed(verb, args, follow=follow)
-    output = sink.descriptor() if follow else None
+    endless = follow or is_slow
+    verb, args = _routed(verb, args, follow=endless)
+    output = sink.descriptor() if endless else None
     try:
         try:
-            yield from AdminClient(data).call_raw(verb, args, endless=follow, output=output)
+            end = yield from AdminClient(data).call_raw(verb, args, endless=endless, output=output)
         except NotRunning:
             if not _wait_for_start(data):
                 raise
-            yield from AdminClient(data).call_raw(verb, args, endless=follow, output=output)
+            end = yield from AdminClient(data).call_raw(verb, args, endless=endless, output=output)
     except NotRunning:
         raise NoNode(not_running(data), REFUSED) from None
     except CallFailed as error:
@@ -105,6 +119,8 @@ def _rows(
         raise NoReply(f"the node on {data} did not reply completely: {error}", FAILED) from None
     except ValueError as error:
         raise Failed(str(error), FAILED) from None
+    if end.reason == "stopping" and not follow:
+        raise NoReply(_STOPPED, FAILED)
 
 
 def _wait_for_start(data: Path) -> bool:

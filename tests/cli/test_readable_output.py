@@ -156,7 +156,7 @@ def test_a_command_waits_for_a_node_that_is_starting(tmp_path, crewlet, monkeypa
 
 
 @pytest.mark.real
-@pytest.mark.parametrize("words", ["seat retire old --yes old", "tools show dev work_show"])
+@pytest.mark.parametrize("words", ["seat retire old --yes old", "tools show dev a", "tools ls dev"])
 def test_a_slow_command_fails_if_the_node_stops_before_its_reply(tmp_path, crewlet, words):
     asked, results = threading.Event(), []
 
