@@ -302,7 +302,7 @@ def test_markdown_runs_and_loads_nothing(open_tab, scratch):
             HOSTILE,
             "[a](javascript:window.planted=1) [b](JaVaScRiPt:x) [c](data:text/html,x) [d](//x)",
             "![logo](https://example.com/logo.png) <javascript:x> [[javascript:x]] snake_case_name",
-            *(mark * 5000 for mark in ("[", "**a ", "`", "> ", "- ", "[a](", "_a ", "|", "[[")),
+            *(mark * 5000 for mark in ("[", "**a ", "`", "[a](", "_a ", "|", "[[")),
         )
     )
     page = write(scratch, "page.new", space="eng", title="<b class=planted>", body=body)["id"]
@@ -330,6 +330,15 @@ def test_markdown_hides_no_words(open_tab, scratch):
     text = open_tab(scratch).go(f"/pages/{page}").locator(".markdown")
     assert text.inner_text().count("WORD") == len(texts)
     assert text.locator("td").count() == 6
+
+
+@pytest.mark.parametrize("mark", ["> ", "- "])
+def test_markdown_that_is_nested_too_deep_stays_text(open_tab, scratch, mark):
+    body = f"{mark * 5000}deep\n\nWORD {HOSTILE}"
+    page = write(scratch, "page.new", space="eng", title=f"Deep {mark}text", body=body)["id"]
+    tab = open_tab(scratch)
+    assert tab.go(f"/pages/{page}").locator(".markdown").inner_text().strip() == body.strip()
+    tab.check()
 
 
 def test_an_operator_files_changes_and_answers(open_tab, scratch):

@@ -145,7 +145,11 @@ export function Markdown({ text, pageLink, relativeLink, below = 2, wrapped = fa
   return useMemo(() => {
     const context = { pageLink, relativeLink, projects: projects ?? [], below, wrapped, sizes: [] };
     const lines = (text ?? "").split(/\r\n?|\n/);
-    const elements = render(treeOf(parser.parse(text ?? "", {})), { ...context, lines });
+    const tokens = parser.parse(text ?? "", {});
+    // The parser drops what lies too deep, and may drop the rest with it.
+    const elements = tokens.some((one) => one.level >= MAX_DEPTH)
+      ? h("pre", { tabindex: 0 }, text)
+      : render(treeOf(tokens), { ...context, lines });
     return h("div", { class: wrapped ? "markdown wrapped" : "markdown" }, elements);
   }, [text, pageLink, relativeLink, projects]);
 }
