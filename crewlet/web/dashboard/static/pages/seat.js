@@ -43,7 +43,7 @@ function Move({ seat }) {
   if (!others.length) return null;
   const args = ({ node }) => ({ handle: seat.handle, node });
   return html`<${ActButton} verb="seat.move" args=${args} label="Move"
-    confirm="Move ${seat.handle}">
+    confirm="Move ${seat.handle}" undoable>
     <p>The seat moves when its running turn has ended. Its mail moves with it.</p>
     <${SelectField} label="To node" name="node" options=${others.map(({ id }) => id)} />
   <//>`;
