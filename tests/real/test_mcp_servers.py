@@ -28,7 +28,7 @@ from tests.agents.tools.servers import (
 )
 from tests.agents.tools.shop import listening
 from tests.agents.tools.test_schemas import assert_accepted
-from tests.real.parts import program
+from tests.real.parts import FOLDER, program
 
 
 def server(part, name, *words, **keys):
@@ -116,7 +116,8 @@ def test_a_models_git_server_works_in_the_checkout(tmp_path):
 
     async def main():
         async with models.serving():
-            more = {"handler": {"agent": {"models": ["m"]}}, "workspace": {"repo": str(repo)}}
+            workspace = {"repo": str(repo), "read": [str(FOLDER / "mcp-python")]}
+            more = {"handler": {"agent": {"models": ["m"]}}, "workspace": workspace}
             more |= {"models": {"m": {"openai": "m", "base_url": models.url}}}
             company = company_text({"git": keys}, ["dev"], **more)
             async with running(company, data=tmp_path / "data") as operated:

@@ -6,6 +6,7 @@ from contextlib import suppress
 import httpx
 import pytest
 
+from crewlet.features.landing.checks.machine.sentences import DISCUSSED
 from tests.features.landing.checks.shop import PUSH, call, claim, finished, mend, run, work
 from tests.features.landing.forge.team import working
 from tests.real.forges import forge, gitea, gitea_server, github  # noqa: F401 - fixtures
@@ -64,21 +65,24 @@ def test_an_issue_survives_red_ci_a_requested_change_and_a_conflict(forge):
 
 @pytest.mark.certifies(1046, 1048)
 def test_one_account_is_enough_and_a_late_comment_is_read_before_the_merge(forge):
+    polls = []
+
     def hide_from_polls(request, send):
-        return (
-            httpx.Response(200, json=[]) if request.url.path.endswith("/issues") else send(request)
-        )
+        if not request.url.path.endswith("/issues"):
+            return send(request)
+        polls.append(request)
+        return httpx.Response(200, json=[])
 
     with working(forge, account="ada") as team:
         key, _ = team.hand_over(*work("echo 10 > price.txt"), *work("echo 12 > price.txt"))
         pull = team.pull(key)
         forge.fault = hide_from_polls
-        team.after_reads(pull, 1)
+        team.wait(lambda: len(polls) > 2)  # an earlier poll could still read the thread
         forge.comment("ada", pull, "The price is 12")
         team.ci(key)
         team.ci(key)
         forge.fault = None
-        assert "has commented" in team.wait(lambda: team.waiting(key))[0]["check"]
+        assert DISCUSSED in team.wait(lambda: team.waiting(key))[0]["check"]
         forge.comment("ada", pull, "crewlet approve")
         team.until_state(key, "done")
         assert team.on_main("price.txt") == "12"
