@@ -253,8 +253,7 @@ def test_a_closed_pull_request_drops_its_item_until_either_is_reopened(forge, re
         else:
             forge.edit_issue("ada", pull, state="open")
         team.ci(key)
-        if reopened == "item":  # the claim of its further turn does not undo the closing
-            team.say(key, "yes")
+        team.say(key, "yes")  # neither the reopening nor a further claim undoes the closing
         team.until_state(key, "done")
         assert len(forge.pulls()) == 1
         assert team.after(dependent)["questions"] == []
