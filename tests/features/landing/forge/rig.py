@@ -114,7 +114,10 @@ class Rig:
             self.reads[path] += is_counted
         elif path:
             self.writes.append(f"{request.method} {path}")
-        return self.send(request)
+        response = self.send(request)
+        if request.method != "GET" and path and response.is_error:  # for a failed test's output
+            print("the forge refused", request.method, path, response.text[:200])
+        return response
 
     def api(self, by, method, path, body=None):
         url = f"{self.url}{self.prefix}/repos/{REPO}/{path}".rstrip("/")
