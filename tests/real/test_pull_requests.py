@@ -261,12 +261,8 @@ def test_a_closed_pull_request_drops_its_item_until_either_is_reopened(forge, re
 
 def test_work_without_an_item_gets_one(forge):
     with working(forge) as team:
-        team.text(
-            "send",
-            "dev",
-            team.task(*finished("echo 1 > a.txt"), *mend("echo 2 >> a.txt", key="ENG-1")),
-            "--wait",
-        )
+        team.plans["ENG-1"] = list(mend("echo 2 >> a.txt", key="ENG-1"))
+        team.text("send", "dev", team.task(*finished("echo 1 > a.txt")), "--wait")
         team.pull("ENG-1")
         team.ci("ENG-1", "failure")
         team.ci("ENG-1")
