@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from actors.admin.protocol import End
 from crewlet.cli import node_client
 from crewlet.cli.commands import run_line
 from tests.cli.operated import operated
@@ -30,7 +31,12 @@ pytestmark = pytest.mark.certifies(1927)
 )
 def test_the_notice_names_the_reason(verb, text, said, monkeypatch, capsys, tmp_path):
     chart = json.dumps({"seats": [{"handle": "dev", "remembers": True}]}).encode()
-    monkeypatch.setattr("actors.admin.AdminClient.call_raw", lambda *_, **__: iter([chart]))
+
+    def reply(*_, **__):
+        yield chart
+        return End()
+
+    monkeypatch.setattr("actors.admin.AdminClient.call_raw", reply)
     list(node_client.ask(tmp_path, verb, {"handle": "dev", "text": text}))
     out, err = capsys.readouterr()
     assert (out, said in err, "crewlet lesson add dev" in err) == ("", True, bool(said))
