@@ -20,6 +20,7 @@ from crewlet.features.landing.checks.machine.hint import Hint, hints
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.machine.thread import is_waiting
 from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.people.requests import merge_of
 from crewlet.features.landing.checks.people.threads import Record, is_nodes, thread_of
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.work.tracker.queries import start_of
@@ -27,6 +28,7 @@ from crewlet.features.work.tracker.results import Detail
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.operation_id import derived_op_id
+from crewlet.turns.runs.state_machine import Run
 
 REPLY_WITHIN: Final = timedelta(minutes=10)
 """So long a hint waits for the agent's reply, which ends with it."""
@@ -63,8 +65,14 @@ async def has_several(host: Host, row: Landing, item_id: str, key: str) -> bool:
     return any(one.id != row.id and is_waiting(one) for one in rows) or any(
         run.origin.conversation_identity == f"{TRACKER}:{key}"
         for run in await host.runs.all()
-        if run.request and not run.over and run.run_id != row.request
+        if run.request and not run.over and not _is_for(row, run)
     )
+
+
+def _is_for(row: Landing, run: Run) -> bool:
+    """A row is stored before its request opens or ends, so the two can differ for a moment."""
+    asked = merge_of(run)
+    return run.run_id == row.request or (asked is not None and asked.landing == row.id)
 
 
 async def end_of_reply(host: Host, handle: str, item: Detail) -> str:

@@ -1,6 +1,7 @@
 """A landing's row, effects and lander on a whole node, in virtual time and without git."""
 
 from asyncio import sleep
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
@@ -9,6 +10,7 @@ from actors.fleet.lease import Fenced
 from actors.system import run_virtual
 from crewlet.broker.memory import MemoryBroker
 from crewlet.errors import StoreUnavailable
+from crewlet.features.landing.checks.hints import has_several
 from crewlet.features.landing.checks.keeper import Keepers
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.row import NEVER, Item
@@ -67,6 +69,17 @@ def test_a_yes_puts_nothing_into_the_mailbox():
         await sleep(10)
         assert await team.first.ask("inbox.peek", handle="dev") == []
         assert team.first.node.parts.runs.of("dev") == []
+
+    in_shop(test)
+
+
+@pytest.mark.certifies(1505)
+def test_a_request_that_the_row_has_not_got_or_has_withdrawn_is_not_another_one():
+    async def test(team):
+        row = await offer(team)
+        ask = partial(has_several, keeper_of(team).host, item_id=row.items[0].id, key="ENG-1")
+        assert not await ask(replace(row, request=""))
+        assert await ask(replace(row, id="other", request=""), item_id="other")
 
     in_shop(test)
 
