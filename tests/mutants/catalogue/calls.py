@@ -21,11 +21,11 @@ SIMULATED = (
 def only_the_broker_drops_repeats(patch: Patches) -> None:
     """A send does not read the row of its id, so a repeat after two minutes is stored again."""
 
-    class Unread(send.TaskRows):
-        async def get(self, event_id: str) -> None:
+    class Unread(send.TaskIds):
+        async def take(self, event_id: str, now: object) -> None:
             return None
 
-    patch.set(send, "TaskRows", Unread)
+    patch.set(send, "TaskIds", Unread)
 
 
 @TIER.fault(SIMULATED, lines=(1430,))
