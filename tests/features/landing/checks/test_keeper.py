@@ -79,7 +79,7 @@ def test_a_request_that_the_row_has_not_got_or_has_withdrawn_is_not_another_one(
         row = await offer(team)
         ask = partial(has_several, keeper_of(team).host, item_id=row.items[0].id, key="ENG-1")
         assert not await ask(replace(row, request=""))
-        assert await ask(replace(row, id="other", request=""), item_id="other")
+        assert await ask(replace(row, work=replace(row.work, branch="b"), request=""), item_id="b")
 
     in_shop(test)
 
