@@ -18,7 +18,7 @@ PROPOSAL = (
 )
 
 
-@TIER.fault(f"{PROPOSAL}[asked_by_a_colleague]", f"{PROPOSAL}[in_a_result]", lines=(374,))
+@TIER.fault(f"{PROPOSAL}[assigned_by_a_colleague]", f"{PROPOSAL}[in_a_result]", lines=(374,))
 def insiders_are_trusted(patch: Patches) -> None:
     """The right to start a turn is taken as trust in its text."""
     patch.set(AgentSession, "exposed", property(lambda session: not session.insiders))
