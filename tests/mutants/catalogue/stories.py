@@ -8,7 +8,7 @@ from crewlet.features.landing.checks import lander, merge
 from crewlet.features.landing.checks.git import trial
 from crewlet.features.landing.checks.judging import judge
 from crewlet.features.landing.checks.machine import inputs, reason, sentences
-from crewlet.features.landing.checks.turn import review
+from crewlet.features.landing.checks.turn import checked_turn, review, start
 from crewlet.features.landing.forge import reading
 from tests.mutants.mutant import Patches, Tier
 
@@ -90,6 +90,8 @@ def an_outsiders_work_needs_no_yes(patch: Patches) -> None:
         return (await needs_person(self, tips)).replace(sentences.OUTSIDER, "")
 
     patch.set(review.AnswerReview, "_needs_person", trusting)
+    for module in (start, checked_turn):
+        patch.set(module, "lets_outsider_write", lambda company, turn, spec: False)
 
 
 @TIER.fault(f"{PULLS}only_a_writers_approval_is_a_yes", lines=(1046,))
