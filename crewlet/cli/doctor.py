@@ -12,7 +12,7 @@ import msgspec
 
 from crewlet.cli import stdout as sink
 from crewlet.cli.exits import FAILED, OK, Failed
-from crewlet.cli.node_client import NoNode, ask
+from crewlet.cli.node_client import NoNode, NoReply, ask
 from crewlet.cli.options import company_argument, data_option, examples, output_option
 from crewlet.cli.output import Output
 from crewlet.cli.table import columns_of
@@ -118,7 +118,8 @@ def _tool_servers(file: Path, data: Path) -> Iterator[Finding]:
             yield from _without_node(file, data, offline=False)
             return
         except Failed as error:
-            yield Finding("failed", check, str(error), f"crewlet apply {argument(str(file))}")
+            apply = f"crewlet apply {argument(str(file))}"
+            yield Finding("failed", check, str(error), fix if isinstance(error, NoReply) else apply)
             continue
         errors = [row["problem"] for row in rows if row.get("level") == "error"]
         yield from (Finding("failed", check, text, fix) for text in errors)
