@@ -8,7 +8,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from actors.admin.client import AdminClient, CallFailed, NoAnswer, NotRunning, ReaderGone
-from actors.admin.protocol import Caller, Failure, Refused, Verb
+from actors.admin.protocol import Caller, Failure, Refused, Stopped, Verb
 from actors.admin.unix_socket import AlreadyServed, UnsafeFolder, socket_path
 
 if TYPE_CHECKING:
@@ -34,6 +34,7 @@ __all__ = [
     "NotRunning",
     "ReaderGone",
     "Refused",
+    "Stopped",
     "UnsafeFolder",
     "Verb",
     "socket_path",

@@ -25,6 +25,7 @@ from actors.admin.protocol import (
     Failure,
     Refused,
     Request,
+    Stopped,
     decode_request,
     end_line,
     error_line,
@@ -140,7 +141,7 @@ class Connection:
 
     def end_late(self) -> None:
         """Fail the verbs that are still running after the node's wait for them has ended."""
-        late = error_line(Failure("stopping", "the node stopped before this was done", exit=1))
+        late = error_line(Stopped().failure)
         for call in self._calls.values():
             call.interrupt(late)
 
@@ -249,6 +250,8 @@ class Connection:
                         return b""
                     self._write(request.number, row_line(row))
                     await self._writer.drain()
+        except Stopped:
+            return _STOPPING
         except Exception as error:
             if self._writer.is_closing() and isinstance(error, ConnectionError):
                 return b""

@@ -124,6 +124,17 @@ class Refused(Exception):
         self.failure = Failure(code=code, message=message, exit=exit, details=details)
 
 
+class Stopped(Refused):
+    """Raised by a following verb whose rows come from another node, if that node stops.
+
+    On a socket, the reply then ends as if this node had stopped."""
+
+    CODE: Final = "stopping"
+
+    def __init__(self) -> None:
+        super().__init__(self.CODE, "the node stopped before this was done", exit=1)
+
+
 class Caller(Struct, frozen=True):
     """The calling user, as the kernel reports it. If the call was forwarded from another node's
     socket, `via` names that node. `pid` is the calling process on the machine of that socket, or 0

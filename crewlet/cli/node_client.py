@@ -83,10 +83,9 @@ def ask(
 
 
 def ask_one(data: Path, verb: str, args: Mapping[str, object]) -> bytes:
-    """Return the row of a slow reply. There is none if it was forwarded to a node that stopped."""
-    if not (rows := list(ask(data, verb, args, is_slow=True))):
-        raise NoReply(_STOPPED, FAILED)
-    return rows[0]
+    """Return the first row of a slow reply, once that has ended."""
+    row, *_ = ask(data, verb, args, is_slow=True)
+    return row
 
 
 def _rows(

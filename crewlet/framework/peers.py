@@ -23,7 +23,7 @@ class NodeRequest(Struct, frozen=True):
     """A call that is forwarded to another node.
 
     `chosen`: the user named that node, so it may forward the call again. `follow` is the id of a
-    stream whose next piece is requested; `left` closes that stream."""
+    stream whose first piece is requested, or its next if it `continues`; `left` closes it."""
 
     verb: str
     args: Raw
@@ -31,6 +31,7 @@ class NodeRequest(Struct, frozen=True):
     chosen: bool = False
     follow: str = ""
     left: bool = False
+    continues: bool = False
 
 
 class NodeReply(Struct, frozen=True):

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 import pytest
 from rich.console import Console
 
-from actors.admin import Verb
+from actors.admin import Stopped, Verb
 from crewlet.cli import node_client, seat, top
 from crewlet.cli.app import app
 from crewlet.cli.event_text import describe
@@ -172,6 +172,27 @@ def test_a_slow_command_fails_if_the_node_stops_before_its_reply(tmp_path, crewl
     command.join(20)
     [(code, out, err)] = results
     assert (code, out) == (1, "") and "the node stopped during the call" in err
+
+
+@pytest.mark.real
+@pytest.mark.parametrize(
+    ("words", "verb", "exit"),
+    [
+        ("tools ls dev", "tools.ls", 1),
+        ("events", "history.search", 1),
+        ("events --follow", "events", 0),
+    ],
+)
+def test_the_stop_of_another_node_fails_only_a_reply_that_has_an_end(
+    tmp_path, crewlet, words, verb, exit
+):
+    async def forwarded(args, caller):
+        raise Stopped
+        yield
+
+    with served(tmp_path / "data", {verb: Verb(dict, forwarded, follows=True)}):
+        code, _, err = crewlet(*words.split())
+    assert (code, "the node stopped during the call" in err) == (exit, bool(exit))
 
 
 @pytest.mark.field("A17.10")

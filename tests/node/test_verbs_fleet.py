@@ -7,7 +7,7 @@ import asyncio
 import msgspec
 import pytest
 
-from actors.admin import Caller, Refused
+from actors.admin import Caller, Refused, Stopped
 from actors.system import Address
 from crewlet import topics
 from crewlet.errors import NodeRefused
@@ -326,10 +326,29 @@ def test_a_trace_reports_that_its_seat_has_left() -> None:
 def test_a_stream_ends_when_its_node_stops() -> None:
     async def test(*nodes: Operated) -> None:
         mine, other = owner(*nodes)
-        following = asyncio.create_task(other.ask("trace.on", handle="dev"))
+        rows = other.rows("trace.on", handle="dev")
+        for _ in range(3):
+            await anext(rows)
+        following = asyncio.ensure_future(anext(rows))
         await asyncio.sleep(1)
         await mine.dispatcher.stop()
-        assert len(await asyncio.wait_for(following, 10)) == 3
+        with pytest.raises(Stopped):
+            await asyncio.wait_for(following, 10)
+
+    on_nodes(test, "n1", "n2")
+
+
+def test_a_stream_whose_reader_has_paused_too_long_does_not_start_again() -> None:
+    async def test(*nodes: Operated) -> None:
+        _, other = owner(*nodes)
+        rows = other.rows("trace.on", handle="dev")
+        seen = [await anext(rows)]
+        await asyncio.sleep(FORGOTTEN_S + 1)
+        with pytest.raises(Refused, match="write it to a file"):
+            async with asyncio.timeout(60):
+                async for row in rows:
+                    seen.append(row)
+        assert seen.count(seen[0]) == 1
 
     on_nodes(test, "n1", "n2")
 
