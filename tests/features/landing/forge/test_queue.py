@@ -12,10 +12,10 @@ from crewlet.features.landing.checks.machine.row import Ask, AskForHelp, Wake
 from tests.features.landing.forge.test_rules import APPROVAL, CANCELLED, GREEN, RED, RUNNING, Story
 
 
-def postpone(story, outcome, **facts):
+def postpone(story, outcome, said="", **facts):
     facts = {"base": "m", "jobs": (GREEN,), "retries": 2, **facts}
     seen = pull_inputs.Seen(at=story.now, found=story.found(), **facts)
-    story.give(pull_inputs.Postponed(story.now, MergeResult(outcome), seen))
+    story.give(pull_inputs.Postponed(story.now, MergeResult(outcome, said), seen))
 
 
 def on_new_base(story, base, **facts):
@@ -69,6 +69,18 @@ def test_eight_merge_with_seven_updates_in_any_order_of_reads(seed):
                 one.contains = base
     assert waiting == []
     assert (dues.count("check"), dues.count("update")) == (7, 7)
+
+
+@pytest.mark.certifies(1400)
+def test_a_forge_that_misses_the_update_is_quoted_to_a_person():
+    """Gitea counts the missing commits once after a push, and keeps the old count if that fails."""
+    story = updated()
+    assert story.read() == "merge"
+    for _ in range(2):
+        postpone(story, "behind", "The head branch is behind the base branch")
+        story.now += queue.UNDECIDED_FOR
+    assert "can merge: The head branch is behind the base branch" in story.row.waits_for
+    assert not holds_up_others(story)
 
 
 @pytest.mark.certifies(1400)

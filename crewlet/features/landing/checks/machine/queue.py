@@ -169,20 +169,21 @@ def after_postponing(row: Landing, given: Postponed) -> Landing:
                 return with_head(row, setback=None)
             return with_pull(with_head(row, update=tested), due="update")
         case _:
-            return _undecided(row, given.at, given.seen)
+            return _undecided(row, given.at, given.seen, result.reason)
 
 
 def _has_stale_approval(row: Landing, seen: Seen) -> bool:
     return any(one.is_stale and pull_of(row).may_count(one) for one in seen.reviews)
 
 
-def _undecided(row: Landing, now: datetime, seen: Seen | None) -> Landing:
+def _undecided(row: Landing, now: datetime, seen: Seen | None, said: str = "") -> Landing:
     """The forge cannot yet tell whether it can merge. It keeps its place for UNDECIDED_FOR."""
     if (place := head_of(row).place) is None:
         return row
     since = place.undecided_since or now
     if now - since >= UNDECIDED_FOR:
-        return _set_back(row, "blocked", "the forge, which cannot tell whether it can merge", seen)
+        why = "the forge, which cannot tell whether it can merge"
+        return _set_back(row, "blocked", f"{why}: {said}" if said else why, seen)
     row = with_head(row, place=replace(place, undecided_since=since))
     return for_forge(row, "the forge to test its merge")
 
