@@ -98,6 +98,9 @@ class Gitea:
         self._http.close()
         shutil.rmtree(self._folder, ignore_errors=True)
 
+    def output(self):
+        return (self._folder / "output").read_text(errors="replace")
+
     def new_token(self, user, *scopes):
         body = {"name": os.urandom(6).hex(), "scopes": scopes}
         made = self._http.post(f"/users/{user}/tokens", json=body, auth=(user, f"{user}-password"))
@@ -168,10 +171,10 @@ class Gitea:
 
     def _command(self, words, *more):
         code = self._spawn(*words.split(), *more).wait(120)
-        assert code == 0, (self._folder / "output").read_text()[-2000:]
+        assert code == 0, self.output()[-2000:]
 
     def _is_up(self):
-        assert self._process.poll() is None, (self._folder / "output").read_text()[-2000:]
+        assert self._process.poll() is None, self.output()[-2000:]
         with suppress(httpx.TransportError):
             return self._http.get("/version").is_success
         return False
@@ -195,5 +198,7 @@ def gitea_server():
 @pytest.fixture
 def gitea(gitea_server):
     gitea_server.create_repository()
+    logged = len(gitea_server.output())
     yield gitea_server
+    print(gitea_server.output()[logged:])  # for a failed test's output
     gitea_server.api("ada", "DELETE", "")
