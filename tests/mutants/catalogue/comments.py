@@ -5,7 +5,7 @@ from __future__ import annotations
 from crewlet.features.approvals import answers, grammar
 from crewlet.features.approvals.grammar import APPROVE
 from crewlet.features.landing.checks import comments
-from crewlet.features.landing.checks.machine import approvals, thread
+from crewlet.features.landing.checks.machine import approvals, sentences, thread
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.people import chats, holds
 from tests.mutants.mutant import Patches, Tier
@@ -47,6 +47,7 @@ def a_review_lifts_any_hold(patch: Patches) -> None:
 def a_claim_ends_a_stop(patch: Patches) -> None:
     """An agent merges the commit that a person has set back, by calling it finished again."""
     patch.set(Landing, "is_stopped", property(lambda row: False))
+    patch.set(sentences, "STOPPED", "")  # the row also keeps the stop as its reason to ask
 
 
 @TIER.fault(THREADS, lines=(1503,))
