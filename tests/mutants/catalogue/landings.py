@@ -11,7 +11,6 @@ from crewlet.company.sections import workspace
 from crewlet.events.ids import new_id
 from crewlet.features.landing.checks import bases, effects, keeper, store
 from crewlet.features.landing.checks.machine import (
-    approvals,
     inputs,
     pull_inputs,
     retries,
@@ -234,6 +233,7 @@ def a_checkout_lacks_the_work_of_its_blockers(patch: Patches) -> None:
     patch.set(Blocker, "tip_in", lambda self, refs: ("", ""))
 
 
+IN_A_PAUSE = "tests/features/landing/checks/test_histories.py::test_green_ci_waits_for_the_resume"
 IN_DOUBT = (
     "tests/features/landing/checks/test_histories.py"
     "::test_a_yes_that_words_have_put_in_doubt_merges_nothing_once_they_are_read"
@@ -277,16 +277,20 @@ def a_yes_outlasts_a_comment(patch: Patches) -> None:
 @TIER.fault(f"{IN_DOUBT}[refusal]", lines=(1314,))
 def a_review_outlasts_a_refusal(patch: Patches) -> None:
     """An approval that the node reads only after a no merges the refused commit."""
-    after(patch, inputs.Decided, lambda old, new: replace(new, refused_at=None))
+    after(patch, inputs.Decided, lambda old, new: replace(new, refused_at=None, stopped_by=""))
 
 
 @TIER.fault(f"{IN_DOUBT}[condition]", lines=(1315,))
 def the_condition_of_an_approval_is_ignored(patch: Patches) -> None:
     """An approving review is a yes, whatever its words demand."""
-    patch.set(approvals, "_without_words", lambda reviews, seen: list(reviews))
+
+    def unread(old, seen):
+        return old, replace(seen, remarks=tuple(one for one in seen.remarks if one.review is None))
+
+    before(patch, pull_inputs.Seen, unread)
 
 
-@TIER.fault(f"{HISTORY}[auto-push]", f"{HISTORY}[auto-forge]", lines=(1316,))
+@TIER.fault(f"{HISTORY}[auto-push]", IN_A_PAUSE, lines=(1316,))
 def auto_merges_during_a_pause(patch: Patches) -> None:
     """Work lands during a release freeze."""
     for kind in (inputs.Passed, pull_inputs.Seen):
