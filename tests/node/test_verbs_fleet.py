@@ -8,11 +8,11 @@ import msgspec
 import pytest
 
 from actors.admin import Caller, Refused, Stopped
-from actors.system import Address
+from actors.system import Address, run_virtual
 from crewlet import topics
 from crewlet.errors import NodeRefused
 from crewlet.node.verbs import dispatcher
-from crewlet.node.verbs.streaming import FORGOTTEN_S
+from crewlet.node.verbs.streaming import FORGOTTEN_S, StreamedReplies
 from crewlet.turn import Turn
 from tests.node.operated import COMPANY, Operated, Row, on_nodes
 
@@ -351,6 +351,18 @@ def test_a_stream_whose_reader_has_paused_too_long_does_not_start_again() -> Non
         assert seen.count(seen[0]) == 1
 
     on_nodes(test, "n1", "n2")
+
+
+def test_the_last_piece_of_a_reply_needs_no_further_request() -> None:
+    async def rows():
+        yield "only"
+
+    async def test() -> None:
+        streams = StreamedReplies()
+        streams.begin("x", rows())
+        assert await streams.take("x") == ([msgspec.Raw(b'"only"')], False)
+
+    run_virtual(test)
 
 
 def test_a_stream_fails_when_its_node_dies() -> None:
