@@ -14,7 +14,6 @@ from tests.end_to_end.harness import until
 pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
 
 
-@pytest.mark.quick
 @pytest.mark.certifies(1610)
 def test_a_member_with_a_store_elsewhere_does_not_start_alone(fleet):
     elsewhere = f"  store_dir: {json.dumps(str(fleet.folder / 'disk'))}\n"

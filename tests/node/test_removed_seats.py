@@ -51,6 +51,7 @@ async def asked(one):
 
 
 @pytest.mark.parametrize("leave", [message, delayed_task, run, lesson])
+@pytest.mark.sampled(every=4)
 def test_only_a_person_retires_a_seat_that_holds_something(leave):
     async def test(fleet):
         one = fleet["n1"]

@@ -52,7 +52,6 @@ def test_comments_on_lines_go_back_once_and_an_answer_asks_no_one(forge):
         assert "Write three" not in team.requests[key][-1]
 
 
-@pytest.mark.quick
 def test_one_bots_lines_do_not_silence_another_bot(forge):
     with working(forge) as team:
         key, _ = team.hand_over(*work("echo one > a.txt"), "It is right.", "That too.")

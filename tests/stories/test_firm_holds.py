@@ -56,7 +56,7 @@ def hide_rights(request, send):
     return httpx.Response(403, json={"message": "Forbidden"}) if is_asked else send(request)
 
 
-@pytest.mark.parametrize("does", [pytest.param("claims", marks=pytest.mark.quick), "commits"])
+@pytest.mark.parametrize("does", ["claims", "commits"])
 @pytest.mark.certifies(2250, 2251)
 def test_a_colleagues_review_merges_nothing_over_a_wait(forge, does):
     with working(forge, merge="ask") as team:

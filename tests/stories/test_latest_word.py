@@ -37,9 +37,7 @@ def next_second(team):
 
 
 @pytest.mark.certifies(1313, 1314)
-@pytest.mark.parametrize(
-    "stop", [pytest.param("issue", marks=pytest.mark.quick), "no", "refuse", "item"]
-)
+@pytest.mark.parametrize("stop", ["issue", "no", "refuse", "item"])
 def test_a_later_word_ends_an_approval_until_the_next(forge, stop):
     with working(forge) as team:
         key, issue, pull, head = opened(team, claim(), "It is right.")

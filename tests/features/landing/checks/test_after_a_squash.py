@@ -91,7 +91,6 @@ def test_an_amended_commit_that_takes_back_a_part_keeps_a_branch(shop):
     assert copy in shop.requests[KEY][-1]
 
 
-@pytest.mark.quick
 def test_an_amendment_that_was_not_pushed_keeps_a_branch_in_the_checkout(shop):
     amended = in_checkout(shop, f"{BACK}; git commit -qam Less --amend; git rev-parse HEAD").strip()
     squash(shop)
@@ -140,7 +139,6 @@ def test_later_work_with_a_conflict_stays_and_the_agent_is_told_how_to_go_on(sho
     assert settings(shop) == "timeout=5 retries=3 level=debug"
 
 
-@pytest.mark.quick
 def test_work_that_the_base_has_lost_again_keeps_a_branch(shop):
     squash(shop)
     old = shop.branch(KEY)["head"]

@@ -110,7 +110,8 @@ def test_a_key_opens_only_its_own_tools(setting, offered):
 
 
 @pytest.mark.certifies(2678)
-def test_the_model_the_turn_its_log_and_once_the_inbox_name_the_keys():
+@pytest.mark.parametrize("waits_a_day", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_the_model_the_turn_its_log_and_once_the_inbox_name_the_keys(waits_a_day):
     async def test(school):
         await school.say("@octo-dev hello")
         assert "withheld" not in all_read(school) and not await notices(school)
@@ -127,10 +128,11 @@ def test_the_model_the_turn_its_log_and_once_the_inbox_name_the_keys():
         (row,) = await notices(school)
         assert row["handle"] == "dev" and "`work_tools`, `page_tools`" in row["fix"]
 
-        await school.move("n2")
-        await asyncio.sleep(25 * 3600)
-        await by_webhook(school)
-        assert not await notices(school)
+        if waits_a_day:
+            await school.move("n2")
+            await asyncio.sleep(25 * 3600)
+            await by_webhook(school)
+            assert not await notices(school)
 
     attend(test, OFFICE)
 
