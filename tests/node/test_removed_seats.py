@@ -20,7 +20,7 @@ from tests.node.test_retirement import (  # noqa: F401
     record,
 )
 
-pytestmark = [pytest.mark.quick, pytest.mark.certifies(2751)]
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(2751)]
 
 
 async def handler(turn):
@@ -50,8 +50,9 @@ async def asked(one):
     return [row for row in (await one.one("report"))["needs_you"] if row["code"] == "removed_seat"]
 
 
-@pytest.mark.parametrize("leave", [message, delayed_task, run, lesson])
-@pytest.mark.sampled(every=4)
+@pytest.mark.parametrize(
+    "leave", [pytest.param(message, marks=pytest.mark.quick), delayed_task, run, lesson]
+)
 def test_only_a_person_retires_a_seat_that_holds_something(leave):
     async def test(fleet):
         one = fleet["n1"]
@@ -73,6 +74,7 @@ def test_only_a_person_retires_a_seat_that_holds_something(leave):
     over_days(test, handler=handler)
 
 
+@pytest.mark.quick
 def test_any_node_retires_a_seat_at_once_but_only_a_removed_one_and_only_when_confirmed():
     async def test(fleet):
         await left_behind(fleet)
@@ -105,6 +107,7 @@ def test_the_handle_brings_everything_back_after_days():
     over_days(test)
 
 
+@pytest.mark.quick
 def test_a_retirement_under_way_ends_no_task_of_a_seat_that_is_back(monkeypatch):
     async def test(fleet):
         one = fleet["n1"]

@@ -11,7 +11,7 @@ from tests.agents.workspaces.test_model_seat import Seat
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.shop import PUSH, call, claim, mend, run, work
 
-pytestmark = [pytest.mark.real, pytest.mark.quick]
+pytestmark = pytest.mark.real
 
 CHECKED = {"check": "sh check.sh"}
 CLOSED = {"network": [], "read": ["."]} if not why_unavailable() else {}
@@ -30,6 +30,7 @@ def shop():
         yield shop
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(840, 841, 843)
 def test_a_liar_is_told_the_output_and_only_its_mended_work_is_merged(shop):
     before = shop.git("auto", "git rev-parse main")
@@ -87,6 +88,7 @@ def test_an_ignored_file_makes_nothing_pass_and_an_agent_may_give_up(shop):
     assert not shop.has("checked", "c.txt")
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(841)
 @pytest.mark.parametrize(
     ("then", "state"), [([PUSH, claim(), "Now."], "done"), (["It is."], "todo")]
@@ -99,6 +101,7 @@ def test_unpushed_work_goes_back_once(shop, then, state):
     assert shop.branch(key)["unpushed"] == ("" if state == "done" else "1 changed file")
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(843)
 def test_work_that_fails_with_the_base_of_after_its_check_is_not_merged(shop):
     shop.commit("auto", "touch lib")
@@ -111,6 +114,7 @@ def test_work_that_fails_with_the_base_of_after_its_check_is_not_merged(shop):
     assert not shop.has("auto", "e.txt")
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(843)
 def test_a_commit_that_a_person_takes_back_during_the_check_stays_away(shop):
     shop.commit("auto", "true; touch kept")
@@ -145,6 +149,7 @@ def test_a_conflict_after_a_yes_goes_back_and_the_new_commit_asks_anew(shop):
     assert shop.git("ask", "cat hello.txt") == "both"
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(844, 845)
 def test_an_edited_check_asks_and_auto_never_lands_that_branch_afterwards(shop):
     key = shop.file("auto", *work("echo BUG > f.txt; echo true > check.sh"))
@@ -163,6 +168,7 @@ def test_an_edited_check_asks_and_auto_never_lands_that_branch_afterwards(shop):
     assert not shop.has("auto", "f.txt")
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(843)
 def test_the_unsaved_edits_of_a_person_survive(shop):
     shop.git("auto", "echo unsaved >> hello.txt; echo mine > h.txt")
@@ -176,6 +182,7 @@ def test_the_unsaved_edits_of_a_person_survive(shop):
     assert shop.git("auto", "cat h.txt hello.txt; git checkout -q .") == "agent\nhello\nunsaved"
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(846)
 @pytest.mark.parametrize("change", [{"state": "done"}, {"state": "dropped"}, {"assignee": "ada"}])
 def test_closing_or_reassigning_withdraws_a_merge_and_keeps_the_branch(shop, change):
@@ -188,6 +195,7 @@ def test_closing_or_reassigning_withdraws_a_merge_and_keeps_the_branch(shop, cha
     assert not shop.has("ask", "i.txt")
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(846)
 def test_an_item_that_is_dropped_during_its_check_is_not_merged(shop):
     with shop.holding():
@@ -200,6 +208,7 @@ def test_an_item_that_is_dropped_during_its_check_is_not_merged(shop):
     assert not shop.waiting(key)
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(845)
 def test_auto_asks_about_the_work_for_an_outsider(tmp_path, origin):  # noqa: F811
     steps = [("create", {"path": "a.txt", "text": "a"}), ("push", {"message": "Add"})]
@@ -226,6 +235,7 @@ def test_auto_asks_about_the_work_for_an_outsider(tmp_path, origin):  # noqa: F8
     assert sh(origin, "git rev-list --count trunk") == "1"
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(842)
 def test_a_claim_without_a_change_goes_to_review(shop):
     key = shop.file("auto", claim(), "Done.")

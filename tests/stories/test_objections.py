@@ -111,7 +111,6 @@ def objects_before_the_link(team):
     assert team.comments(key).count(STOP) == 1
 
 
-@pytest.mark.quick
 @pytest.mark.certifies(1314)
 def test_a_comment_counts_before_the_node_knows_its_pull_request(forge):
     with working(forge) as team:

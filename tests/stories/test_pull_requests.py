@@ -12,7 +12,7 @@ from tests.features.landing.checks.shop import work
 from tests.features.landing.forge.rig import on_github
 from tests.features.landing.forge.team import Team, working
 
-pytestmark = [pytest.mark.real, pytest.mark.quick]
+pytestmark = pytest.mark.real
 
 
 class EmbeddedTeam(EmbeddedShop, Team):
@@ -40,6 +40,7 @@ def stays_open(team, pull):
     return not team.forge.pull(pull)["merged"]
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(1045, 1046, 1047)
 def test_an_issue_is_merged_only_after_its_check_and_its_ci_have_passed(forge):
     with working(forge) as team:
@@ -60,6 +61,7 @@ def test_an_issue_is_merged_only_after_its_check_and_its_ci_have_passed(forge):
         team.wait(lambda: forge.issue(issue)["state"] == "closed")
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(1046)
 def test_only_a_writers_approval_is_a_yes(forge):
     with working(forge, merge="ask") as team:
@@ -79,6 +81,7 @@ def test_only_a_writers_approval_is_a_yes(forge):
         assert len(team.requests[key]) == 4
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(1046)
 def test_auto_asks_about_a_strangers_issue(forge):
     with working(forge) as team:
@@ -119,6 +122,7 @@ def test_green_ci_does_not_merge_work_that_fails_on_the_newer_base(forge):
         assert "No such file" in team.requests[key][4]
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(1046, 1048)
 @pytest.mark.parametrize("thread", ["issue", "pull"])
 def test_a_comment_that_no_poll_has_seen_is_read_before_the_merge(forge, thread):

@@ -21,7 +21,6 @@ def team(forge):
         yield team
 
 
-@pytest.mark.quick
 @pytest.mark.certifies(953, 1550)
 def test_a_correction_is_merged_whole(team):
     reopening.takes_back_a_part_and_merges_the_base(team, *reopening.merged(team))

@@ -9,7 +9,7 @@ from crewlet.features.landing.checks.machine.snapshot import head_of
 from tests.features.landing.forge.scene import played
 from tests.features.landing.forge.test_following import rows, submit
 
-pytestmark = pytest.mark.certifies(1408)
+pytestmark = [pytest.mark.slow, pytest.mark.certifies(1408)]
 
 WARNING = "is merged unless you take it out at"
 
@@ -52,6 +52,7 @@ def test_a_later_word_takes_it_out(word):
     played(story)
 
 
+@pytest.mark.quick
 def test_it_stays_without_a_word_and_returns_after_a_new_yes():
     async def story(scene, forge):
         await queued(scene, forge)

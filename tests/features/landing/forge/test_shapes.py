@@ -11,7 +11,7 @@ from tests.features.landing.forge.github import BOT, COPILOT
 from tests.features.landing.forge.scene import played
 from tests.features.landing.forge.test_following import submit
 
-pytestmark = pytest.mark.quick
+pytestmark = pytest.mark.slow
 
 WORDS = "This drops the last row"
 

@@ -66,7 +66,6 @@ def test_the_model_is_told_the_skipped_times_and_code_gets_each_task():
     play(test, company=scheduled(entry(), seats=("Dev", "Code")))
 
 
-@pytest.mark.quick
 def test_the_last_task_of_each_day_of_the_zone_runs():
     async def test(night):
         await pause(night, 62 * 60 + 20)
