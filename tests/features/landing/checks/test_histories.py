@@ -203,7 +203,7 @@ def test_a_yes_that_words_have_put_in_doubt_merges_nothing_once_they_are_read(ac
 @pytest.mark.quick
 @pytest.mark.certifies(1316)
 def test_green_ci_waits_for_the_resume():
-    """Random histories seldom pause work that nobody has held."""
+    """Random histories seldom pause work that has no other hold."""
     acts = ["commit claim, rest, pause, ci-green, rest, resume"]
     assert judged(acts, "auto", has_forge=True) == "claim"
 
