@@ -185,6 +185,7 @@ def test_auto_asks_if_the_agent_claims_what_a_person_has_set_back(forge):
         team.until_state(key, "done")
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(1761, 1762)
 def test_a_go_ahead_after_the_chase_merges_only_what_was_offered():
     with embedded({"dev": ASK}, stalled_after_s=0.5) as shop:
