@@ -40,14 +40,15 @@ def test_auto_merges_untouched_work_also_after_thanks_and_words_before_the_hand_
 def test_auto_asks_after_please_wait_and_only_the_command_merges(shop):
     wait = meanwhile(ada_says, shop, "ENG-1", "Please wait until Monday")
     key = shop.file("dev", wait, *work(A), claim(), "Noted.", claim(), "Noted again.")
-    assert sentences.DISCUSSED in why_asked(shop, key)
+    assert sentences.discussed_by("ada") in why_asked(shop, key)
     shop.after(key)
     for turns, words in enumerate(("yes", "approve"), 2):
         ada_says(shop, key, words)
         shop.after(key, turns)
         assert not shop.has("dev", "a.txt")
     assert any(one.endswith(BY_COMMENT) for one in shop.comments(key))
-    assert sentences.NO_COMMENT_IS_A_YES in shop.requests[key][-1]
+    briefing = shop.requests[key][-1].rpartition("Your pushed work must pass")[2].split("\n")[0]
+    assert briefing.count("crewlet approve") == 1 and "The state done" not in briefing
 
     shop.wait(lambda: shop.waiting(key))
     ada_says(shop, key, re.search("`.*`", BY_COMMENT)[0])

@@ -28,11 +28,13 @@ MEANINGS = {
         f"{YES}|Crewlet Approve.|CREWLET  APPROVE!|`{YES}`|`{YES}`.|**{YES}**|{{{{{YES}}}}}|"
         f"```\n{YES}\n```|@dev {YES}|@dev, `{YES}`|{YES} @Crewlet|{YES} {ID}|{YES} `{ID}`|"
         f"{YES} eng-1|> Wait\n\n{YES}|{YES}\n\n{MAIL}|{YES}\n\nSent from my iPhone|"
-        f"  {YES}\r\n|crewlet\u00a0approve"
+        f"  {YES}\r\n|crewlet\u00a0approve|Thanks! {YES}|LGTM\n\n`{YES}`|{YES}. Thank you!|"
+        f"Thanks @dev, nice work. {YES} ENG-1, thanks"
     ),
     "no": (
         "crewlet refuse|`crewlet refuse`|Crewlet refuse, wrong price|crewlet refuse ENG-1|"
-        f"crewlet refuse {ID} ask @bob...|crewlet refuse\nIt needs VAT"
+        f"crewlet refuse {ID} ask @bob...|crewlet refuse\nIt needs VAT|Thanks, crewlet refuse|"
+        "crewlet refuse UTF-8 is wrong here|crewlet refuse sha-256"
     ),
     "courtesy": (
         "Thanks!|thank you|Thanks @dev|LGTM|Looks great, thanks a lot.|Nice work.\r\nThank you|"
@@ -45,7 +47,9 @@ MEANINGS = {
         f"{YES}?|{YES}d|{YES}...|{YES} tomorrow|{YES}\nafter Friday|do not {YES}|@bob {YES}|"
         f"{YES} @bob|{YES} ENG-2|{YES} ENG-11|{YES} {ID} {OTHER}|> {YES}|~~{YES}~~|- [ ] {YES}|"
         f"On a.txt, line 1:\n{YES}|> {ID} or {OTHER}\n\n{YES}|crewlet\napprove|crewlet refused|"
-        "crewlet refuse ENG-2 it is wrong|@bob crewlet refuse|crewlet refuse?"
+        "crewlet refuse ENG-2 it is wrong|@bob crewlet refuse|crewlet refuse?|"
+        f"crewlet refuse OPS-2 it is wrong|{YES} UTF-8|ok, {YES}|Thanks, but {YES}|thx{YES}|"
+        f"Thanks! {YES} tomorrow|{YES}, thanks. Wait"
     ),
 }
 
@@ -53,7 +57,8 @@ MEANINGS = {
 @pytest.mark.parametrize("meaning", MEANINGS)
 def test_the_whole_comment_decides(meaning):
     comments = MEANINGS[meaning].split("|")
-    read = {one: read_comment(one, ("dev", "crewlet"), "ENG-1").meaning for one in comments}
+    names = ("dev", "crewlet")
+    read = {one: read_comment(one, names, "ENG-1", ["OPS"]).meaning for one in comments}
     assert read == dict.fromkeys(comments, meaning)
 
 
@@ -63,6 +68,7 @@ def test_a_command_keeps_its_request_and_its_reason():
     assert read_comment(f"> {OTHER}\n\n{YES} {ID}") == Reading("go-ahead", "", ID)
     assert read_comment(f'crewlet refuse {ID} "Ask @kim"') == Reading("no", "Ask @kim", ID)
     assert read_comment("`crewlet refuse` add VAT") == Reading("no", "add VAT")
+    assert read_comment("crewlet refuse UTF-8 is wrong") == Reading("no", "UTF-8 is wrong")
     assert read_comment(f"{YES} ENG-1").meaning == "words"  # a chat has no key
 
 

@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from crewlet.features.landing.checks.machine.advice import Audience, who_objects
 from crewlet.features.landing.checks.machine.objections import objections, standing
 from crewlet.features.landing.checks.machine.pull import Objections, PullRequest, Review, Veto
 from crewlet.features.landing.checks.machine.pull_inputs import Seen
@@ -57,8 +58,8 @@ def test_no_review_is_a_yes_while_words_stand_and_none_comes_back():
 @pytest.mark.certifies(2250)
 def test_auto_asks_after_any_words():
     lifted = {"remarks": (WAIT,), "approved": (approval(60),)}
-    assert facts_of(OPEN, seen(**lifted)).has_words
-    assert facts_of(OPEN, seen(remarks=(remark(19),))).has_words
+    assert facts_of(OPEN, seen(**lifted)).writer == "bob"
+    assert facts_of(OPEN, seen(remarks=(remark(19),))).writer
 
 
 @pytest.mark.certifies(2251)
@@ -79,6 +80,19 @@ def test_whose_reviews_would_give_a_yes():
     ]:
         found = objections(row, remarks, approvals)
         assert (found.by, found.reviewers, found.needs_approver) == expected, (remarks, approvals)
+
+
+@pytest.mark.certifies(2251)
+def test_the_words_of_an_approving_review_are_not_called_a_wish_to_wait():
+    review = approval(50)
+    praise = remark(50, review=review.review)
+    for remarks, said in [
+        ([praise], "`bob` approved with a comment"),
+        ([praise, remark(60)], "`bob` may have asked to wait"),
+        ([praise, remark(60, "ada")], "`ada` may have asked to wait, and `bob` approved with a"),
+    ]:
+        found = objections(OPEN, remarks, [review])
+        assert who_objects(found, Audience(())).startswith(said) and not found.allow(["eve"])
 
 
 @pytest.mark.certifies(2251, 2253)

@@ -68,7 +68,7 @@ def test_a_pause_stops_auto_but_no_person():
 def test_auto_merges_no_doubtful_work_and_says_why():
     ended = replace(PASSED, yes_ended="Bob wrote.")
     assert ruled(ended, doubt="Odd.") == Offer("Bob wrote. Odd.")
-    assert ruled(ended, has_words=True) == Offer("Bob wrote.")
+    assert ruled(ended, writer="bob") == Offer("Bob wrote.")
     assert ruled(PASSED, doubt="Odd.") == Offer("Odd.")
     assert ruled(PASSED, found=replace(PASS, doubt="Odd.")) == Offer()
     assert ruled(replace(PASSED, needs_person="Asked.")) == Offer("Asked.")

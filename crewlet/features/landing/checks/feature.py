@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -23,7 +23,7 @@ from crewlet.features.landing.checks.closed import freeing_checkouts
 from crewlet.features.landing.checks.git.trial import named, workspaces_of
 from crewlet.features.landing.checks.keeper import Keeper, Keepers
 from crewlet.features.landing.checks.machine import sentences
-from crewlet.features.landing.checks.machine.row import ENDED
+from crewlet.features.landing.checks.machine.row import ENDED, Landing
 from crewlet.features.landing.checks.people.requests import merge_of
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.landing.checks.turn.claims import Claims, can_mend, has_checkout
@@ -58,6 +58,21 @@ def _has_any_workspace(company: Company, handle: str) -> bool:
 
 def _may_send_help_back(company: Company, handle: str) -> bool:
     return bool(company.projects) and any(spec.merges for spec in company.workspaces.values())
+
+
+def _what_merges(own: Sequence[Landing], key: str, spec: WorkspaceSpec) -> list[str]:
+    """Return the one sentence that is true of the conversation's work, if any."""
+    unmerged = [row for row in own if row.has_work]
+    if not spec.merges:
+        return []
+    if key and any(not row.is_offered for row in unmerged):
+        return [sentences.not_offered(key)]
+    if any(row.needs_person and row.state in ("waiting", "declined") for row in unmerged):
+        return [sentences.NEEDS_A_YES]
+    if not key:
+        return []
+    may_have_words = spec.merge == "auto" and any(row.passed for row in unmerged)
+    return [sentences.MAY_MERGE if may_have_words else sentences.STATES[spec.merge]]
 
 
 async def setup(host: Host) -> Parts:
@@ -192,24 +207,20 @@ class Checks:
         rows = self._keeper_of(turn).rows.values()
         own = [row for row in rows if row.source.conversation == conversation_of(turn)]
         again = [sentences.claim_again(row) for row in own if row.claims]
-        again += await self._hint_for(turn)
-        states = [sentences.STATES[spec.merge]] if spec.merge != "off" and item_of(turn) else []
-        if states and any(row.has_work and not row.is_offered for row in own):
-            states = [sentences.not_offered(item_of(turn))]
-        if states and spec.reviewer:
+        hint = await self._hint_for(turn)
+        states = [] if hint else _what_merges(own, item_of(turn), spec)
+        if states and item_of(turn) and spec.reviewer:
             states.append(sentences.reviewed_first(spec.reviewer))
         if await Finishing(self._host).tools(turn):
             states.append(sentences.WITHOUT_ITEM)
             again += [sentences.FINISH_AGAIN for row in own if row.hold and not row.claims]
         elif spec.merges and asked_on_item(turn):
             states.append(sentences.AS_HELP)
-        elif spec.forge and not states:
+        elif spec.forge and not (spec.merges and item_of(turn)):
             states.append("Set an item to done when its work is finished.")
         if spec.forge:
             states.append(sentences.PULL_REQUEST)
-        if spec.merges and any(row.passed and row.has_work for row in own):
-            states.append(sentences.NO_COMMENT_IS_A_YES)
-        rules = [f"Your pushed work must pass {named(spec.check)}.", *states, *again]
+        rules = [f"Your pushed work must pass {named(spec.check)}.", *states, *again, *hint]
         return Told(" ".join(rules), state_of(turn).taken_out)
 
     async def _hint_for(self, turn: Turn) -> list[str]:

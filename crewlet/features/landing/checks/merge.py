@@ -24,7 +24,7 @@ from crewlet.features.landing.checks.judging.judge import Judge
 from crewlet.features.landing.checks.keeper import Apply, Keeper
 from crewlet.features.landing.checks.machine import inputs, retries, sentences
 from crewlet.features.landing.checks.machine.evidence import Work
-from crewlet.features.landing.checks.machine.objections import words_in
+from crewlet.features.landing.checks.machine.objections import last_writer
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
 from crewlet.features.landing.checks.moves import moves_of
@@ -183,7 +183,7 @@ class Merger:
             self.row = await apply(inputs.Withdrawn(lost))
         is_paused = spec.merge == "auto" and await self._host.is_paused(self.row.seat)
         doubt = await self._doubt(holds) if spec.merges else ""
-        has_words = spec.merge == "auto" and bool(words_in(await holds.remarks(self.row)))
+        writer = last_writer(await holds.remarks(self.row)) if spec.merge == "auto" else ""
         on_goal = await holds.on_goal(self.row) if spec.merge == "auto" else ""
         hold = await holds.first(self.row) if spec.merges else None
         if remarks := await holds.since_yes(self._keeper.rows.get(self.row.id, self.row)):
@@ -199,7 +199,7 @@ class Merger:
             reviewer=spec.reviewer,
             is_paused=is_paused,
             doubt=doubt,
-            has_words=has_words,
+            writer=writer,
             on_goal=on_goal,
             is_deleted=self._is_deleted and spec.merges,
         )

@@ -251,7 +251,7 @@ class Play:
             self._give(inputs.Remarked(self._remarks))
         found = finding("passed", head, base=self.base, doubt="Odd." * ("doubtful" in self.commit))
         passed = inputs.Passed(found, self.merge, in_turn, self._hold, submits=self.has_forge)
-        passed = replace(passed, has_words=any(not one.is_yes for one in self._remarks))
+        passed = replace(passed, writer="ada" * any(not one.is_yes for one in self._remarks))
         self._note("passed")
         self._give(replace(passed, is_paused=self.is_paused))
         if self.row.state == "approved" and self.row.in_turn == in_turn:

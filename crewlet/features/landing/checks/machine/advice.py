@@ -77,4 +77,9 @@ def step_for(
 
 def who_objects(objections: Objections, audience: Audience) -> str:
     """Return the start of a sentence."""
-    return f"{audience.listed(objections.by) or 'A person'} may have asked to wait"
+    others = [one for one in objections.by if one not in objections.approving]
+    waiting = f"{audience.listed(others) or 'A person'} may have asked to wait"
+    if not objections.approving:
+        return waiting
+    approved = f"{audience.listed(objections.approving)} approved with a comment"
+    return f"{waiting}, and {approved}" if others else approved

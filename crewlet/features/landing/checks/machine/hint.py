@@ -163,10 +163,10 @@ def _held(step: Step, objections: Objections, audience: Audience) -> str:
     if step.needs_approver and not objections.allow(step.reviewers):
         if objections.needs_approver:
             return f"{who_objects(objections, audience)}, and a review alone does not end that."
-        needed = audience.listed(objections.reviewers)
-        return (
-            f"{who_objects(objections, audience)}, so no review merges it without that of {needed}."
-        )
+        needed = f"that of {audience.listed(objections.reviewers)}"
+        if objections.approving:
+            needed = f"one of {audience.listed(objections.reviewers)} that has no text"
+        return f"{who_objects(objections, audience)}, so no review merges it without {needed}."
     if set(objections.by) <= set(step.reviewers):
         return ""
     return f"{who_objects(objections, audience)}, so a colleague's review is no yes."

@@ -114,7 +114,7 @@ class Passed(Input, frozen=True):
     reviewer: str = ""
     is_paused: bool = False
     doubt: str = ""
-    has_words: bool = False
+    writer: str = ""
     on_goal: str = ""
     is_deleted: bool = False
 

@@ -18,6 +18,12 @@ def words_in(remarks: Iterable[Remark]) -> list[Remark]:
     return [one for one in remarks if not (one.is_yes or one.is_drop)]
 
 
+def last_writer(remarks: Iterable[Remark]) -> str:
+    """Return who has written the latest words, or ''."""
+    words = sorted(words_in(remarks), key=lambda one: one.at)
+    return words[-1].by if words else ""
+
+
 def standing(row: Landing, remarks: Sequence[Remark], approvals: Sequence[Yes]) -> list[Remark]:
     """Return the words that void each review. `approvals` are all approving reviews so far."""
     yeses = [one for one in remarks if one.is_yes]
@@ -35,8 +41,11 @@ def objections(row: Landing, remarks: Sequence[Remark], approvals: Sequence[Yes]
     reviewers = {one.by for one in words}
     is_unknown = any(one.is_copied and not one.position for one in words)  # their review is no yes
     stopped_by = {row.stopped_by} - {""}
+    reviews = {one.review for one in approvals} - {None}
+    elsewhere = {one.by for one in words if one.review not in reviews}
     return Objections(
         by=tuple(sorted(reviewers | stopped_by)),
         reviewers=tuple(sorted(reviewers)),
         needs_approver=row.needs_approver or is_unknown,
+        approving=tuple(sorted(reviewers - elsewhere - stopped_by)),
     )

@@ -81,11 +81,12 @@ class Veto(Struct, frozen=True, omit_defaults=True):
 class Objections(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The people `by` may have asked to wait. A review is a yes once all `reviewers` have approved.
 
-    With `needs_approver`, not even then."""
+    With `needs_approver`, not even then. All words of `approving` are in approving reviews."""
 
     by: tuple[str, ...] = ()
     reviewers: tuple[str, ...] = ()
     needs_approver: bool = False
+    approving: tuple[str, ...] = ()
 
     def allow(self, approving: Collection[str]) -> bool:
         """Whether the approving reviews of these writers would give a yes."""

@@ -11,6 +11,7 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.objections import last_writer
 from crewlet.features.landing.checks.machine.row import PAUSED, Hold, Landing
 from crewlet.features.landing.checks.machine.verdict import Finding
 
@@ -18,7 +19,7 @@ from crewlet.features.landing.checks.machine.verdict import Finding
 class Facts(Struct, frozen=True, kw_only=True):
     """`found` is the verdict on the current base, and `merge` the seat's `workspace.merge`.
 
-    `doubt` is a finding besides that of the check. `has_words`: a person has written about the
+    `doubt` is a finding besides that of the check. `writer` has last written words about the
     work. `on_goal` names their words on a goal."""
 
     merge: str
@@ -26,7 +27,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     hold: Hold | None = None
     is_paused: bool = False
     doubt: str = ""
-    has_words: bool = False
+    writer: str = ""
     on_goal: str = ""
     on_forge: bool = False
 
@@ -94,8 +95,8 @@ def _need_for_a_yes(row: Landing, facts: Facts) -> Offer | None:
         return Offer(sentences.STOPPED if row.is_stopped else sentences.NOT_CLAIMED_AGAIN)
     if facts.merge != "auto":
         return Offer()
-    if facts.has_words or row.said:
-        return Offer(sentences.DISCUSSED)
+    if writer := facts.writer or last_writer(row.said):
+        return Offer(sentences.discussed_by(writer))
     if not row.is_claimed:
         return Offer(sentences.NOT_CLAIMED, is_lasting=False)
     if "review" in row.claims.values():

@@ -206,7 +206,7 @@ def _as_ruled(row: Landing, given: inputs.Passed) -> Landing:
         hold=given.hold,
         is_paused=given.is_paused,
         doubt=given.doubt,
-        has_words=given.has_words,
+        writer=given.writer,
         on_goal=given.on_goal,
     )
     match ruling(row, facts):

@@ -36,7 +36,7 @@ OPENED_EARLY: Final = (
 )
 HAS_WITHDRAWN_WORK: Final = "It has the work of an item that was closed, so a person decides."
 FOREIGN: Final = "It has commits of a person, so a person decides."
-DISCUSSED: Final = "A person has written about this work, so a person decides."
+DISCUSSED: Final = "has written about this work, so a person decides."
 UNREAD_NOTE: Final = "The agent has not read a note from `seat tell`, so a person decides."
 STRANDED: Final = "No later turn took it up after a colleague's reply, so a person decides."
 FLAGGED: Final = (
@@ -49,8 +49,13 @@ STATES: Final = {
     "ask": "The state done then asks a person to merge it, who reads your answer.",
 }
 
-NO_COMMENT_IS_A_YES: Final = (
-    f'A comment such as "yes" or "approve" merges nothing; an approver must comment `{APPROVE}`.'
+NEEDS_A_YES: Final = (
+    f"Your work waits for a person. An approver's comment `{APPROVE}` merges it, and neither a "
+    'state nor a comment such as "yes" does.'
+)
+MAY_MERGE: Final = (
+    'The state done may merge it, and review makes it wait for a person. A comment such as "yes" '
+    "merges nothing."
 )
 
 PULL_REQUEST: Final = (
@@ -86,6 +91,11 @@ def said_yes(row: Landing) -> str:
 
 def called_finished(row: Landing) -> str:
     return f"{row.seat} called it finished"
+
+
+def discussed_by(writer: str) -> str:
+    """The writer may be a machine's token, so they are named and not called a person."""
+    return f"{writer} {DISCUSSED}"
 
 
 def yes_ended(approver: str, writer: str, word: str = "yes") -> str:

@@ -16,7 +16,7 @@ from crewlet.common.wording import with_work
 from crewlet.features.landing.checks.machine import bots
 from crewlet.features.landing.checks.machine.advice import Audience, who_objects
 from crewlet.features.landing.checks.machine.approvals import approvals_in, with_reviews
-from crewlet.features.landing.checks.machine.objections import objections, words_in
+from crewlet.features.landing.checks.machine.objections import last_writer, objections
 from crewlet.features.landing.checks.machine.pull import Due, Head, Objections, Pull, Veto
 from crewlet.features.landing.checks.machine.pull_inputs import Seen
 from crewlet.features.landing.checks.machine.reason import (
@@ -297,7 +297,7 @@ def facts_of(row: Landing, seen: Seen) -> Facts:
         hold=seen.hold,
         is_paused=seen.is_paused,
         doubt=pull.compared.doubt or seen.doubt or bots.doubt(row, seen),
-        has_words=bool(words_in(seen.remarks)),
+        writer=last_writer(seen.remarks),
         on_goal=seen.on_goal,
         on_forge=True,
     )

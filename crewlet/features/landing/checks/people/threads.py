@@ -59,7 +59,7 @@ async def thread_of(host: Host, row: Landing, record: Record) -> Thread:
     def with_meaning(post: Post) -> Post:
         if not post.position:
             return post
-        read = read_comment(comments[post.position].text, names, item.key)
+        read = read_comment(comments[post.position].text, names, item.key, company.projects)
         return replace(post, meaning=read.meaning, run_id=read.run_id, reason=read.reason)
 
     start = handed_over_at(company, record.changes)
