@@ -106,6 +106,7 @@ WORDS: Final[Mapping[str, Mapping[str, str]]] = {
         "record_full": "history full",
         "record_broken": "history damaged",
         "record_unwritable": "history not written",
+        "row_unreadable": "a stored row is unreadable",
         "record_dropping": "history drops events",
         "history_partial": "history incomplete",
         "search_degraded": "search by meaning fails",

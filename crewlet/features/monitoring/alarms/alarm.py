@@ -16,6 +16,7 @@ CODES: Final = (
     "node_gone",
     "spare_lost",
     "node_behind",
+    "row_unreadable",
     "seats_unplaceable",
     "handler_stuck",
     "run_stalled",

@@ -88,6 +88,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     partial_reads: int = 0
     missing: tuple[Missing, ...] = ()
     copies: tuple[CopyStatus, ...] = ()
+    unreadable_rows: tuple[str, ...] = ()
 
 
 class FleetFacts(Struct, frozen=True, kw_only=True):

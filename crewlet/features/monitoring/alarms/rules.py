@@ -59,7 +59,7 @@ _RECORD: Final = {
 def node_alarms(facts: NodeFacts) -> list[Alarm]:
     """Return the alarms of one node and its seats."""
     rules = (_broker, _behind, _stuck, _idle, _held, _unposted, _refused, _record, _history)
-    found = [alarm for rule in (*rules, log_alarms) for alarm in rule(facts)]
+    found = [alarm for rule in (*rules, _unreadable, log_alarms) for alarm in rule(facts)]
     found += _stalled(facts.backlogs or (), facts.now)
     return ordered(replace(alarm, node=facts.node) for alarm in found)
 
@@ -125,6 +125,19 @@ def _broker(facts: NodeFacts) -> Iterator[Alarm]:
         text = "the broker does not answer: no webhook is accepted and no turn starts"
         fix = f"check the broker and the network; a cluster needs most of its members ({_NODES})"
         yield Alarm(code="broker_away", since=now, text=text, fix=fix, remedies=(_NODES,))
+
+
+def _unreadable(facts: NodeFacts) -> Iterator[Alarm]:
+    if rows := facts.unreadable_rows:
+        named = ", ".join(rows[:NAMED])
+        yield Alarm(
+            code="row_unreadable",
+            since=facts.now,
+            text=f"cannot read {counted(len(rows), 'stored row')}, so work may wait: {named}",
+            fix="a later version may have written it: upgrade this node, or restore a backup",
+            count=len(rows),
+            causes=rows,
+        )
 
 
 def _behind(facts: NodeFacts) -> Iterator[Alarm]:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from actors.delivery import Mailbox
 from actors.ports import BrokerError, MailboxState
 from crewlet import topics
+from crewlet.broker.coordination.unreadable import still_unreadable
 from crewlet.broker.health import trouble_of
 from crewlet.broker.port import COUNTED, DeadLetter
 from crewlet.common.redaction import redacted
@@ -109,6 +110,7 @@ class Survey:
             partial_reads=partial_reads,
             missing=self._vitals.history.recently_missing(),
             copies=host.state_logs.statuses(),
+            unreadable_rows=() if mail is None else await still_unreadable(host.store),
         )
 
     async def of_fleet(self, mail: Mail, *, ages: bool = False) -> FleetFacts:

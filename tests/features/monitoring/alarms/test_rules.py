@@ -69,6 +69,7 @@ RAISED = [
     ("node_silent", NOW, {"silent": ("n2",), "absent": (Absent(server="n2", since=ago(9)),)}),
     ("spare_lost", ago(9), {"absent": (Absent(server="", since=ago(9)),) * 2}),
     ("node_behind", NOW, {"behind": "3: no module x"}),
+    ("row_unreadable", NOW, {"unreadable_rows": ("pauses/paused.dev",)}),
     ("seats_unplaceable", NOW, {"unplaceable": {"dev": "n1: no gpu"}}),
     ("handler_stuck", ago(9), {"turns": (RunningTurn("t", "dev", "c", ago(9), "timed out"),)}),
     ("run_stalled", ago(2), {"turns": (RunningTurn("t", "dev", "c", ago(9), stalls_at=ago(2)),)}),

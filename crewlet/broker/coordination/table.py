@@ -1,0 +1,252 @@
+"""`StoreTable`: the typed rows of one kind in a bucket, and the registry of all such tables.
+
+A row that cannot be read may be damaged, or of a later version. It is reported, and it is neither
+replaced nor taken for an absent one: a method that needs its value raises UnreadableRow.
+"""
+
+from __future__ import annotations
+
+import copy
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from functools import cached_property, partial
+from typing import Any, Final, Generic, Literal, TypeVar
+
+import msgspec
+from msgspec import UNSET, Struct, UnsetType, structs
+
+from crewlet.broker.coordination.archive import discard
+from crewlet.broker.coordination.store import Bucket, Conflict, Entry, Store
+from crewlet.broker.coordination.unreadable import DECODE_ERRORS, UnreadableRow, report
+from crewlet.errors import StoreUnavailable
+
+T = TypeVar("T")
+A = TypeVar("A")
+
+TRIES: Final = 50
+"""The most conflicting writes that one change outlasts."""
+
+TABLES: Final[list[StoreTable[Any]]] = []
+"""The registry. A table enters it when its module is imported."""
+
+
+class Codec(Struct, Generic[T], frozen=True):
+    """The form of values that are not plain JSON. `decode` raises ValueError for any other."""
+
+    encode: Callable[[T], bytes]
+    decode: Callable[[bytes], T]
+
+
+TEXT: Final = Codec[str](str.encode, bytes.decode)
+
+
+def json_of(shape: Any) -> Codec[Any]:
+    return Codec(msgspec.json.encode, partial(msgspec.json.decode, type=shape))
+
+
+class Row(Struct, Generic[T], frozen=True):
+    """A value, and the revision for its next conditional write."""
+
+    key: str
+    value: T
+    revision: int
+
+
+class Changed(Struct, Generic[T], frozen=True):
+    """The result of `StoreTable.change`. `revision` is 0 if there is still no row."""
+
+    before: T
+    value: T
+    revision: int
+    written: bool
+
+
+class StoreTable(Generic[T]):
+    """Each method that takes a store raises StoreUnavailable if its result is unknown.
+
+    `layout` is the form of the stored keys, such as `due.{handle}.{event}`. A method's `key` has
+    only the variable tokens, with dots between them; the last may have dots itself. A `prefix` has
+    the first of them, and ends with a dot.
+
+    `until` says what ends a row. It is required unless the bucket has an age.
+
+    `erasure` says what the erasure of a conversation does to its rows: nothing, because they have
+    `no_text` of it or because that text is `published`; `delete` them; or `redact` their text.
+
+    `backup` says whether the rows are `copied`; copied `first`, because they record that work is
+    done; copied but `not_restored`; or `never` copied."""
+
+    def __init__(
+        self,
+        bucket: Bucket,
+        layout: str,
+        shape: type[T] | Codec[T],
+        *,
+        erasure: Literal["no_text", "published", "delete", "redact"],
+        until: str = "",
+        backup: Literal["copied", "first", "not_restored", "never"] = "copied",
+    ) -> None:
+        self.name = f"{bucket.name}/{layout}"
+        if bucket.age_s is None and not until:
+            raise ValueError(f"the rows of {self.name} never expire; say `until` when they last")
+        self.bucket = bucket
+        self.layout = layout
+        self.codec: Codec[T] = shape if isinstance(shape, Codec) else json_of(shape)
+        self.erasure = erasure
+        self.until = until
+        self.backup = backup
+        self._fixed = re.split(r"\{\w+\}", layout)
+        self._has_only_prefix = self._fixed[1:] in ([], [*"." * (len(self._fixed) - 2), ""])
+        self._narrower: list[StoreTable[Any]] = []
+        for other in TABLES:
+            if other.bucket.name == bucket.name:
+                wider, narrower = sorted((self, other), key=_precision)
+                wider._narrower.append(narrower)
+        TABLES.append(self)
+
+    def aged(self, age_s: float) -> StoreTable[T]:
+        """The same rows, for writes and deletions that expire after another time."""
+        table = copy.copy(self)
+        table.bucket = structs.replace(self.bucket, age_s=age_s)
+        return table
+
+    def stored_key(self, key: str = "") -> str:
+        if self._has_only_prefix:
+            return self._fixed[0] + key
+        tokens = key.split(".", len(self._fixed) - 2)
+        parts = [fixed + token for fixed, token in zip(self._fixed, tokens, strict=False)]
+        return "".join(parts) + (self._fixed[-1] if tokens[-1] else "")
+
+    def key_in(self, stored_key: str) -> str | None:
+        """The inverse of `stored_key`, or None for a key of another table.
+
+        Of two layouts that fit, such as `{digest}` and `loop.{digest}`, the narrower has it."""
+        match = self._pattern.fullmatch(stored_key)
+        if match is None or any(one._pattern.fullmatch(stored_key) for one in self._narrower):
+            return None
+        return ".".join(match.groups())
+
+    @cached_property
+    def _pattern(self) -> re.Pattern[str]:
+        *first, last = map(re.escape, self._fixed)
+        return re.compile("([^.]+)".join(first) + ("(.+)" if first else "") + last)
+
+    def decode(self, store: Store, entry: Entry) -> Row[T]:
+        """For an entry that the caller has read from the store itself."""
+        return Row(self.key_in(entry.key) or "", self._value(store, entry), entry.revision)
+
+    def if_readable(self, store: Store, entry: Entry) -> Row[T] | None:
+        """For a watch. None if the entry is a deletion, of another table, or unreadable."""
+        if not entry.gone and (key := self.key_in(entry.key)) is not None:
+            with suppress(UnreadableRow):
+                return Row(key, self._value(store, entry), entry.revision)
+        return None
+
+    def _value(self, store: Store, entry: Entry) -> T:
+        try:
+            return self.codec.decode(entry.value)
+        except DECODE_ERRORS as error:
+            raise report(store, self.bucket, entry, error) from None
+
+    async def get(self, store: Store, key: str = "") -> T | None:
+        entry = await store.get(self.bucket, self.stored_key(key))
+        return None if entry is None else self._value(store, entry)
+
+    async def read(self, store: Store, key: str = "") -> Row[T] | None:
+        """`get` with the revision."""
+        entry = await store.get(self.bucket, self.stored_key(key))
+        return None if entry is None else Row(key, self._value(store, entry), entry.revision)
+
+    async def rows(self, store: Store, prefix: str = "") -> list[Row[T]]:
+        """All rows, by key. One unreadable row fails the call."""
+        entries = await self._entries(store, prefix)
+        return [Row(key, self._value(store, one), one.revision) for key, one in entries.items()]
+
+    async def readable(self, store: Store, prefix: str = "") -> list[Row[T]]:
+        """The readable rows, for a caller that concludes nothing from a row's absence."""
+        entries = await store.list(self.bucket, self.stored_key(prefix))
+        return [row for entry in entries if (row := self.if_readable(store, entry))]
+
+    async def keys(self, store: Store, prefix: str = "") -> list[str]:
+        """The keys of all rows, also of unreadable ones."""
+        return list(await self._entries(store, prefix))
+
+    async def _entries(self, store: Store, prefix: str) -> dict[str, Entry]:
+        entries = await store.list(self.bucket, self.stored_key(prefix))
+        return {key: one for one in entries if (key := self.key_in(one.key)) is not None}
+
+    async def write(self, store: Store, key: str, value: T, revision: int = 0) -> int:
+        """Replace the row of that revision, or create one. Return the new revision.
+
+        Raises Conflict if another write came first."""
+        encoded = self.codec.encode(value)
+        if revision:
+            return await store.update(self.bucket, self.stored_key(key), encoded, revision)
+        return await store.create(self.bucket, self.stored_key(key), encoded)
+
+    async def try_write(self, store: Store, key: str, value: T, revision: int = 0) -> int:
+        """Like `write`, but return 0 if another write came first."""
+        try:
+            return await self.write(store, key, value, revision)
+        except Conflict:
+            return 0
+
+    async def claim(self, store: Store, key: str, value: T) -> Changed[T]:
+        """Create the row unless it exists. The result has the value that is stored."""
+        if revision := await self.try_write(store, key, value):
+            return Changed(value, value, revision, written=True)
+        if (row := await self.read(store, key)) is None:
+            raise StoreUnavailable(f"{self._title(key)} has just changed; try again")
+        return Changed(row.value, row.value, row.revision, written=False)
+
+    async def put(self, store: Store, key: str, value: T, *, check: bool = True) -> int:
+        """Write over any readable value. Return the revision.
+
+        `check=False` saves a read, for a key that is new or that the caller has just read."""
+        if check:
+            await self.get(store, key)
+        return await store.put(self.bucket, self.stored_key(key), self.codec.encode(value))
+
+    async def change(
+        self,
+        store: Store,
+        key: str,
+        change: Callable[[T | A], T | A | None],
+        absent: A,
+        *,
+        known: Row[T] | UnsetType | None = UNSET,
+        touch: bool = False,
+    ) -> Changed[T | A]:
+        """Read the row, change it and write it; start again if another write came first.
+
+        `change` gets the value, or `absent` if there is no row. Nothing is written if it returns
+        None or, without `touch`, an equal value. `known` replaces the first read."""
+        for _ in range(TRIES):
+            row = await self.read(store, key) if known is UNSET else known
+            known = UNSET
+            before = absent if row is None else row.value
+            revision = 0 if row is None else row.revision
+            after: Any = change(before)
+            if after is None or (after == before and not touch):
+                return Changed(before, before, revision, written=False)
+            if revision := await self.try_write(store, key, after, revision):
+                return Changed(before, after, revision, written=True)
+        raise StoreUnavailable(f"{self._title(key)} has too many concurrent changes; try again")
+
+    async def delete(self, store: Store, key: str = "") -> None:
+        await store.delete(self.bucket, self.stored_key(key))
+
+    async def discard(self, store: Store, key: str, revision: int = 0) -> None:
+        """Remove the row of that revision, by default the current one: see `archive.discard`."""
+        if not revision and (row := await self.read(store, key)):
+            revision = row.revision
+        if revision:
+            await discard(store, self.bucket, self.stored_key(key), revision)
+
+    def _title(self, key: str) -> str:
+        return f"the row {self.bucket.name}/{self.stored_key(key)}"
+
+
+def _precision(table: StoreTable[Any]) -> list[int]:
+    return [len(text) for text in table._fixed]

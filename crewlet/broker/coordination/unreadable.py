@@ -1,0 +1,50 @@
+"""The rows that a node has found unreadable, for its alarm."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+from weakref import WeakKeyDictionary
+
+import msgspec
+import structlog
+
+from crewlet.broker.coordination.store import Bucket, Entry, Store
+from crewlet.errors import StoreUnavailable
+
+DECODE_ERRORS: Final = (msgspec.MsgspecError, ValueError, RecursionError)
+
+MOST: Final = 100
+"""The rows that a node remembers. Further ones are only logged."""
+
+_found: Final = WeakKeyDictionary[Store, dict[str, tuple[Bucket, Entry]]]()
+
+log = structlog.get_logger(__name__)
+
+
+class UnreadableRow(StoreUnavailable):
+    """A row exists, but its value is unknown, as if the store had not answered."""
+
+    code = "unreadable_row"
+
+
+def report(store: Store, bucket: Bucket, entry: Entry, error: Exception) -> UnreadableRow:
+    """Remember the row, and return the error to raise. It quotes no value: one may be a secret."""
+    name = f"{bucket.name}/{entry.key}"
+    found = _found.setdefault(store, {})
+    if name not in found:
+        log.error("row_unreadable", row=name, error=type(error).__name__)
+    if name in found or len(found) < MOST:
+        found[name] = bucket, entry
+    return UnreadableRow(f"the stored row {name} cannot be read; see `crewlet alarms`")
+
+
+async def still_unreadable(store: Store) -> tuple[str, ...]:
+    """The reported rows that have the same value as then, each as `BUCKET/KEY`."""
+    found = _found.get(store, {})
+    with suppress(StoreUnavailable):
+        for name, (bucket, entry) in list(found.items()):
+            current = await store.get(bucket, entry.key)
+            if current is None or current.value != entry.value:
+                found.pop(name, None)
+    return tuple(sorted(found))

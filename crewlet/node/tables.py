@@ -1,0 +1,17 @@
+"""Completes the registry of the store's tables with those that a node imports on first use."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from importlib import import_module
+from typing import Any, Final
+
+from crewlet.broker.coordination.table import TABLES, StoreTable
+
+LAZY: Final[tuple[str, ...]] = ()
+
+
+def all_tables() -> Sequence[StoreTable[Any]]:
+    for module in ("node.node", *LAZY):
+        import_module(f"crewlet.{module}")
+    return TABLES
