@@ -29,6 +29,9 @@ class Format2Log:
         self.log_id, self.last = head.log_id, latest.last
         return decoded(latest.first, map(bytes, latest.rows))
 
+    async def attempts(self, ids):
+        return []
+
     async def append(self, *rows):
         for row in rows:
             self.last += 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime
 from typing import Final, Protocol, TypeAlias
 
@@ -58,6 +58,11 @@ class StoredLog(Protocol):
 
     async def read(self) -> Numbered:
         """Read the rows from the latest `start`. Raises StoreUnavailable."""
+
+    async def attempts(self, ids: Collection[str]) -> list[Numbered]:
+        """The unfinished and the latest turns that have one of these ids of messages or turns.
+
+        The oldest is first. Call it after `read`. Raises StoreUnavailable."""
 
     async def append(self, *rows: Row) -> None:
         """Write the next rows. Raises Fenced, or StoreUnavailable if they may not be stored."""

@@ -78,7 +78,8 @@ class Events(_Row, frozen=True, kw_only=True, tag="events"):
     """Events that joined the turn, with the user message that presents them.
 
     `trusted`: people or schedules wrote all of that message. If not, `words` may repeat the part
-    that a person of the company wrote. `sent_at` is the time of its newest task with an id."""
+    that a person of the company wrote. `sent_at` is the time of its newest task with an id.
+    `writes` are those of earlier attempts at these events, with their whole results."""
 
     turn_id: str
     ids: tuple[str, ...]
@@ -87,6 +88,7 @@ class Events(_Row, frozen=True, kw_only=True, tag="events"):
     trusted: bool = False
     words: str = ""
     sent_at: datetime | None = None
+    writes: tuple[Write, ...] = ()
 
 
 class Said(_Row, frozen=True, kw_only=True, tag="message"):

@@ -9,6 +9,8 @@ from contextlib import contextmanager
 from datetime import datetime
 from typing import Literal, TypeAlias
 
+from msgspec import structs
+
 from actors.fleet.lease import Fenced
 from crewlet.agents.conversation.log_store import StoredLog
 from crewlet.agents.conversation.memory.folding import next_start
@@ -21,7 +23,8 @@ from crewlet.agents.conversation.memory.log_state import (
     without_ids,
     writes_text,
 )
-from crewlet.agents.conversation.rows import End, Message, Note, Replaced, Row, Said, Start
+from crewlet.agents.conversation.memory.retries import earlier_writes
+from crewlet.agents.conversation.rows import End, Events, Message, Note, Replaced, Row, Said, Start
 from crewlet.agents.models.reply import Call, ErrorKind
 from crewlet.errors import StoreUnavailable
 
@@ -195,6 +198,16 @@ class ConversationLog:
         elif not continues:
             await self.stage(fold(state, now))
         return None
+
+    async def with_earlier_writes(self, row: Events, sent: Mapping[str, datetime]) -> Events:
+        """Give the row what earlier attempts at its events wrote. `sent` is as in `open`."""
+        if self._store is None or not self.state.earlier:
+            return row
+        with self.guarded():
+            attempts = await self._store.attempts({row.turn_id, *row.ids})
+        writes = earlier_writes(row, attempts, sent)
+        lacking = (one for one in writes if one.position not in self.state.writes)
+        return structs.replace(row, writes=tuple(lacking))
 
     async def _has_ended(self, messages: Sequence[str], has_cancelled: HasCancelled | None) -> bool:
         """Whether the current turn is open, and has one of these messages of a cancelled task."""

@@ -27,6 +27,7 @@ from crewlet.agents.conversation.memory.log_state import (
     EARLIER,
     KEPT_FOR,
     KEPT_TURNS,
+    LEFT_OUT,
     REFUSED,
     SUMMARY_CHARS,
     WHOLE_CHARS,
@@ -40,7 +41,6 @@ from crewlet.agents.conversation.memory.log_state import (
 from crewlet.agents.conversation.memory.room import room_for
 from crewlet.agents.conversation.rows import SYSTEM, Message, Replaced, Start, TurnSummary
 
-LEFT_OUT: Final = "(arguments left out)"
 NO_SUMMARY: Final = "The summary of earlier work has expired."
 UNFINISHED: Final = "That turn did not finish. Go on with it only if a later message calls for it."
 
@@ -192,7 +192,7 @@ def _summary(state: LogState, start: Start) -> TurnSummary:
 
 
 def _without_texts(turn: TurnSummary, *, is_expired: bool) -> TurnSummary:
-    """Its ids and digests still prevent a repeated write. A replay needs the results and answer."""
+    """Its ids and digests still prevent a repeated write, and its answer may yet be posted."""
     writes = [replace(write, arguments=LEFT_OUT) for write in turn.writes]
     if is_expired:
         writes = [replace(write, result="") for write in writes]

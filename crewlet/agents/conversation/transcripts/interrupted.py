@@ -1,7 +1,7 @@
 """Keeps a copy without a TTL of each turn that was folded before its end.
 
-Such a turn may wait for a person or a paused seat for longer than its segment lasts. A log whose
-segments have all expired goes on from its latest copy.
+Such a turn may wait for a person, a paused seat or the replay of its dead letter for longer than
+its segment lasts. A log whose segments have all expired goes on from its latest copy.
 """
 
 from __future__ import annotations
@@ -32,21 +32,22 @@ class Copies:
         self._store = store
         self._values = FencedValues(store, INTERRUPTED)
         self._key = key
-        self._may_exist = True
+        self._known: list[Span] | None = None
+        """What the last `read` found, so that a turn's fold need not read again."""
 
     async def read(self) -> list[Span]:
         """The oldest turn first."""
         keys = await self._store.names(INTERRUPTED, f"{self._key}.")
         values = [await self._values.read(key) for key in keys if key.endswith(_ROWS)]
         found = [span_decoder.decode(one) for one in values if one is not None and one != LOST]
-        self._may_exist = bool(found)
-        return sorted(found, key=_order)
+        self._known = sorted(found, key=_order)
+        return self._known
 
     async def follow(self, turn: Span) -> None:
         """Call this before a turn is folded. It replaces the copies of its earlier attempts."""
-        earlier = await self.read() if self._may_exist else []
+        earlier = await self.read() if self._known is None else self._known
         if not turn.ended:
-            self._may_exist = True
+            self._known = [*earlier, turn]
             await self._values.create(self._name(turn) + _ROWS, encoded(turn))
         for copy in earlier:
             if _order(copy) < _order(turn) and _goes_on_in(copy, turn):

@@ -55,6 +55,9 @@ class _Announced:
     async def read(self) -> Numbered:
         return await self._stored.read()
 
+    async def attempts(self, ids: Collection[str]) -> list[Numbered]:
+        return await self._stored.attempts(ids)
+
     async def append(self, *rows: Row) -> None:
         await self._stored.append(*rows)
         self._announce()

@@ -114,6 +114,11 @@ class Transcript:
         self._ended = any(turn.ended for turn in latest)
         return [row for turn in latest for row in turn.between(turn.starts[0][0]).decoded()]
 
+    async def attempts(self, ids: Collection[str]) -> list[Numbered]:
+        """An unfinished turn gets its copy before its fold, so none is missed."""
+        turns = [*await self._copies.read(), *turns_of(self._known)]
+        return [turn.decoded() for turn in turns if not ids_in(turn).isdisjoint(ids)]
+
     async def _load(self) -> None:
         self._fresh_until = self._keeping.clock.monotonic() + FRESH_S
         self._folded = folded = await self._segments.last()
