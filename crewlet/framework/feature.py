@@ -6,10 +6,12 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass, field, fields
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 from actors.fleet.lease import SeatLease
+from actors.fleet.singleton import AGAIN_S
 from actors.machines.placement import Demand
 from actors.ports import Clock
 from crewlet.agents.ports import Approver, CallCheck, Spending
@@ -21,6 +23,7 @@ from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.coordination.store import Store
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.queue import Publisher
+from crewlet.common.chores import Chore, Chores
 from crewlet.company import Company, NodeSettings, Seat
 from crewlet.company.secret import Secret
 from crewlet.events import Event
@@ -49,8 +52,7 @@ from crewlet.turns.runs.runs import Runs
 T = TypeVar("T")
 
 Run: TypeAlias = Callable[[SeatLease], Coroutine[Any, Any, None]]
-"""A singleton's task. It runs until it is cancelled, and checks its lease before each action that
-must not be done by two nodes."""
+"""A singleton's work. It checks its lease before each action that must not be done by two nodes."""
 
 
 @dataclass(frozen=True)
@@ -58,12 +60,26 @@ class Singleton:
     """A task that one node of the fleet runs, on a node with the role `workers`.
 
     One that `reads_logs` runs on a node with the role `data`, while the company uses a domain.
-    Its lease exists only for a company for which `when` holds."""
+    Its lease exists only for a company for which `when` holds.
+
+    With `every_s` it is a `Chore`, and `run` is one round. Otherwise `run` works until it is
+    cancelled, and is started again if it ends."""
 
     name: str
     run: Run
     reads_logs: bool = False
     when: Callable[[Company], object] = lambda company: True
+    every_s: float | Callable[[], float] | None = None
+    first_s: float = 0.0
+
+    def chore(self, lease: SeatLease, clock: Clock) -> Chore:
+        async def run_if_held() -> None:
+            if lease.may_start(clock.monotonic()):
+                await self.run(lease)
+
+        if self.every_s is None:
+            return Chore(self.name, partial(self.run, lease), AGAIN_S, is_endless=True)
+        return Chore(self.name, run_if_held, self.every_s, first_s=self.first_s)
 
 
 @dataclass(frozen=True)
@@ -108,6 +124,8 @@ class Parts:
     """Called with the topic and each event that this node has published. They must not block."""
     follow: tuple[Callable[[Company], Awaitable[None]], ...] = ()
     """Called with the company before the first turn, and with each later revision."""
+    chores: tuple[Chore, ...] = ()
+    """Each node starts them once its seats run, and stops them before the seats."""
     running: tuple[Callable[[], AbstractAsyncContextManager[object]], ...] = ()
     """Blocks that the node enters once its seats run, and leaves before they stop."""
     todo: tuple[Callable[[], Awaitable[Sequence[Todo]]], ...] = ()
@@ -272,6 +290,7 @@ class Host:
     runs: Runs
     state_logs: StateLogService
     vitals: Vitals
+    chores: Chores
     closers: AsyncExitStack
     data: Path | None = None
     """The node's data folder, if it has one."""

@@ -10,7 +10,7 @@ from typing import Final
 import structlog
 
 from actors.consumer.seat import SeatSpec
-from actors.fleet.lease import WORKER, LeaseStore
+from actors.fleet.lease import WORKER, LeaseStore, SeatLease
 from actors.fleet.singleton import SingletonSpec
 from actors.fleet.spec import FleetSpec, Placeable
 from actors.machines.lease_cache import LeaseCache
@@ -143,9 +143,13 @@ class FleetSpecBuilder:
 
     def _companions_of(self, handle: str) -> list[SingletonSpec]:
         wanted = (one for one in self._companions if one.when(handle))
-        return [SingletonSpec(f"{one.name} {handle}", partial(one.run, handle)) for one in wanted]
+        of_seat = (Singleton(f"{one.name} {handle}", partial(one.run, handle)) for one in wanted)
+        return [SingletonSpec(one.name, partial(self._run, one)) for one in of_seat]
+
+    async def _run(self, singleton: Singleton, lease: SeatLease) -> None:
+        await self._core.chores.run(singleton.chore(lease, self._core.clock))
 
     async def _prepare(self, name: str) -> SeatSpec | SingletonSpec:
         if name in self._singletons:
-            return SingletonSpec(name, self._singletons[name].run)
+            return SingletonSpec(name, partial(self._run, self._singletons[name]))
         return await self._seat_factory.prepare(name)

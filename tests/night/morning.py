@@ -84,7 +84,7 @@ def notices(company, endpoint, report):
 
 def output(company, endpoint, report):
     lines = (company.folder / "node.log").read_text().splitlines()
-    bugs = [line for line in lines if "Traceback" in line or "singleton_failed" in line]
+    bugs = [line for line in lines if "Traceback" in line or "chore_failed" in line]
     yield not bugs, f"unexpected errors in the node's output: {bugs[:1]}"
     ended = [line for line in lines if "command_filled_disk" in line]
     is_the_flood = ended and all("deleted: 'log/test'" in line for line in ended)

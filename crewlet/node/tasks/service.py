@@ -87,7 +87,7 @@ class Tasks:
     """Joins the parts of this package.
 
     `owner` goes into the turns' services, `owner.attend` runs beside each seat, `run_timers`
-    under the scheduler's lease, and `sweeps.run` on each node."""
+    under the scheduler's lease, and `sweeps.chore` on each node."""
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host

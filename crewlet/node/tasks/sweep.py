@@ -7,7 +7,7 @@ A task's row goes after its result. A row that a crash leaves behind counts as f
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final
@@ -25,6 +25,7 @@ from crewlet.broker.coordination.sweep import (
     erase_ended,
     first_row,
 )
+from crewlet.common.chores import Chore
 from crewlet.events.ids import is_named
 from crewlet.node.open_work import OpenWork, open_work
 from crewlet.node.task_ids import KEPT
@@ -69,39 +70,29 @@ class Sweeps:
     def __init__(self, host: TaskHost) -> None:
         self._host = host
         self._has_looked = False
+        self._swept_at: datetime | None = None
+        self.chore = Chore("ended-work", self._sweep_if_due, LOOK_S, first_s=LOOK_S)
 
-    async def run(self) -> None:
-        """Run until cancelled. The wall clock decides, because it goes on during a sleep."""
+    async def _sweep_if_due(self) -> None:
+        """The wall clock decides, because it goes on during a sleep."""
         host = self._host
-        swept_at: datetime | None = None
-        while True:
-            await asyncio.sleep(LOOK_S)
-            now = host.clock.now()
-            is_due = swept_at is None or abs(now - swept_at) >= EVERY
-            # One node is enough, so the others leave it to that of the scheduler, if there is one.
-            if is_due and host.scheduler_node() in ("", host.node_id):
-                if not await _tolerantly(sweep(host)):
-                    continue
-                swept_at = now
-            self._has_looked = True
+        now = host.clock.now()
+        is_due = self._swept_at is None or abs(now - self._swept_at) >= EVERY
+        # One node is enough, so the others leave it to that of the scheduler, if there is one.
+        if is_due and host.scheduler_node() in ("", host.node_id):
+            await sweep(host)
+            self._swept_at = now
+        self._has_looked = True
 
     async def at_stop(self) -> None:
         """A node that runs only within a script never lives until `LOOK_S`."""
-        if not self._has_looked:
-            await _tolerantly(_sweep_if_overdue(self._host))
-
-
-async def _tolerantly(work: Awaitable[None]) -> bool:
-    """Return whether it has ended well. A failure must end neither later sweeps nor the stop."""
-    try:
-        await work
-    except OUTAGES as error:
-        log.warning("sweep_postponed", error=str(error) or "it took too long")
-    except Exception:
-        log.exception("sweep_failed")
-    else:
-        return True
-    return False
+        try:
+            if not self._has_looked:
+                await _sweep_if_overdue(self._host)
+        except OUTAGES as error:
+            log.warning("sweep_postponed", error=str(error) or "it took too long")
+        except Exception:  # the stop must go on
+            log.exception("sweep_failed")
 
 
 async def _sweep_if_overdue(host: TaskHost) -> None:

@@ -30,6 +30,7 @@ from crewlet.agents.handlers.callable import CallableHandler
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.queue import Publisher
 from crewlet.broker.queue.decode import read
+from crewlet.common.chores import Chores
 from crewlet.common.task_status import TaskStatus
 from crewlet.company import parse_company
 from crewlet.events import Event
@@ -144,7 +145,7 @@ class DeskNode:
 
     async def _schedule(self, lease: SeatLease) -> None:
         async with asyncio.TaskGroup() as group:
-            group.create_task(self.tasks.sweeps.run())
+            group.create_task(Chores(self._clock).run(self.tasks.sweeps.chore))
             await self.tasks.run_timers(lease)
 
     def _seat(self, handle: str) -> SeatSpec:

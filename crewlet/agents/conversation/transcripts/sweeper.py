@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Callable, Collection
 from datetime import datetime
+from functools import partial
 from typing import Final
 
-import msgspec
-import structlog
-
-from actors.ports import Unavailable
 from crewlet.agents.conversation.log_store import LOST, FencedValues
 from crewlet.agents.conversation.transcripts.interrupted import erase_ended_copies, ids_in
 from crewlet.agents.conversation.transcripts.service import Transcripts
@@ -19,14 +15,12 @@ from crewlet.agents.conversation.transcripts.span import Span, span_decoder
 from crewlet.agents.conversation.transcripts.transcript import Keeping, Transcript, positions_in
 from crewlet.broker.coordination.archive import OPEN_TURNS, Archive
 from crewlet.broker.coordination.plain_archive import archive_of
-from crewlet.broker.coordination.store import Conflict, Store
-from crewlet.errors import StoreUnavailable
+from crewlet.broker.coordination.store import Store
+from crewlet.common.chores import Chore, try_each
 
 FIRST_S: Final = 5.0
 EVERY_S: Final = 300.0
 """Open rows that have not changed between two sweeps are folded."""
-
-log = structlog.get_logger(__name__)
 
 
 class Sweeper:
@@ -42,37 +36,22 @@ class Sweeper:
         self._node_id = node_id
         self._owner_of = owner_of
         self._seen: dict[str, int] = {}
-
-    async def run(self) -> None:
-        await asyncio.sleep(FIRST_S)
-        while True:
-            await _tolerantly(self.sweep())
-            await asyncio.sleep(EVERY_S)
+        self.chore = Chore("open-logs", self.sweep, EVERY_S, first_s=FIRST_S)
 
     async def sweep(self) -> None:
         keeping = self._transcripts.keeping
         before = self._seen
         self._seen = await open_logs(keeping.store, "")
-        for key, position in self._seen.items():
-            owner = self._owner_of(key.partition(".")[0])
-            if before.get(key) == position and owner in (None, self._node_id):
-                await _tolerantly(self._fold(keeping, key, position))
+        idle = (log for log in self._seen.items() if log in before.items())
+        await try_each(partial(self._fold, keeping, key, position) for key, position in idle)
 
     async def _fold(self, keeping: Keeping, key: str, position: int) -> None:
+        if self._owner_of(key.partition(".")[0]) not in (None, self._node_id):
+            return
         entry = await keeping.store.get(OPEN_TURNS, f"{key}.{position}")
         if entry is not None and (span := await open_span(keeping.store, key, position)):
             found = Transcript(keeping, key.partition(".")[0], span.conversation)
             self._transcripts.erase_later(await found.refold(entry.revision))
-
-
-async def _tolerantly(work: Awaitable[None]) -> None:
-    """The next sweep repeats what fails, and one unreadable log must not hold up the others."""
-    try:
-        await work
-    except (Conflict, StoreUnavailable, Unavailable) as error:
-        log.info("fold_postponed", reason=str(error))
-    except msgspec.MsgspecError as error:
-        log.warning("conversation_log_unreadable", error=str(error))
 
 
 async def erase_ended_turns(store: Store, open_ids: Collection[str], now: datetime) -> set[str]:

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 from datetime import datetime
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Final
 
-import structlog
 from msgspec import Struct
 from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
 from actors.ports import BrokerError
-from actors.tasks import Tasks
 from crewlet.broker.health import trouble_of
 from crewlet.broker.replication import Replicated
+from crewlet.common.chores import Chore
 from crewlet.errors import StoreUnavailable
 from crewlet.features.monitoring.alarms import Alarm, rules
 from crewlet.features.monitoring.alarms.absences import LOOK_S, Absences
@@ -35,8 +35,6 @@ PARTIAL: Final = 4
 PEER_S: Final = 7.0
 """Longer than a node waits for its broker, so that a slow broker makes no node look silent."""
 
-log = structlog.get_logger(__name__)
-
 
 class Report(Struct, frozen=True, omit_defaults=True):
     """A node's alarms as one row, so that a node without alarms differs from a silent one."""
@@ -47,7 +45,7 @@ class Report(Struct, frozen=True, omit_defaults=True):
 
 
 class NodeAlarms:
-    """Apart from `watch`, a node that is not asked spends nothing on alarms."""
+    """Apart from `look_at_replicas`, a node that is not asked spends nothing on alarms."""
 
     def __init__(self, host: Host) -> None:
         self.host = host
@@ -64,17 +62,10 @@ class NodeAlarms:
 
         return Survey(self.host)
 
-    async def watch(self, broker: Replicated) -> None:
-        """Look at the replicas until cancelled. A look that fails changes nothing."""
-        while True:
-            await asyncio.sleep(LOOK_S)
-            try:
-                found = await broker.replication()
-                self.absences.see(found, await self.host.fleet.states(), self.host.clock.now())
-            except (BrokerError, StoreUnavailable, TimeoutError):
-                pass  # usual during an election
-            except Exception:
-                log.exception("replicas_not_read")
+    async def look_at_replicas(self, broker: Replicated) -> None:
+        with suppress(BrokerError, StoreUnavailable, TimeoutError):  # usual during an election
+            found = await broker.replication()
+            self.absences.see(found, await self.host.fleet.states(), self.host.clock.now())
 
     def lasting(self, code: str, what: str, fix: str) -> Lasting:
         """Return an alarm that a later feature raises by reporting its failures."""
@@ -116,9 +107,8 @@ VERBS: Final = Verbs[NodeAlarms]()
 async def setup(host: Host) -> Parts:
     alarms = NodeAlarms(host)
     if host.settings.stream.replicas > 1 and isinstance(host.broker, Replicated):
-        tasks = Tasks()
-        host.closers.push_async_callback(tasks.stop)
-        tasks.start(alarms.watch(host.broker), name="replicas")
+        look = partial(alarms.look_at_replicas, host.broker)
+        host.chores.start(Chore("replicas", look, LOOK_S, first_s=LOOK_S), host.closers)
     return Parts(verbs=VERBS.bound(alarms), provides=(alarms,))
 
 

@@ -1,0 +1,203 @@
+"""Chores: work that a node repeats in the background, and that no error ends.
+
+A `Chore` says what one round does and how often. `Chores` runs the chores of one node, and knows
+which of them keep failing. docs/internals/adding.md has an example.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import AsyncExitStack, suppress
+from dataclasses import KW_ONLY, dataclass, field
+from datetime import datetime
+from typing import Final
+
+import structlog
+from msgspec import Struct
+
+from actors.ports import BrokerError, Clock
+from actors.tasks import cancel_and_wait
+from crewlet.common.redaction import redacted
+from crewlet.errors import CrewletError
+
+FORESEEN: Final = (BrokerError, CrewletError, OSError)
+"""Errors of an outage, which usually end by themselves. Any other error is taken for a bug."""
+
+FIRST_RETRY_S: Final = 1.0
+LONGEST_RETRY_S: Final = 60.0
+"""The longest wait after a failed round, also for a chore with a longer period."""
+
+REPEATED: Final = 3
+"""Failed rounds in a row that make a chore count as failing."""
+
+OUTAGE_S: Final = 300.0
+"""How long a foreseen error must last before the chore counts as failing."""
+
+RECOVERED_S: Final = 60.0
+"""How long an endless round must run to count as a success."""
+
+MAX_DOUBLINGS: Final = 16
+MAX_ERROR_CHARS: Final = 300
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass
+class Chore:
+    """`every_s` is the wait between two rounds; with None, only `wake` begins the next."""
+
+    name: str
+    round: Callable[[], Awaitable[object]]
+    every_s: float | Callable[[], float | None] | None
+    _: KW_ONLY
+    first_s: float = 0.0
+    """The wait before the first round."""
+    wake: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set it to end a wait early. If it is set during a round, another round follows."""
+    linger_s: float = 0.0
+    """The wait after a wake, so that one round serves a burst of them."""
+    is_endless: bool = False
+    """Whether a round runs until it is cancelled, as one that follows a watch does."""
+
+
+class Failure(Struct, frozen=True, kw_only=True):
+    """The failed rounds of a chore since its last success. `error` is that of the latest."""
+
+    chore: str
+    error: str
+    is_foreseen: bool
+    rounds: int
+    since: datetime
+
+
+@dataclass(eq=False)
+class _Run:
+    chore: Chore
+    failure: Failure | None = None
+    round_began: float | None = None
+    """When the running round began, by the monotonic clock. None between two rounds."""
+
+
+class Chores:
+    """The chores that run on one node."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._runs: dict[_Run, None] = {}
+
+    def running(self) -> list[Chore]:
+        return [run.chore for run in self._runs]
+
+    def failing(self) -> list[Failure]:
+        """Return the failures that a person should hear of."""
+        failures = filter(None, map(self._failure_of, self._runs))
+        return [one for one in failures if self._has_lasted(one)]
+
+    def start(self, chore: Chore, owner: AsyncExitStack) -> None:
+        """Run the chore in the background, until `owner` is closed."""
+        task = asyncio.create_task(self.run(chore), name=chore.name)
+        owner.push_async_callback(cancel_and_wait, task)
+
+    async def run(self, chore: Chore) -> None:
+        """Run the chore until the calling task is cancelled."""
+        run = _Run(chore)
+        self._runs[run] = None
+        try:
+            if chore.first_s:
+                await _wait(chore, chore.first_s)
+            while True:
+                await self._try_round(run)
+                period_s = chore.every_s() if callable(chore.every_s) else chore.every_s
+                if run.failure is None:
+                    await _wait(chore, period_s)
+                else:
+                    await _back_off(chore, run.failure, period_s)
+        finally:
+            del self._runs[run]
+
+    async def _try_round(self, run: _Run) -> None:
+        chore = run.chore
+        chore.wake.clear()
+        run.round_began = self._clock.monotonic()
+        try:
+            await chore.round()
+        except (Exception, asyncio.CancelledError) as error:
+            # A round that awaits a cancelled future is cancelled too, though the chore is not.
+            if _is_stopping():
+                raise
+            run.failure = self._failed(run, error)
+        else:
+            if run.failure is not None:
+                log.info("chore_recovered", chore=chore.name, failed_rounds=run.failure.rounds)
+            run.failure = None
+        run.round_began = None
+
+    def _failed(self, run: _Run, error: BaseException) -> Failure:
+        """Count a failed round. An error is logged once, however often it is repeated."""
+        before = self._failure_of(run)
+        while isinstance(error, BaseExceptionGroup):  # from a TaskGroup
+            error = error.exceptions[0]
+        failure = Failure(
+            chore=run.chore.name,
+            error=redacted(f"{type(error).__name__}: {error}")[:MAX_ERROR_CHARS],
+            is_foreseen=isinstance(error, FORESEEN),
+            rounds=1 if before is None else before.rounds + 1,
+            since=self._clock.now() if before is None else before.since,
+        )
+        if before is not None and before.error == failure.error:
+            return failure
+        if failure.is_foreseen:
+            log.warning("chore_postponed", chore=failure.chore, error=failure.error)
+        else:
+            log.error("chore_failed", chore=failure.chore, error=failure.error, exc_info=error)
+        return failure
+
+    def _failure_of(self, run: _Run) -> Failure | None:
+        """An endless round never returns, so it ends a failure by lasting."""
+        if run.chore.is_endless and run.round_began is not None:
+            has_recovered = self._clock.monotonic() - run.round_began >= RECOVERED_S
+            return None if has_recovered else run.failure
+        return run.failure
+
+    def _has_lasted(self, failure: Failure) -> bool:
+        lasted_s = (self._clock.now() - failure.since).total_seconds()
+        return failure.rounds >= REPEATED and (not failure.is_foreseen or lasted_s >= OUTAGE_S)
+
+
+async def try_each(steps: Iterable[Callable[[], Awaitable[object]]]) -> None:
+    """Run each step, also after one has failed, and then raise the first error.
+
+    A round uses it for its items, so that one bad item does not keep the others waiting."""
+    first: Exception | None = None
+    for step in steps:
+        try:
+            await step()
+        except Exception as error:
+            if _is_stopping():
+                raise
+            first = first or error
+    if first is not None:
+        raise first
+
+
+async def _back_off(chore: Chore, failure: Failure, period_s: float | None) -> None:
+    """In an outage the chore keeps its usual pace. After a bug, each wait is doubled."""
+    doublings = 0 if failure.is_foreseen else min(failure.rounds - 1, MAX_DOUBLINGS)
+    wait_s = min((period_s or FIRST_RETRY_S) * 2**doublings, LONGEST_RETRY_S)
+    # No wake ends this pause, or a round that wakes its own chore and then fails would spin.
+    pause_s = min(wait_s, FIRST_RETRY_S)
+    await asyncio.sleep(pause_s)
+    await _wait(chore, wait_s - pause_s)
+
+
+async def _wait(chore: Chore, wait_s: float | None) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(wait_s):
+            await chore.wake.wait()
+        await asyncio.sleep(chore.linger_s)
+
+
+def _is_stopping() -> bool:
+    task = asyncio.current_task()
+    return task is not None and task.cancelling() > 0
