@@ -11,10 +11,10 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.errors import SeatBlocked
 from crewlet.features.approvals.feature import verdict_of_approver
 from crewlet.features.approvals.wording import effect
-from crewlet.features.landing.checks.git.diff import Diff, diff_of
+from crewlet.features.landing.checks.git.diff import Diff, PartsDiff, diff_of
 from crewlet.features.landing.checks.keeper import Keepers
 from crewlet.features.landing.checks.machine import sentences
-from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.evidence import Review, Work
 from crewlet.features.landing.checks.machine.inputs import Decided, Stale
 from crewlet.features.landing.checks.people.views import as_reported, help_on, view_of, work_of
 from crewlet.features.landing.checks.store import LandingStore
@@ -34,6 +34,17 @@ class OfItem(Struct, frozen=True, forbid_unknown_fields=True):
 
     key: str
     asked: bool = False
+
+
+class ReviewsOf(Struct, frozen=True, forbid_unknown_fields=True):
+    """`of` is the key of an item, or the id of a request to merge. By default, all requests."""
+
+    of: str = ""
+
+
+class PartsOf(Struct, frozen=True, forbid_unknown_fields=True):
+    key: str
+    binary: bool = False
 
 
 class DiffOf(Struct, frozen=True, forbid_unknown_fields=True):
@@ -69,6 +80,25 @@ async def branches(host: Host, args: OfItem, caller: Caller) -> Rows:
 
 
 @VERBS.add(
+    "workspace.review",
+    ReviewsOf,
+    people_only=True,
+    route="GET /reviews",
+    about="What a person needs to decide on each merge that waits",
+    row=Review,
+    title=lambda args: "review",  # with a title, the node looks up the person at its socket
+)
+async def review(host: Host, args: ReviewsOf, caller: Caller) -> Rows:
+    from crewlet.features.landing.checks.people.reviews import reviews  # it imports the tracker
+
+    try:
+        for one in await reviews(host, args.of, caller):
+            yield one
+    except LogRefusal as error:
+        raise refused(error) from None
+
+
+@VERBS.add(
     "workspace.decide",
     Decision,
     people_only=True,
@@ -79,6 +109,7 @@ async def branches(host: Host, args: OfItem, caller: Caller) -> Rows:
 async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     from crewlet.features.landing.checks import upgrade  # these import the tracker
     from crewlet.features.landing.checks.people.holds import Holds
+    from crewlet.features.landing.checks.people.set_aside import restore
 
     agent_of(host.company(), args.handle)
     verdict = verdict_of_approver(host, args.handle, args.text, caller)
@@ -95,6 +126,8 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     repo = host.company().workspaces[args.handle].repo
     try:
         row = await upgrade.row_of_branch(keeper, work.branch, args.of.upper(), repo)
+        if verdict.answer == "yes" and row.is_set_aside:
+            row = await restore(keeper, row, args.of.upper(), args.commit)
         heard = await Holds(host, args.handle, exact=True).heard_before(row, verdict)
         decided = Decided(args.commit, row.base, verdict, heard=heard)
         await keeper.apply(row, decided)
@@ -134,6 +167,26 @@ async def diff(host: Host, args: DiffOf, caller: Caller) -> Rows:
         yield await diff_of(repository, start, end, binary=args.binary)
     except (GitFailed, SeatBlocked, OSError) as error:
         raise Refused("not_so", f"the diff of {end[:7]} cannot be read ({error})") from None
+
+
+@VERBS.add(
+    "workspace.parts_diff",
+    PartsOf,
+    people_only=True,
+    route="GET /work/{key}/diff",
+    about="The combined diff of a goal and its parts",
+    row=PartsDiff,
+)
+async def parts_diff(host: Host, args: PartsOf, caller: Caller) -> Rows:
+    from crewlet.features.landing.checks.people.parts import diff_of_parts  # as in `review`
+
+    try:
+        yield await diff_of_parts(host, args.key, binary=args.binary)
+    except LogRefusal as error:
+        raise refused(error) from None
+    except (GitFailed, SeatBlocked, OSError) as error:
+        why = f"the diff of {args.key[:SHOWN]!r} cannot be read ({error})"
+        raise Refused("not_so", why) from None
 
 
 async def _span(host: Host, args: DiffOf) -> tuple[str, str, str]:

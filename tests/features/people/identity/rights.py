@@ -33,6 +33,7 @@ VERBS = [
     ("operator", False, "seat.episodes seat.prompt seat.tell send skill.draft skill.promote"),
     ("operator", False, "company.diff company.file secret.ls turn.stop turn.transcript"),
     ("operator", False, "task.cancel workspace.branches workspace.decide workspace.diff"),
+    ("operator", False, "workspace.parts_diff workspace.review"),
     ("operator", False, "answer.stream task.reschedule task.retry task.stream"),
     ("admin", False, "backup company.edit invite secret.set"),
     ("admin", False, "iam.add iam.end_all iam.rm iam.set iam.trail"),

@@ -6,7 +6,7 @@ No attribute of the branch applies there, so an agent cannot mark a file as bina
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -42,14 +42,29 @@ class Diff(Struct, frozen=True):
     more_files: int
 
 
-async def diff_of(repository: Repository, start: str, end: str, *, binary: bool) -> Diff:
-    """With `binary`, `git apply` can restore binary files too. Raises GitFailed and OSError."""
+class PartsDiff(Struct, frozen=True):
+    """The work of the items `parts` together. A file comes again if its changes do not join."""
+
+    parts: list[str]
+    files: list[FileDiff]
+    more_files: int
+    more_parts: bool = False
+
+
+async def diff_of(
+    repository: Repository, start: str, end: str, *, binary: bool, only: Sequence[str] = ()
+) -> Diff:
+    """Compare all files, or `only` some. Raises GitFailed and OSError.
+
+    With `binary`, `git apply` can restore binary files too."""
+    named = ("--", *(f":(literal){path}" for path in only))
     compare = ("diff-tree", "-r", "--find-renames", "--ignore-submodules=none", start, end)
-    listing = await repository.git(*compare, "-z", "--name-status")
+    listing = await repository.git(*compare, "-z", "--name-status", *named)
     paths = [names[-1] for names in files_in(listing)]
     with TemporaryDirectory(prefix="crewlet-diff-") as folder:
         file = Path(folder, "patch")
-        await repository.git(*compare, "--binary" if binary else "--patch", f"--output={file}")
+        form = "--binary" if binary else "--patch"
+        await repository.git(*compare, form, f"--output={file}", *named)
         files = await asyncio.to_thread(_read, file, paths[:MAX_FILES])
     return Diff(start, end, files, len(paths) - len(files))
 

@@ -48,12 +48,20 @@ async def restored(repository: Repository, commit: str, old: Listing, paths: Ite
     """Return a child of `commit` that has these paths as `old` has them, or not at all."""
     absent = Entry("0", "blob", "0" * len(commit))
     entries = ((path, old.get(path, absent)) for path in paths)
+    tree = await tree_with(repository, entries, commit)
+    node = ("user.name=crewlet", "user.email=node@crewlet.invalid")
+    clone = repository.clone.path
+    return await git(clone, "commit-tree", "-p", commit, "-m", "Restore", tree, settings=node)
+
+
+async def tree_with(
+    repository: Repository, entries: Iterable[tuple[str, Entry]], start: str = "--empty"
+) -> str:
+    """Return the tree of `start` with these entries. The mode 0 removes a path."""
     rows = os.fsencode("".join(f"{one.mode} {one.id}\t{path}\0" for path, one in entries))
     clone = repository.clone.path
     with TemporaryDirectory(prefix="crewlet-index-") as folder:
         env = {"GIT_INDEX_FILE": str(Path(folder, "index"))}
-        await git(clone, "read-tree", commit, env=env)
+        await git(clone, "read-tree", start, env=env)
         await git(clone, "update-index", "-z", "--index-info", env=env, stdin=rows)
-        tree = await git(clone, "write-tree", env=env)
-    node = ("user.name=crewlet", "user.email=node@crewlet.invalid")
-    return await git(clone, "commit-tree", "-p", commit, "-m", "Restore", tree, settings=node)
+        return await git(clone, "write-tree", env=env)

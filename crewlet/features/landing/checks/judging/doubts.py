@@ -20,6 +20,7 @@ from crewlet.features.landing.checks.git.listing import Listing, restored, texts
 from crewlet.features.landing.checks.git.trial import Ran, Tips, Trials
 from crewlet.features.landing.checks.judging.node_files import changed_node_files
 from crewlet.features.landing.checks.judging.protect import protected
+from crewlet.features.landing.checks.judging.quotes import quotes_of
 from crewlet.features.landing.checks.judging.scripts import has_commands
 from crewlet.features.landing.checks.judging.undoing import Undone, undone_by
 from crewlet.features.landing.checks.judging.weakening import CONTEXT_LINES, weakening_of
@@ -64,7 +65,8 @@ async def with_doubt(passed: Finding, trials: Trials, work: Candidate) -> Findin
     if not reasons:
         return passed
     doubt = f"It {' and '.join(reasons)}, so a person decides.{_advice(trials.spec, guarded, base)}"
-    return structs.replace(passed.adding(doubt), doubt=doubt)
+    quotes = await quotes_of(await trials.repository(), work.tips.base, work.commit, guarded)
+    return structs.replace(passed.adding(doubt), doubt=doubt, quotes=quotes)
 
 
 async def _undoings(trials: Trials, work: Candidate) -> list[str]:

@@ -35,14 +35,20 @@ RUNS_TESTS: Final = (
 )
 """Shell scripts, and the names that a build tool or a test runner reads by itself."""
 
-NAMES_PACKAGES: Final = (
+LOCK_FILES: Final = (
     *("*.lock", "*.lockb", "*.lockfile", "*-lock.json", "*.lock.json", "*-lock.yaml"),
+    *("npm-shrinkwrap.json", "go.sum", "go.work.sum", "Package.resolved"),
+    *("*.dist-info", "*.egg-info", "node_modules"),
+)
+"""What a package manager writes."""
+
+NAMES_PACKAGES: Final = (
+    *LOCK_FILES,
     *("*requirements*.txt", "*requirements*.in", "*constraints*.txt", "setup.py", "Pipfile"),
-    *("environment.y*ml", "*.dist-info", "*.egg-info", "node_modules"),
-    *("package.json", "npm-shrinkwrap.json", "pnpm-workspace.yaml", "deno.json*"),
-    *("go.mod", "go.sum", "go.work*", "pom.xml", "*.gradle", "*.gradle.kts", "*.sbt", "deps.edn"),
+    *("environment.y*ml", "package.json", "pnpm-workspace.yaml", "deno.json*"),
+    *("go.mod", "go.work*", "pom.xml", "*.gradle", "*.gradle.kts", "*.sbt", "deps.edn"),
     *("Gemfile", "*.gemspec", "composer.json", "mix.exs", "pubspec.yaml", "*.cabal", "stack.yaml"),
-    *("*.??proj", "nuget.config", "Package.swift", "Package.resolved", "Podfile"),
+    *("*.??proj", "nuget.config", "Package.swift", "Podfile"),
     *("conanfile.*", "vcpkg.json", "*.nix"),
 )
 """Manifests and lock files. They choose code that will run on the user's machine."""
@@ -67,6 +73,10 @@ def protected(
         for path, status in changes.items()
         if path.lower() in scripts or _is_named(path, spec, is_new=status == "A")
     ]
+
+
+def is_lock_file(path: str) -> bool:
+    return _matches(path, LOCK_FILES)
 
 
 def _is_named(path: str, spec: WorkspaceSpec, *, is_new: bool) -> bool:

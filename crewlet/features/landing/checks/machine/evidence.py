@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from datetime import datetime
+
 from msgspec import Struct
 
 from crewlet.agents.workspaces.repository import Commit
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import Finding, Quote
 from crewlet.turns.contract.branch import FileChange
 
 
@@ -48,3 +50,38 @@ class Work(Struct, frozen=True, kw_only=True):
     @property
     def is_unmerged(self) -> bool:
         return bool(self.unpushed) or (bool(self.files) and self.verdict != "merged")
+
+
+class Words(Struct, frozen=True, kw_only=True):
+    """What a person has written about the work. It `is_yours` if the reader has written it."""
+
+    by: str
+    at: datetime
+    where: str
+    text: str
+    is_yours: bool
+
+
+class Review(Struct, frozen=True, kw_only=True):
+    """What a person needs to decide whether `commit` is merged into `base`.
+
+    `request` is the id of the request that waits. Without one, the yes goes to the item `key`.
+    `summary` is the agent's own. `check` is the verdict, `why` the reason that the node asks,
+    and `findings` what needs a person in the change, with the `quotes` of its protected files."""
+
+    request: str
+    key: str
+    title: str
+    seat: str
+    branch: str
+    base: str
+    commit: str
+    summary: str
+    check: str
+    why: str
+    findings: str
+    quotes: tuple[Quote, ...]
+    words: tuple[Words, ...]
+    files: tuple[FileChange, ...]
+    file_count: int
+    pull_request: str

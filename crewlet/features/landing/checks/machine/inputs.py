@@ -211,6 +211,12 @@ class Withdrawn(Input, frozen=True):
     keys: tuple[str, ...] = ()
 
 
+class Restored(Input, frozen=True):
+    """A person says yes to passed work that was set aside. Its item is the seat's again."""
+
+    head: str
+
+
 class Moved(Input, frozen=True):
     """The item's new assignee goes on with the branch."""
 

@@ -424,6 +424,14 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return (self.state in MERGEABLE or is_left_to_turn) and self.work.verdict == "passed"
 
     @property
+    def is_set_aside(self) -> bool:
+        """Whether an item's passed work has left the way to its merge.
+
+        The item was closed or reassigned, or the work was sent back."""
+        has_passed = self.work.verdict == "passed" and self.has_work
+        return self.state in ("withdrawn", "pushed") and has_passed and not self.is_unattended
+
+    @property
     def is_open(self) -> bool:
         """Whether the lander looks at it."""
         is_idle = self.state in ("pushed", "passed") and not self.items

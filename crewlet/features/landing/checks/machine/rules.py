@@ -289,6 +289,13 @@ def _withdrawn(row: Landing, given: inputs.Withdrawn) -> Landing:
     return withdrawn(row)
 
 
+def _restored(row: Landing, given: inputs.Restored) -> Landing:
+    _expect_head(row, given.head)
+    if not row.is_set_aside:
+        raise Stale(f"the work is {row.state}")
+    return entered(row, "passed")
+
+
 def _moved(row: Landing, given: inputs.Moved) -> Landing:
     """The former seat's lander ends its request."""
     if given.seat == row.seat:
@@ -359,6 +366,7 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     inputs.TakingBack: stops.taking_back,
     inputs.MovedBack: stops.moved_back,
     inputs.Withdrawn: _withdrawn,
+    inputs.Restored: _restored,
     inputs.Moved: _moved,
     inputs.Refused: _refused,
     inputs.Merged: _merged,

@@ -22,6 +22,16 @@ NOT_CHECKED: Final = "not checked"
 Outcome: TypeAlias = Literal["unchanged", "failed", "passed", "merged", "not checked"]
 
 
+class Quote(Struct, frozen=True):
+    """The first changed `lines` of a protected file, each with its `+` or `-`.
+
+    `more` counts the other changed lines."""
+
+    path: str
+    lines: tuple[str, ...]
+    more: int = 0
+
+
 class Finding(Struct, frozen=True, kw_only=True):
     """The verdict on the branch at `head`. `text` says it in a line, and `output` is the check's.
 
@@ -50,6 +60,8 @@ class Finding(Struct, frozen=True, kw_only=True):
     in_setup: bool = False
     on_forge: bool = False
     """The failure is that of CI or of a review, and not of the node's check."""
+    quotes: tuple[Quote, ...] = ()
+    """They are no part of `text`, which also reaches people who may not read the code."""
 
     @property
     def reported(self) -> Outcome:
@@ -65,7 +77,7 @@ class Finding(Struct, frozen=True, kw_only=True):
         text = " ".join(self.held_by("").text.replace(self.doubt, "").split())
         text = f"{text} Merged into {base_name} as {commit[:7]}."
         return structs.replace(
-            self, verdict="merged", merge=commit, text=text, obstacle="", doubt=""
+            self, verdict="merged", merge=commit, text=text, obstacle="", doubt="", quotes=()
         )
 
     def adding(self, sentence: str) -> Finding:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from msgspec.structs import replace
+
 from crewlet.errors import StoreUnavailable
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.sources.native import NODE
@@ -73,6 +75,22 @@ class ItemWriter:
             with suppress(Rejected):
                 await self._write(UPDATE, change)
                 return
+        raise StoreUnavailable(f"could not change {key}: too many concurrent changes")
+
+    async def take_back(self, key: str) -> bool:
+        """Make an open item the seat's again, in `review`. False if it is closed or gone."""
+        from crewlet.features.work.tracker.commands import UPDATE, UpdateItem
+
+        for _ in range(TRIES):
+            item = await read_item(self._logs, key)
+            if item is None or item.state in CLOSED:
+                return False
+            change = UpdateItem(key=key, state="review", if_match=item.version)
+            if not is_work_of(item, self._handle):
+                change = replace(change, assignee=self._handle)
+            with suppress(Rejected):
+                await self._write(UPDATE, change)
+                return True
         raise StoreUnavailable(f"could not change {key}: too many concurrent changes")
 
     async def reopen(self, key: str) -> None:

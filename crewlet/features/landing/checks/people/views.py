@@ -8,6 +8,8 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.people.items import CLOSED
+from crewlet.features.landing.checks.repositories import is_same_repo
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.landing.checks.upgrade_work import is_newer, read_work
 from crewlet.framework.feature import Host
@@ -20,12 +22,25 @@ async def work_of(host: Host, item: Detail) -> list[Work]:
     """Return the item's branches, the latest change first. Raises StoreUnavailable."""
     rows = await LandingStore(host.store).of_item(item.id)
     found = {row.branch: view_of(host, row) for row in rows}
+    for row in rows:
+        if await _can_be_restored(host, row, item):
+            found[row.branch] = _with_choices(host, found[row.branch], is_mergeable=True)
     for key in _keys_of(item):
         for work in await read_work(host.store, key):
             if is_newer(work, found.get(work.branch)):
                 is_mergeable = work.verdict == "passed" and item.state == "review"
                 found[work.branch] = _with_choices(host, work, is_mergeable=is_mergeable)
     return [work for work in found.values() if work.files or work.unpushed or work.check]
+
+
+async def _can_be_restored(host: Host, row: Landing, item: Detail) -> bool:
+    """An item keeps a copy of a row whose branch has gone on without it. No yes merges that."""
+    spec = host.company().workspaces.get(row.seat)
+    if not row.is_set_aside or item.state in CLOSED or spec is None:
+        return False
+    return is_same_repo(host, spec.repo, row.repo) and row == await LandingStore(host.store).get(
+        row.id
+    )
 
 
 async def help_on(host: Host, item: Detail) -> list[Work]:

@@ -1,0 +1,58 @@
+"""Combines several changes of one repository into one diff, without what others did between them.
+
+Two changes of a file join if the second begins with the content that the first ends with.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from itertools import permutations
+from typing import TypeAlias, TypeVar
+
+from crewlet.agents.workspaces.repository import Repository
+from crewlet.features.landing.checks.git.diff import Diff, diff_of
+from crewlet.features.landing.checks.git.listing import Entry, tree_with
+
+T = TypeVar("T")
+
+Span: TypeAlias = tuple[str, str]
+"""The commits before and after a change."""
+
+
+async def combined(repository: Repository, spans: Iterable[Span], *, binary: bool) -> list[Diff]:
+    """Return a diff with the first change of each file, one with the second if any, and so on.
+
+    Raises GitFailed and OSError."""
+    by_path = defaultdict[str, list[tuple[Entry, Entry]]](list)
+    for start, end in spans:
+        said = await repository.git("diff-tree", "-r", "-z", "--ignore-submodules=none", start, end)
+        words = said.split("\0")
+        for facts, path in zip(words[::2], words[1::2], strict=False):
+            old_mode, new_mode, old, new, _ = facts.removeprefix(":").split()
+            by_path[path].append((Entry(old_mode, "blob", old), Entry(new_mode, "blob", new)))
+    layers = defaultdict[int, dict[str, tuple[Entry, Entry]]](dict)
+    for path, changes in by_path.items():
+        for index, change in enumerate(joined(changes)):
+            layers[index][path] = change
+    diffs = []
+    for layer in layers.values():
+        before = await tree_with(repository, ((path, one[0]) for path, one in layer.items()))
+        after = await tree_with(repository, ((path, one[1]) for path, one in layer.items()))
+        diffs.append(await diff_of(repository, before, after, binary=binary))
+    return diffs
+
+
+def joined(changes: Sequence[tuple[T, T]]) -> list[tuple[T, T]]:
+    """Join each change with one that continues it. What ends as it began is left out."""
+    left = list(changes)
+    while pair := _continued(left):
+        first, second = pair
+        left[first] = (left[first][0], left[second][1])
+        del left[second]
+    return [(old, new) for old, new in dict.fromkeys(left) if old != new]
+
+
+def _continued(changes: Sequence[tuple[T, T]]) -> tuple[int, int] | None:
+    pairs = permutations(range(len(changes)), 2)
+    return next(((a, b) for a, b in pairs if changes[a][1] == changes[b][0]), None)

@@ -1,0 +1,17 @@
+"""Prepares passed work for a person's yes, after its item was closed, reassigned or sent back."""
+
+from __future__ import annotations
+
+from crewlet.features.landing.checks.effects import items_of
+from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.machine.inputs import Restored, Stale
+from crewlet.features.landing.checks.machine.row import Landing
+
+
+async def restore(keeper: Keeper, row: Landing, key: str, commit: str) -> Landing:
+    """Give the item back to the work's seat first, or the lander would withdraw the row again.
+
+    That seat also mends the work if it fails on the current base. Raises as `Keeper`."""
+    if not await items_of(keeper.host, row).take_back(key):
+        raise Stale(f"{key} is closed; reopen it to merge its work")
+    return await keeper.apply(row, Restored(commit))
