@@ -42,13 +42,13 @@ First steps: `crewlet init`, then `crewlet up`. `crewlet demo` needs no key.
 EXIT_CODES: Final = "0 ok, 1 failed, 2 usage, 3 refused, 4 partial answer, 130 interrupted"
 
 DAILY: Final = (
-    "init up doctor secret apply dashboard work chat report approve refuse answer why spend"
+    "init up doctor secret apply dashboard work chat report review approve answer why spend"
 )
 """What `--help` lists. It must fit a terminal of 24 lines."""
 
 TOPICS: Final = {
     "Start": "init up demo doctor eval secret check dashboard invite service",
-    "Work": "report todo answer approve refuse work page artifact data chat send task",
+    "Work": "report review todo answer approve refuse work page artifact data chat send task",
     "Agents": "seats seat why tell ask channel run budget schedule tools workspace lesson skill "
     "mcp",
     "Inspect": "status top ps tree inflight turn events event trace spend usage alarms inbox "

@@ -15,6 +15,7 @@ from crewlet.cli.budget import budget
 from crewlet.cli.channel import ask, channel
 from crewlet.cli.dashboard import dashboard, invite
 from crewlet.cli.data import data
+from crewlet.cli.decisions.review import review
 from crewlet.cli.dlq import dlq
 from crewlet.cli.events import event, events
 from crewlet.cli.exits import OK, USAGE
@@ -52,6 +53,7 @@ OPERATING: Final = (
     task,
     chat,
     report,
+    review,
     todo,
     answer,
     approve,

@@ -22,6 +22,7 @@ MODULE_OF: Final = {
     "ask": "channel",
     "chat": "send",
     "event": "events",
+    "review": "decisions.review",
     "seats": "seat",
 }
 """Any other first word loads all commands."""

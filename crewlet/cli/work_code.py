@@ -5,9 +5,9 @@ from __future__ import annotations
 import base64
 import json
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import click
 
@@ -19,7 +19,7 @@ from crewlet.cli.output import Output, note
 from crewlet.cli.state import Json
 from crewlet.cli.terminal import visible, visible_lines
 from crewlet.cli.work_write import examples
-from crewlet.common.wording import argument
+from crewlet.common.wording import argument, counted
 from crewlet.turns.runs.publication import publication_of
 
 PASSED_LINES: Final = 5
@@ -60,13 +60,14 @@ def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
     yield "branch", [work["branch"], *([f"asked of {work['seat']}"] if is_asked else [])]
     commits = [f"{one['id'][:7]} {one['subject']}" for one in work["commits"]]
     yield "commits", _with_rest(commits, work["commit_count"])
-    yield "files", _with_rest([*map(_file, work["files"])], work["file_count"])
+    yield "files", file_lines(work)
     yield "not pushed", [work["unpushed"]]
     if check := work["check"]:
         lines = check["output"].expandtabs().splitlines()
         if check["verdict"] != "failed" and not check.get("doubt") and len(lines) > PASSED_LINES:
             lines = ["...", *lines[-PASSED_LINES:]]
         yield "check", [check["text"], *(f"| {line}" for line in lines)]
+        yield "changes", quoted_lines(check.get("quotes", ()))
     if url := work.get("pull_request"):
         yield "pull", [url]
     if work.get("state") == "submitted":
@@ -83,6 +84,20 @@ def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
         yield "send back", [f"crewlet refuse {id} REASON"]
 
 
+def quoted_lines(quotes: Iterable[Json]) -> list[str]:
+    """Return the changed lines of the protected files that a verdict names."""
+    lines = []
+    for quote in quotes:
+        lines += [f"{quote['path']}:", *(f"  {one.expandtabs(4)}" for one in quote["lines"])]
+        if quote["more"]:
+            lines.append(f"  and {counted(quote['more'], 'more changed line')}")
+    return lines
+
+
+def file_lines(work: Mapping[str, Any], most: int | None = None) -> list[str]:
+    return _with_rest([*map(_file, work["files"][:most])], work["file_count"])
+
+
 def _file(file: Json) -> str:
     counts = "(binary)" if file["added"] is None else f"+{file['added']} -{file['removed']}"
     return f"{file['path']} {counts}"
@@ -94,31 +109,65 @@ def _with_rest(lines: list[str], count: int) -> list[str]:
 
 @click.command("diff", epilog=examples("diff ENG-7", "diff approval-3f9c2a71d0 | git apply"))
 @click.argument("key")
+@click.option("--parts", is_flag=True, help="Include the parts of a goal that has its own branch.")
 @remote_options
-def diff(key: str, data: Path, out: Output) -> None:
+def diff(key: str, parts: bool, data: Path, out: Output) -> None:
     """Print the changes of an item, or of a request to push or merge.
 
-    A pipe gets a patch for `git apply`. The exit code is 4 if the diff is beyond its limit."""
+    A goal shows the work of its parts together. A pipe gets a patch for `git apply`. The exit
+    code is 4 if the diff is beyond its limit."""
     is_terminal = sys.stdout.isatty()
-    args = {"handle": _seat_of(data, key), "of": key, "binary": not is_terminal}
-    (row,) = ask(data, "workspace.diff", args)
+    row = read_diff(data, key, binary=not is_terminal, parts=parts)
     found = json.loads(row)
-    patch = b"".join(base64.b64decode(file["patch"]) for file in found["files"])
     if out.format != "table":
         out.one(row)
     elif is_terminal:
-        lines = visible_lines(patch.decode(errors="replace")).split("\n")
-        if sink.rich_here():
-            lines = [click.style(line, fg=_COLOURS.get(line[:1])) for line in lines]
-        sink.write_text("\n".join(lines))
+        sink.write_text(for_terminal(found))
     else:
-        sink.write(patch)
-    if found["more_files"] or any(file["cut"] for file in found["files"]):
-        whole = f"git diff {found['start'][:12]} {found['end'][:12]}"
-        raise Failed(f"this diff is cut at its limit; `{whole}` prints all", PARTIAL)
+        sink.write(_patch(found))
+    if cut := what_is_cut(found):
+        raise Failed(cut, PARTIAL)
+
+
+def read_diff(data: Path, key: str, *, binary: bool = False, parts: bool = False) -> bytes:
+    """`key` may also be the id of a request. Raises Failed."""
+    if not parts and (seat := _seat_of(data, key)):
+        (row,) = ask(data, "workspace.diff", {"handle": seat, "of": key, "binary": binary})
+        return row
+    (row,) = ask(data, "workspace.parts_diff", {"key": key, "binary": binary})
+    if not json.loads(row)["parts"]:
+        raise Failed(visible(f"no pushed change is recorded for {key[:64]}"), REFUSED)
+    return row
+
+
+def _patch(found: Json) -> bytes:
+    return b"".join(base64.b64decode(file["patch"]) for file in found["files"])
+
+
+def for_terminal(found: Json) -> str:
+    return "\n".join(
+        map(coloured, visible_lines(_patch(found).decode(errors="replace")).split("\n"))
+    )
+
+
+def coloured(line: str) -> str:
+    """Colour a line of a diff, if the terminal has colours."""
+    return click.style(line, fg=_COLOURS.get(line[:1])) if sink.rich_here() else line
+
+
+def what_is_cut(found: Json) -> str:
+    if not (
+        found["more_files"] or found.get("more_parts") or any(f["cut"] for f in found["files"])
+    ):
+        return ""
+    if "parts" in found:
+        return "this diff is cut at its limit; run `crewlet work diff` for each part"
+    whole = f"git diff {found['start'][:12]} {found['end'][:12]}"
+    return f"this diff is cut at its limit; `{whole}` prints all"
 
 
 def _seat_of(data: Path, key: str) -> str:
+    """Return '' for an item without a pushed change of its own."""
     if key.startswith("approval-"):
         seats = [row["handle"] for row in map(json.loads, ask(data, "todo")) if row["id"] == key]
         if not seats:
@@ -126,7 +175,7 @@ def _seat_of(data: Path, key: str) -> str:
         return str(seats[0])
     pushed = [one for one in branches_of(data, key) if one["files"]]
     if not pushed:
-        raise Failed(visible(f"no pushed change is recorded for {key[:64]}"), REFUSED)
+        return ""
     if len(pushed) > 1:
         note(f"this is the latest branch, {pushed[0]['branch']}; `crewlet work show` lists all")
     return str(pushed[0]["seat"])

@@ -69,6 +69,14 @@ class Agents:
                 *change("ENG-8", "a + b", "str(a + b)", "Return text", "Done."),
                 "The test wants a number.",
             ],
+            ("Dev", "ENG-10"): [
+                call(
+                    "workspace_run", command=r"printf 'clean:\n\trm -rf __pycache__\n' >>Makefile"
+                ),
+                call("workspace_push", message="Add make clean"),
+                call("work_update", key="ENG-10", state="done"),
+                "`make clean` now deletes Python's cache.",
+            ],
         }
 
     def __call__(self, asked):

@@ -1,0 +1,1 @@
+"""What waits for a person, and how the commands settle it."""

@@ -1,0 +1,48 @@
+"""Reads single keys and texts from a terminal."""
+
+from __future__ import annotations
+
+import os
+import select
+import sys
+import termios
+import tty
+from collections.abc import Mapping
+from typing import Final
+
+import click
+
+QUIET_S: Final = 0.1
+"""Longer than the gap between the repeats of a key that is held down."""
+
+QUIT: Final = "q"
+_END_OF_INPUT: Final = ("", "\x03", "\x04")
+
+
+def choose(question: str, choices: Mapping[str, str]) -> str:
+    """Return the key of a choice. What was typed before the question appeared is dropped.
+
+    Otherwise a second press would say yes to something that was not on the screen."""
+    fd = sys.stdin.fileno()
+    before = termios.tcgetattr(fd)
+    keys = "  ".join(f"{click.style(key, bold=True)} {what}" for key, what in choices.items())
+    try:
+        tty.setraw(fd)  # Ctrl-C is then a key, and cannot end the process with the echo off
+        while select.select([fd], [], [], QUIET_S)[0] and os.read(fd, 1024):
+            pass
+        click.echo(f"{question}{keys} > ", nl=False)
+        # A pasted text arrives in one piece, and so matches no choice.
+        while (key := os.read(fd, 1024).decode(errors="replace").lower()) not in choices:
+            if key in _END_OF_INPUT:
+                raise EOFError
+    finally:
+        termios.tcsetattr(fd, termios.TCSADRAIN, before)
+    click.echo(choices[key])
+    return key
+
+
+def text(question: str, start: str = "") -> str:
+    """Unlike `input`, this takes a pasted text of several lines, and of over 4,095 bytes."""
+    from prompt_toolkit import prompt
+
+    return prompt(f"{question} ", default=start).strip()

@@ -1,0 +1,40 @@
+"""Reads what waits for a person."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from crewlet.cli.exits import REFUSED, Failed
+from crewlet.cli.node_client import ask
+from crewlet.cli.output import note
+from crewlet.cli.terminal import visible
+from crewlet.cli.todo_items import item_rows
+
+Row: TypeAlias = Mapping[str, Any]
+
+
+def needs(data: Path, person: str | None = None) -> list[dict[str, Any]]:
+    """Return the rows of the inbox, and print a note for what they lack."""
+    try:
+        (report,) = map(json.loads, ask(data, "report", {"person": person or "", "history": False}))
+    except Failed as failed:
+        # A turn that may not read the tracker is refused it.
+        if failed.code != REFUSED:
+            raise
+        return [*map(json.loads, ask(data, "todo")), *item_rows(data, person)]
+    missing = report["coverage"]["missing"]
+    if "requests" in missing:
+        raise Failed(visible(missing["requests"]))
+    for part, reason in missing.items():
+        note(visible(f"the {part} are missing: {reason}"))
+    if report["coverage"]["omitted"]:
+        note("some items may be left out; `crewlet work ls` has all")
+    return list(report["needs_you"])
+
+
+def reviews(data: Path, of: str = "") -> list[Row]:
+    """Return the work that waits for a yes: of an item, of a request, or of all requests."""
+    return [json.loads(row) for row in ask(data, "workspace.review", {"of": of})]

@@ -1,0 +1,233 @@
+"""`crewlet review`: goes through what waits for a person, one row at a time."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import sys
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import click
+from msgspec import Struct
+
+from crewlet.cli import stdout as sink
+from crewlet.cli.decisions import keys, text
+from crewlet.cli.decisions.needs import Row, needs, reviews
+from crewlet.cli.decisions.settle import accept, decide_merge, settle
+from crewlet.cli.exits import Failed
+from crewlet.cli.node_client import NoNode, NoReply, command_for
+from crewlet.cli.options import examples, remote_options
+from crewlet.cli.output import Output, encode, note
+from crewlet.cli.terminal import visible
+from crewlet.cli.work_code import for_terminal, read_diff, what_is_cut
+from crewlet.turns.runs.publication import MERGE, PUSH
+
+YES: Final = "y"
+NO: Final = "n"
+ANSWER: Final = "a"
+DIFF: Final = "d"
+SKIP: Final = "s"
+
+_CHOICES: Final = {
+    "merge": {YES: "merge", NO: "send back", DIFF: "diff"},
+    "review": {YES: "accept", NO: "send back", DIFF: "diff"},
+    "approval": {YES: "approve", NO: "refuse"},
+    "question": {ANSWER: "answer"},
+    "asked": {ANSWER: "answer"},
+    "loop": {YES: "continue", NO: "drop the messages"},
+    "lesson": {YES: "accept", NO: "reject"},
+    "failed": {YES: "try again"},
+}
+"""By kind. No key ends a row of another kind."""
+
+_MAY_HAVE_WORK: Final = ("review", "stalled", "assigned", "unassigned")
+
+
+class Case(Struct, frozen=True):
+    """A row of the inbox, with the `review` of its work if a yes would merge some."""
+
+    row: Row
+    review: Row | None = None
+
+    @property
+    def kind(self) -> str:
+        return "merge" if self.review else str(self.row["kind"])
+
+    @property
+    def id(self) -> str:
+        return str(self.review["request"] or self.review["key"] if self.review else self.row["id"])
+
+
+@click.command(epilog=examples("review", "review --person ada | less"))
+@click.option("--person", metavar="HANDLE", help="Only what waits for this person.")
+@remote_options
+def review(person: str | None, data: Path, out: Output) -> None:
+    """Go through what waits for you, and decide with one key.
+
+    A merge shows the agent's summary, why the node asks, its findings, what people have written,
+    and the files. A yes is for the commit that is shown. Without a terminal, or with -o json, it
+    prints the same and changes nothing."""
+    cases = _cases(data, person)
+    if out.format != "table":
+        out.rows((encode({**one.row, "review": one.review}) for one in cases), ())
+        return
+    open_cases = [one for one in cases if one.kind in _CHOICES]
+    if not cases:
+        click.echo("Nothing waits for you.")
+    elif sys.stdin.isatty() and sys.stdout.isatty():
+        _go_through(open_cases, data, person)
+    else:
+        for number, case in enumerate(open_cases, 1):
+            _show(case, f"{number}/{len(open_cases)}")
+            _print(_commands(case, data))
+    if others := [one.row for one in cases if one.kind not in _CHOICES]:
+        click.echo("\nNo key settles these:")
+        _print((row["kind"], [row["text"], f"  {row['command']}"]) for row in others)
+
+
+def _cases(data: Path, person: str | None) -> list[Case]:
+    requests = {one["request"]: one for one in reviews(data)}  # the node refuses this to a turn
+    cases = []
+    for row in needs(data, person):
+        if person and row["people"] and person not in row["people"]:
+            continue
+        cases.append(
+            Case(row, requests[row["id"]]) if row["id"] in requests else _case_of(row, data)
+        )
+    return cases
+
+
+def _case_of(row: Row, data: Path) -> Case:
+    found = reviews(data, row["id"]) if row["kind"] in _MAY_HAVE_WORK else []
+    return Case(row, found[0] if found else None)
+
+
+def _show(case: Case, place: str) -> None:
+    click.secho(f"\n[{place}] {visible(text.heading(case.row, case.review))}", bold=True)
+    _print(text.of_merge(case.review) if case.review else text.of_row(case.row))
+
+
+def _print(facts: text.Facts) -> None:
+    columns = shutil.get_terminal_size((1000, 0)).columns if sys.stdout.isatty() else 1000
+    sink.write_text("".join(f"{line}\n" for line in text.lines_of(facts, columns)))
+
+
+def _commands(case: Case, data: Path) -> text.Facts:
+    choices = _choices(case)
+    if ANSWER in choices:
+        yield "answer", [command_for(data, "answer", case.id, "TEXT")]
+    elif case.kind == "failed":
+        yield "retry", [command_for(data, "answer", case.id, "yes")]
+    else:
+        yield "diff", [command_for(data, "work", "diff", case.id)] if DIFF in choices else []
+        yield "yes", [command_for(data, "approve", case.id)]
+        yield "no", [command_for(data, "refuse", case.id, "REASON")]
+
+
+def _choices(case: Case) -> dict[str, str]:
+    options = enumerate((case.row.get("options") or ())[:9], 1)
+    chosen = {str(number): visible(option[:20]) for number, option in options}
+    diff = {DIFF: "diff"} if case.row["tool"] in (MERGE, PUSH) else {}
+    return {**chosen, **_CHOICES[case.kind], **diff, SKIP: "skip", keys.QUIT: "quit"}
+
+
+# -- in a terminal ---------------------------------------------------------------------
+
+
+def _go_through(cases: Sequence[Case], data: Path, person: str | None) -> None:
+    """Ctrl-C and Ctrl-D quit. What was decided before them stays so."""
+    tally = Counter[str]()
+    with suppress(KeyboardInterrupt, EOFError):
+        for number, case in enumerate(cases, 1):
+            outcome = _take_up(case, f"{number}/{len(cases)}", data, person)
+            if outcome == "quit":
+                break
+            tally[outcome] += 1
+    if cases:
+        left = len(cases) - tally["decided"] - tally["gone"]
+        click.echo(f"\n{tally['decided']} decided, {left} left.")
+
+
+def _take_up(listed: Case, place: str, data: Path, person: str | None) -> str:
+    """Return `decided`, `skipped`, `gone` or `quit`.
+
+    After a refusal by the node, the row is shown anew, and a typed text is kept."""
+    draft = ""
+    while (case := _current(listed, data, person)) is not None:
+        _show(case, place)
+        click.echo()
+        said = None
+        while said is None:
+            key = keys.choose("", _choices(case))
+            if key in (SKIP, keys.QUIT):
+                return "skipped" if key == SKIP else "quit"
+            said = _act_on(key, case, draft, data)
+        try:
+            rows = _settle(case, said, data)
+        except (NoNode, NoReply):
+            raise
+        except Failed as failed:
+            note(str(failed))
+            draft = "" if said in ("yes", "no") else said.removeprefix("no: ")
+        else:
+            _print(("", [row["note"]]) for row in rows)
+            return "decided"
+    click.echo(f"\n[{place}] {visible(text.heading(listed.row, listed.review))} waits no more.")
+    return "gone"
+
+
+def _current(case: Case, data: Path, person: str | None) -> Case | None:
+    """Read a row again, because a new commit or new words may have replaced its request."""
+    if (old := case.review) is None:
+        rows = (row for row in needs(data, person) if row["id"] == case.id)
+        return next((_case_of(row, data) for row in rows if row["kind"] == case.kind), None)
+    found = reviews(data, old["key"])
+    return next((Case(case.row, one) for one in found if one["branch"] == old["branch"]), None)
+
+
+def _act_on(key: str, case: Case, draft: str, data: Path) -> str | None:
+    """Return the answer that the key gives. None goes back to the keys."""
+    if key == DIFF:
+        _show_diff(case, data)
+        return None
+    if key.isdigit():
+        return str(case.row["options"][int(key) - 1])
+    if key == YES:
+        return "yes"
+    if key == ANSWER:
+        return keys.text("Your answer (empty goes back):", draft) or None
+    if case.kind in ("merge", "review"):
+        reason = keys.text("What must change (empty goes back):", draft)
+        return f"no: {reason}" if reason else None
+    reason = keys.text("Reason (optional):", draft) if case.kind == "approval" else ""
+    return f"no: {reason}" if reason else "no"
+
+
+def _settle(case: Case, said: str, data: Path) -> list[Row]:
+    if case.review:
+        return decide_merge(case.review, said, data)
+    if case.kind == "review" and said == "yes":  # work that has passed meanwhile was not shown
+        return accept(case.id, data)
+    return settle(case.row, said, data)
+
+
+def _show_diff(case: Case, data: Path) -> None:
+    try:
+        found = json.loads(read_diff(data, case.id))
+    except Failed as failed:
+        note(str(failed))
+        return
+    if case.review and found.get("end") != case.review["commit"]:
+        note("the item has newer work than this; skip it, and run `crewlet review` again")
+        return
+    patch = for_terminal(found)
+    if patch.count("\n") + 2 > shutil.get_terminal_size().lines:
+        click.echo_via_pager(patch)
+    else:
+        click.echo(patch)
+    if cut := what_is_cut(found):
+        note(cut)

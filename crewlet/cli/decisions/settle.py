@@ -1,0 +1,282 @@
+"""Gives a person's answer to a row of the inbox. Functions return rows, or raise Failed."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import click
+
+from crewlet.cli.decisions.needs import Row, needs, reviews
+from crewlet.cli.decisions.text import words_lines
+from crewlet.cli.exits import REFUSED, USAGE, Failed
+from crewlet.cli.node_client import ask
+from crewlet.cli.options import ITEM_KEY
+from crewlet.cli.output import note
+from crewlet.cli.state import StateCall
+from crewlet.cli.terminal import visible
+from crewlet.cli.work_code import branches_of
+from crewlet.common.wording import argument
+
+_DECIDED: Final = ("approval", "loop", "lesson", "review", "question", "asked")
+"""The kinds of row that `approve` and `refuse` take."""
+
+
+def say_yes(id: str, data: Path) -> list[Row]:
+    """Held work goes before the question that holds it."""
+    return _decide_work(id, "yes", data, state="held") or decide(id, "yes", data)
+
+
+def decide_merge(review: Row, text: str, data: Path) -> list[Row]:
+    """Answer for the very commit that `review` shows."""
+    if review["request"]:
+        said = {"handle": review["seat"], "run_id": review["request"], "text": text}
+        return _act(data, "run.answer", said)
+    if text != "yes":
+        return _review(review["key"], text, data)
+    yes = {"handle": review["seat"], "of": review["key"], "commit": review["commit"], "text": text}
+    return _act(data, "workspace.decide", yes)
+
+
+def _act(data: Path, verb: str, args: Mapping[str, object]) -> list[Row]:
+    return [json.loads(row) for row in ask(data, verb, args)]
+
+
+def decide(id: str, text: str, data: Path) -> list[Row]:
+    """Say yes or no."""
+    row = row_of(id, data)
+    if text == "yes" and row.get("commit"):
+        yes = {"handle": row["handle"], "of": row["id"], "commit": row["commit"], "text": text}
+        return _act(data, "workspace.decide", yes)
+    is_unattended = row["kind"] in ("stalled", "assigned", "unassigned")
+    if is_unattended and (decided := _decide_work(id, text, data)):
+        return decided
+    if text != "yes" and row["kind"] in ("asked", "question") and _stop_merge(id, data):
+        note(f"the work on {id.upper()} is now merged only after a new yes")
+    if row["kind"] not in _DECIDED:
+        way = f"use `crewlet answer {argument(id)} TEXT`"
+        raise Failed(f"no request {id[:64]!r} waits for a yes or no; {way}", REFUSED)
+    if row.get("options") and not _choice(row, text):
+        options = f"Choose one of: {' | '.join(row['options'])}"
+        way = f"`crewlet answer {argument(id)} TEXT` also takes your own words"
+        raise Failed(visible(f"{row['question']} {options}; {way}"), USAGE)
+    if row["kind"] in ("question", "asked") and not row.get("options") and sys.stdin.isatty():
+        asked = visible(f"This is a question: {row.get('question') or row['text']}")
+        click.confirm(f"{asked}\nAnswer it with {text!r}?", abort=True, err=True)
+    return settle(row, text, data)
+
+
+def row_of(id: str, data: Path) -> Row:
+    """An item's key also names the question that a turn has asked on it."""
+    key = id.upper()
+    requests: list[Row] = [json.loads(row) for row in ask(data, "todo")]
+    found = [row for row in requests if row["id"] == id]
+    if not found:
+        on_item = (row for row in requests if row["conversation"] == f"tracker:{key}")
+        found = [row for row in needs(data) if row["id"] in (id, key)]
+        found = found[:1] or [row for row in on_item if row["kind"] == "question"]
+    if len(found) > 1:
+        raise Failed("several seats have this id; use `crewlet run answer HANDLE ID`", REFUSED)
+    if found:
+        return found[0]
+    # An item's merge may stand for it in the list, and work outlasts its request.
+    if ITEM_KEY.fullmatch(id) or _unasked_work(id, data):
+        return {"kind": "review", "id": id}
+    raise _no_request(id)
+
+
+def _no_request(id: str) -> Failed:
+    return Failed(f"no request {id[:64]!r} waits for an answer; see `crewlet report`", REFUSED)
+
+
+def settle(row: Row, text: str, data: Path) -> list[Row]:
+    id = row["id"]
+    write = StateCall(data, True, {})
+    match row["kind"]:
+        case "question" | "approval" | "loop":
+            if row["kind"] == "approval":
+                _is_yes(text)  # the node would take "ok" for a refusal
+            said = {"handle": row["handle"], "run_id": id, "text": text}
+            return _act(data, "run.answer", said)
+        case "lesson":
+            verb = "lesson.accept" if _is_yes(text) else "lesson.reject"
+            return _act(data, verb, {"id": id, "version": row["version"]})
+        case "failed":
+            verb, effect = ("dlq.replay", "replayed") if _is_yes(text) else ("dlq.drop", "dropped")
+            (letter,) = map(json.loads, ask(data, verb, {"ids": [id]}))
+            if not letter[effect]:
+                raise Failed(visible(letter["note"]), REFUSED)
+            return _done(id, effect)
+        case "asked":
+            choice = {"answers": row.get("comment"), "choice": _choice(row, text)}
+            write("work.comment", {"key": id, "text": text, **choice})
+            return _done(id, "answered")
+        case "review":
+            return _review(id, _as_verdict(text), data)
+        case "unassigned":
+            write("work.set", {"key": id, "assignee": text})
+            return _done(id, f"assigned to {text}")
+        case "assigned" | "stalled":
+            write("work.comment", {"key": id, "text": text})
+            return _done(id, "commented")
+        case "held" if row["code"] == "paused" and _is_yes(text):
+            return _act(data, "seat.resume", {"handle": id})
+        case _:
+            way = row.get("fix") or f"run `{row['command']}`"
+            raise Failed(visible(f"{row['text']}; an answer cannot end that: {way}"), REFUSED)
+
+
+def _as_verdict(text: str) -> str:
+    """Return `yes`, `no` or `no: REASON`. Any other text is a reason."""
+    from crewlet.features.approvals.grammar import read_answer  # `todo` starts without it
+
+    said = read_answer(text)
+    return f"no: {said.text}" if said.text else said.answer
+
+
+def _is_yes(text: str) -> bool:
+    from crewlet.features.approvals.grammar import read_answer
+
+    if (said := read_answer(text).answer) == "text":
+        raise Failed('answer `yes`, `no` or "no, REASON"', USAGE)
+    return said == "yes"
+
+
+def _choice(row: Row, text: str) -> str:
+    """A reason may follow the option, after a colon."""
+    from crewlet.features.work.tracker.comments import option_in
+
+    options = row.get("options") or ()
+    return option_in(text, options) or option_in(text.partition(":")[0], options)
+
+
+def _done(target: str, said: str) -> list[Row]:
+    return [{"target": target, "node": "", "changed": True, "note": said}]
+
+
+def _unasked_work(id: str, data: Path) -> list[Row]:
+    """Return the open work of an item, or of an earlier request, for which no request waits."""
+    if not ITEM_KEY.fullmatch(id) and not id.startswith("approval-"):
+        return []
+    with suppress(Failed):  # the caller's next step says why
+        branches = branches_of(data, id)
+        if any(one["request"] for one in branches):  # the key then stands for that request
+            branches = [one for one in branches if not (one["mergeable"] and _is_set_aside(one))]
+        found = (one for one in branches if not one["request"])
+        return [one for one in found if one["mergeable"] or one["approved"] or _may_land(one)]
+    return []
+
+
+def _may_land(work: Row) -> bool:
+    is_open = work["state"] not in ("", "merged", "withdrawn")
+    return bool(is_open and work["merges"] and work["files"])
+
+
+def _is_on_forge(work: Row) -> bool:
+    """Such work takes a yes, which counts once the forge allows the merge."""
+    return bool(work["state"] == "submitted" and work["check"])
+
+
+def _is_set_aside(work: Row) -> bool:
+    return work["state"] in ("withdrawn", "pushed")
+
+
+def _decide_work(id: str, text: str, data: Path, state: str = "") -> list[Row]:
+    """Empty if `id` names no such work in this state. A yes is for one branch, a no for all."""
+    found = [one for one in _unasked_work(id, data) if state in ("", one["state"])]
+    if text == "yes":
+        ready = [one for one in found if one["mergeable"] or one["approved"] or _is_on_forge(one)]
+        found = sorted(ready, key=_is_set_aside)[:1]
+    elif found := [one for one in found if one["state"] != "withdrawn"]:
+        found += [one for one in branches_of(data, id) if one["request"]]
+    decisions = [_decision(id, work, text) for work in found]
+    return [row for one in decisions for row in _act(data, "workspace.decide", one)]
+
+
+def _stop_merge(id: str, data: Path) -> bool:
+    """A no to an item's question is also one to work that would land whatever the answer."""
+    states = ("failed", "approved", "submitted")
+    found = [one for one in _unasked_work(id, data) if one["state"] in states]
+    for work in found:
+        list(ask(data, "workspace.decide", _decision(id, work, "no")))
+    return bool(found)
+
+
+def _decision(id: str, work: Row, text: str) -> Row:
+    return {"handle": work["seat"], "of": id, "commit": work["head"], "text": text}
+
+
+def _review(key: str, text: str, data: Path) -> list[Row]:
+    """Decide on an item's work. Without any, accept the item or send it back."""
+    if decided := _decide_work(key, text, data):
+        return decided
+    if key.startswith("approval-"):  # an earlier request, whose work has gone back to its agent
+        raise _no_request(key)
+    item = _in_review(key, data)
+    if request := next((one["request"] for one in branches_of(data, key) if one["request"]), ""):
+        return _approve_by_key(item["key"], data) if text == "yes" else decide(request, text, data)
+    if text == "yes":
+        return accept(key, data)
+    if text == "no":
+        raise Failed(f'say what must change: crewlet refuse {argument(key)} "REASON"', USAGE)
+    back = {"state": "doing", "comment": text.removeprefix("no: ")}
+    StateCall(data, True, {})("work.set", {"key": key, "if_match": item["version"], **back})
+    return _done(key, "sent back")
+
+
+def accept(key: str, data: Path) -> list[Row]:
+    """Close an item in review. It merges nothing, so it refuses an item with unmerged work."""
+    item = _in_review(key, data)
+    for work in branches_of(data, key):
+        if work["request"] or work["mergeable"]:
+            raise Failed(f"a merge waits for {key}; see `crewlet review`", REFUSED)
+        if work["state"] == "submitted":
+            raise Failed(f"{work['pull_request'] or key} waits for {work['waits_for']}", REFUSED)
+        is_merged = (work["check"] or {}).get("verdict") == "merged"
+        if work["merges"] and work["files"] and not is_merged:
+            close = f"crewlet work set {argument(key)} --state done"
+            way = f"send it back to be asked again, or run `{close}`"
+            raise Failed(f"the work on {key} is not merged, and no merge waits; {way}", REFUSED)
+    StateCall(data, True, {})(
+        "work.set", {"key": key, "if_match": item["version"], "state": "done"}
+    )
+    return _done(key, "accepted")
+
+
+def _in_review(key: str, data: Path) -> Row:
+    item = StateCall(data, True, {}).read("work.show", {"key": key, "comments": 1})
+    if item["state"] != "review":
+        raise Failed(f"{key} is not in review, but {item['state']}; see `crewlet report`", REFUSED)
+    return item
+
+
+def _approve_by_key(key: str, data: Path) -> list[Row]:
+    """Say yes to the item's only request. Unlike its id, a key proves nothing about what was seen.
+
+    So another person's words, which the request quotes, stop it."""
+    waiting = [row["id"] for row in map(json.loads, ask(data, "todo")) if _is_about(row, key)]
+    found = [one for one in reviews(data, key) if one["request"]]
+    ids = list(dict.fromkeys([*(one["request"] for one in found), *waiting]))
+    commands = " or ".join(f"`crewlet approve {argument(id)}`" for id in ids)
+    if not ids:
+        raise _no_request(key)
+    if len(ids) > 1:
+        raise Failed(f"several requests wait for {key}; name one: {commands}", REFUSED)
+    if not found:
+        raise Failed(f"no merge of its own waits for {key}; run {commands}", REFUSED)
+    (review,) = found
+    commit = review["commit"][:7]
+    if unseen := [one for one in review["words"] if not one["is_yours"]]:
+        lines = [f"{key} is not merged, because of these words:", *words_lines(unseen)]
+        raise Failed("\n".join([*lines, f"{commands} merges {commit} all the same"]), REFUSED)
+    rows = decide_merge(review, "yes", data)
+    return [{**row, "note": f"{commit} {row['note']}", "commit": review["commit"]} for row in rows]
+
+
+def _is_about(row: Row, key: str) -> bool:
+    is_request = row["kind"] in ("approval", "question", "loop")
+    return bool(is_request and row["conversation"] == f"tracker:{key.upper()}")

@@ -1,0 +1,85 @@
+"""Puts a row of the inbox into lines for `crewlet review`. No I/O.
+
+What agents and people wrote stands behind a bar, so that it cannot pass for the node's words.
+"""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterable, Iterator
+from datetime import datetime
+from typing import Final, TypeAlias
+
+from crewlet.cli.decisions.needs import Row
+from crewlet.cli.terminal import visible
+from crewlet.cli.work_code import file_lines, quoted_lines
+from crewlet.turns.runs.actions import action_of
+from crewlet.turns.runs.publication import publication_of
+
+LABEL_WIDTH: Final = 10
+FILES_SHOWN: Final = 20
+BAR: Final = "| "
+
+Facts: TypeAlias = Iterator[tuple[str, list[str]]]
+
+
+def heading(row: Row, review: Row | None) -> str:
+    if review is not None:
+        return str(review["title"])
+    if item := row.get("item"):
+        return f"{item['key']}: {item['title']}"
+    return " in ".join(filter(None, (row["handle"], row["conversation"]))) or row["id"]
+
+
+def lines_of(facts: Facts, columns: int) -> Iterator[str]:
+    width = max(columns - LABEL_WIDTH, 20)
+    for label, values in facts:
+        wrapped = (part for one in values if one for part in _wrapped(one, width))
+        for index, line in enumerate(wrapped):
+            yield f"{'' if index else label:<{LABEL_WIDTH}}{line}"
+
+
+def _wrapped(text: str, width: int) -> list[str]:
+    indent = BAR if text.startswith(BAR) else " " * (len(text) - len(text.lstrip()))
+    return textwrap.wrap(visible(text), width, subsequent_indent=indent, break_on_hyphens=False)
+
+
+def _quoted(text: str) -> list[str]:
+    return [f"{BAR}{line.expandtabs(4)}" for line in text.strip().splitlines()]
+
+
+def words_lines(words: Iterable[Row]) -> Iterator[str]:
+    for one in words:
+        when = f"{datetime.fromisoformat(one['at']).astimezone():%a %H:%M}"
+        yield visible(f"{one['by']}, {one['where']}, {when}")
+        yield from map(visible, _quoted(one["text"]))
+
+
+def of_merge(review: Row) -> Facts:
+    """The node's facts follow the summary, so that a long one cannot push them off the screen."""
+    yield "merge", [f"{review['commit'][:7]} of {review['seat']} into {review['base']}"]
+    yield "summary", _quoted(review["summary"])
+    yield "files", file_lines(review, FILES_SHOWN)
+    yield "check", [review["check"]]
+    yield "pull", [review["pull_request"]]
+    yield "why", [review["why"]]
+    yield "findings", [review["findings"], *quoted_lines(review["quotes"])]
+    yield "words", list(words_lines(review["words"]))
+
+
+def of_row(row: Row) -> Facts:
+    seat = row["handle"] or "the node"
+    match row["kind"]:
+        case "question" | "asked":
+            yield "question", _quoted(row.get("question") or row["text"])
+            options = enumerate(row.get("options") or (), 1)
+            yield "options", [f"{number}  {option}" for number, option in options]
+        case "approval" if asked := publication_of(row["tool"], row["arguments"]):
+            yield "request", [f"{seat} wants to {asked.action}", *asked.lines()]
+        case "approval":  # a yes releases exactly these arguments, so they are never cut
+            action = action_of(row["tool"], row["arguments"]) or f"call {row['tool']}"
+            yield "request", [f"{seat} wants to {action}", *_quoted(row["arguments"])]
+        case "review":
+            yield "review", [row.get("fix") or "It is in review, and has nothing to merge."]
+        case kind:
+            yield kind, _quoted(row["text"])

@@ -1,0 +1,185 @@
+"""A person settles the night's work: `crewlet review`, `approve`, and a goal's diff."""
+
+import json
+import sys
+from types import SimpleNamespace
+
+import pytest
+
+from tests.cli.test_prompt import Terminal
+from tests.features.landing.checks.shop import call, mend, run, running, work
+from tests.features.landing.forge.team import working
+from tests.stories.test_pull_requests import forge  # noqa: F401 - a fixture
+
+pytestmark = pytest.mark.real
+
+ASK = {"check": "sh check.sh", "merge": "ask", "sandbox": "off"}
+
+
+@pytest.fixture
+def shop():
+    """A node that the test embeds would refuse its commands while a turn runs."""
+    with running({"dev": ASK, "two": {**ASK, "repo": "./dev"}}) as shop:
+        yield shop
+
+
+def waits(shop, script, *more, **fields):
+    """File an item, and return its key and the request to merge its work."""
+    key = shop.file("dev", *work(script), *more, **fields)
+    (request,) = shop.wait(lambda: shop.waiting(key))
+    shop.after(key)
+    return key, request
+
+
+def terminal(shop, *words):
+    def environment(**more):
+        return {**shop._environment, **more}
+
+    return Terminal(SimpleNamespace(environment=environment, folder=shop.folder), *words)
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(3050, 3052)
+def test_one_pass_merges_sends_back_answers_and_skips(shop):
+    merged, _ = waits(shop, "echo a > a.txt; echo 'left-pad==1' > requirements.txt; touch uv.lock")
+    back, _ = waits(shop, "echo 80 > b.txt", *mend("echo 90 > b.txt"))
+    skipped, left = waits(shop, "echo c > c.txt")
+    question = call("work_comment", key="ENG-4", text="Red?", ask="ada", options=["Red", "Blue"])
+    asked = shop.file("dev", question, "I wait.")
+    shop.after(asked)
+
+    screen = terminal(shop, "review")
+    shown = screen.until("q quit >")
+    assert "| All tests pass." in shown and "+left-pad==1" in shown and "a.txt +1 -0" in shown
+    assert "uv.lock" in shown and "uv.lock:" not in shown
+    screen.type("d")
+    screen.until("+++ b/a.txt")
+    for prompt, keys in [
+        ("q quit >", "y"),
+        ("q quit >", "n"),
+        ("What must change", "It is 90\r"),
+        ("q quit >", "s"),
+        ("q quit >", "2"),
+    ]:
+        screen.until(prompt)
+        screen.type(keys)
+    screen.until("3 decided, 1 left.")
+    assert screen.process.wait(20) == 0
+
+    shop.reaches(merged, "done")
+    shop.after(back, 2)
+    assert "It is 90" in shop.requests[back][-1] and not shop.has("dev", "b.txt")
+    assert shop.waiting(skipped) == [left]
+    assert [one["choice"] for one in shop.item(asked)["comments"] if "choice" in one] == ["Blue"]
+
+
+@pytest.mark.certifies(3050)
+def test_a_key_does_not_merge_a_commit_that_was_not_shown(shop):
+    key, first = waits(shop, "echo 80 > b.txt", *mend("echo 90 > b.txt"))
+    screen = terminal(shop, "review")
+    screen.until("q quit >")
+    shop.say(key, "no: It is 90")
+    shop.after(key, 2)
+    (second,) = shop.wait(lambda: shop.waiting(key))
+    screen.type("y")
+    assert first["commit"][:7] not in screen.until(f"{second['commit'][:7]} of dev into main")
+    screen.until("q quit >")
+    screen.type("\x03")
+    screen.until("0 decided, 1 left.")
+    assert shop.waiting(key) == [second]
+
+
+@pytest.mark.certifies(3050, 3052)
+def test_without_a_terminal_it_prints_the_same_and_changes_nothing(shop):
+    key, request = waits(shop, r"seq 25 > Makefile; printf 'a\033[2Jb\n' > .npmrc")
+    printed = shop.text("review", typed="y\ny\n")
+    assert "+20\n" in printed and "+21" not in printed and "and 5 more changed lines" in printed
+    assert r"+a\x1b[2Jb" in printed and f"crewlet approve {request['id']}" in printed
+    assert "+20" in shop.text("todo") and "+20" in shop.text("work", "show", key)
+    assert "+20" not in json.dumps([shop.call("todo"), shop.comments(key)])  # viewers read these
+    (row,) = shop.cli("review")
+    assert row["review"]["commit"] == request["commit"] and shop.waiting(key) == [request]
+
+
+@pytest.mark.certifies(3050)
+def test_a_turn_is_refused_the_review(shop):
+    script = f"CREWLET_DATA={shop.data} {sys.executable} -m crewlet review; echo code $?"
+    key = shop.file("dev", run(script), "Tried.")
+    shop.after(key)
+    assert "code 3" in shop.requests[key][-1] and "own terminal" in shop.requests[key][-1]
+
+
+@pytest.mark.certifies(3051)
+def test_approve_reports_on_each_id_and_takes_a_key(shop):
+    first, request = waits(shop, "echo a > a.txt")
+    second, other = waits(shop, "echo b > b.txt")
+    done = shop.command("approve", "approval-0000000000", request["id"], second, "-o", "json")
+    rows = json.loads(done.stdout)
+    assert done.returncode == 4 and [one["changed"] for one in rows] == [False, True, True]
+    assert "no request" in rows[0]["error"] and other["commit"][:7] in rows[2]["note"]
+    shop.reaches(first, "done")
+    shop.reaches(second, "done")
+
+
+@pytest.mark.certifies(3053)
+@pytest.mark.parametrize(
+    "changes",
+    [
+        [{"state": "done"}, {"state": "review"}],
+        [{"state": "dropped"}, {"state": "doing"}],
+        [{"assignee": "ada"}],
+        [{"assignee": "ada", "state": "doing"}],
+        [{"assignee": "ada"}, {"assignee": "dev"}],
+        [{"assignee": "two"}],
+    ],
+    ids=json.dumps,
+)
+def test_passed_work_can_be_merged_from_its_item(shop, changes):
+    key, request = waits(shop, "echo a > a.txt")
+    for change in changes:
+        shop.write("work.set", key=key, **change)
+        shop.wait(lambda: not shop.waiting(key))
+        if change.get("state") in ("done", "dropped"):
+            shop.landing(key, "withdrawn")
+            assert shop.command("approve", key).returncode == 3
+    (review,) = shop.wait(lambda: shop.call("workspace.review", of=key))
+    assert review["commit"] == request["commit"]
+    shop.text("approve", key)
+    shop.reaches(key, "done")
+    assert shop.has("dev", "a.txt")
+
+
+@pytest.mark.certifies(3053)
+def test_a_yes_opens_the_pull_request_of_a_reassigned_item_again(forge):  # noqa: F811
+    with working(forge, merge="ask") as team:
+        key, _ = team.hand_over(*work("echo a > a.txt"))
+        team.ci(key)
+        team.wait(lambda: team.waiting(key))
+        team.write("work.set", key=key, assignee="ada")
+        team.landing(key, "withdrawn")
+        team.after_polls()
+        team.text("approve", key)
+        team.until_state(key, "done")
+        assert team.on_main("a.txt") == "a"
+
+
+@pytest.mark.certifies(3054)
+def test_a_goal_shows_the_work_of_its_parts_and_no_other(shop):
+    goal = shop.file("ada")
+    first, _ = waits(shop, "echo one > a.txt", parent=goal)
+    shop.say(first, "yes")
+    shop.reaches(first, "done")
+    shop.commit("dev", "echo mine > person.txt")
+    inner = shop.file("ada", parent=goal)
+    waits(shop, r"echo two >> a.txt; printf '\0\1' > b.bin", parent=inner)
+    dropped, _ = waits(shop, "echo no > dropped.txt", parent=goal)
+    shop.write("work.set", key=dropped, state="dropped")
+
+    patch = shop.text("work", "diff", goal)
+    assert patch.count("diff --git") == 2 and "+one\n+two\n" in patch
+    (shop.folder / "goal.patch").write_text(patch)
+    applied = (
+        "git clone -q . ../copy; cd ../copy; git reset -q --hard main~2; git apply ../goal.patch"
+    )
+    assert shop.git("dev", f"{applied}; git status -s").split()[1::2] == ["a.txt", "b.bin"]
+    assert shop.command("work", "diff", shop.file("ada")).returncode == 3
