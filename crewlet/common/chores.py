@@ -16,12 +16,13 @@ from typing import Final
 import structlog
 from msgspec import Struct
 
+from actors.admin import Refused
 from actors.ports import BrokerError, Clock
 from actors.tasks import cancel_and_wait
 from crewlet.common.redaction import redacted
 from crewlet.errors import CrewletError
 
-FORESEEN: Final = (BrokerError, CrewletError, OSError)
+FORESEEN: Final = (BrokerError, CrewletError, OSError, Refused)
 """Errors of an outage, which usually end by themselves. Any other error is taken for a bug."""
 
 FIRST_RETRY_S: Final = 1.0

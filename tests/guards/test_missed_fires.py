@@ -6,7 +6,6 @@ import pytest
 
 from actors.ports import Unavailable
 from crewlet import topics
-from crewlet.features.work.schedule.scheduler import PEEK_S
 from tests.features.work.schedule.schedule_bench import in_a_world
 from tests.features.work.schedule.test_scheduler import NINE, at
 
@@ -51,7 +50,7 @@ def test_an_older_time_is_sent_only_if_it_was_claimed(dies, labels, outcomes):
 
 def test_a_schedule_that_is_added_between_two_checks_does_not_miss_its_first_time():
     async def play(world):
-        await world.worker("a", PEEK_S).begin()
+        await world.worker("a").begin()
         await world.until(at(8, 59, 57))
         world.apply(NINE)
         await world.until(at(9, 1))

@@ -42,7 +42,7 @@ async def leave():
         host = Stub(company=lambda: node.company, queue=node.queue, clock=clock, node_id="n")
         scheduler = Scheduler(host.company, node.queue, node.broker.store, clock, "n")
         for minute in range(6):
-            assert await scheduler.tick(Stub(may_start=lambda now: True))
+            await scheduler.tick(Stub(may_start=lambda now: True))
             for name in ("kept", "removed") if minute == 0 else ():
                 assert [row async for row in run_now(host, RunNow(name), None)]
             for _ in range(110 * (minute == 1)):

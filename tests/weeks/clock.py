@@ -63,7 +63,7 @@ def speed_up(patch, clock: SteppedClock) -> None:
     _shorten_streams(patch)
     _translate_timestamps(patch, clock)
     # Each step of the clock needs a look of the scheduler, and a sweep of the cancels.
-    patch.setattr(scheduler, "TICK_S", scheduler.PEEK_S)
+    patch.setattr(scheduler, "TICK_S", 1.0)
     patch.setattr(owner, "SWEEP_S", owner.SWEEP_S / FACTOR)
 
 

@@ -1,12 +1,14 @@
 """What the trim removes and what holds it."""
 
 import asyncio
+from functools import partial
 
 import pytest
 
+from crewlet.common.chores import Chore, Chores
 from crewlet.errors import StoreUnavailable
 from crewlet.storage.statelog.retention.rows import RETENTION, Hold, LastBackup, now_us
-from crewlet.storage.statelog.retention.trimmer import Trimmer
+from crewlet.storage.statelog.retention.trimmer import FIRST_PASS_S, Trimmer
 from crewlet.storage.statelog.trim import NodePosition
 from crewlet.testing.statelog.domain_tester import TESTER
 from crewlet.testing.statelog.registers import MULTIPLY, NAME, OLD_REGISTERS, PURGE, SET, Key
@@ -36,8 +38,9 @@ async def test_a_singleton_that_never_lasts_a_minute_still_trims(fleet):
     await a.add(3)
     await beats()
     trimmer = Trimmer(fleet.client.logs, fleet.rows, fleet.clock, min_age_days=0)
+    chore = Chore("trim", partial(trimmer.trim, NAME, STREAM), 60, first_s=FIRST_PASS_S)
     with pytest.raises(TimeoutError):
-        await asyncio.wait_for(trimmer.run(lambda: {NAME: STREAM}), 10)
+        await asyncio.wait_for(Chores(fleet.clock).run(chore), 10)
     assert fleet.first == 3
 
 

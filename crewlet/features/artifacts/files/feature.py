@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from typing import Any, Final
 
-import structlog
-
 from actors.fleet.lease import SeatLease
 from crewlet.broker.blobs import HasBlobs
-from crewlet.errors import CrewletError
 from crewlet.features.artifacts.files.hosting import Hosting
 from crewlet.framework.domains.parts import Access, DomainParts
 from crewlet.framework.domains.register import StateLog, log_spec
@@ -18,8 +14,6 @@ from crewlet.framework.feature import Host, Parts, Singleton, with_log
 
 FIRST_ROUND_S: Final = 60.0
 ROUND_S: Final = 3600.0
-
-log = structlog.get_logger(__name__)
 
 
 def _parts() -> DomainParts:
@@ -58,18 +52,19 @@ class _Attachments:
 async def setup(host: Host) -> Parts:
     blobs = host.broker.blobs if isinstance(host.broker, HasBlobs) else None
 
-    async def collect_hourly(lease: SeatLease) -> None:
-        await asyncio.sleep(FIRST_ROUND_S)
-        while True:
-            if blobs is not None and lease.may_start(host.clock.monotonic()):
-                from crewlet.features.artifacts.files.collector import collect
+    async def collect(lease: SeatLease) -> None:
+        from crewlet.features.artifacts.files import collector
 
-                try:
-                    await collect(host.state_logs, blobs)
-                except CrewletError as error:
-                    log.warning("collection_postponed", error=str(error))
-            await asyncio.sleep(ROUND_S)
+        if blobs is not None:
+            await collector.collect(host.state_logs, blobs)
 
-    collector = Singleton("artifacts", collect_hourly, reads_logs=True, when=LOG.areas)
+    hourly = Singleton(
+        "artifacts",
+        collect,
+        reads_logs=True,
+        when=LOG.areas,
+        every_s=ROUND_S,
+        first_s=FIRST_ROUND_S,
+    )
     hosting = Hosting(blobs, host.settings.artifacts.max_bytes)
-    return Parts(singletons=(collector,), provides=(hosting, _Attachments()))
+    return Parts(singletons=(hourly,), provides=(hosting, _Attachments()))

@@ -5,16 +5,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import psutil
 import structlog
 
-from actors.tasks import cancel_and_wait
 from crewlet import topics
 from crewlet.agents.programs.places import HOMES, place_of, seat_at
 from crewlet.agents.programs.run_folder import LOSSES, RUNS, RunFolder
+from crewlet.common.chores import Chore, try_each
 from crewlet.errors import NodeRefused, SeatBlocked
 from crewlet.events import Trace
 from crewlet.features.coding.runners.homes import delete_unused_homes
@@ -23,7 +24,6 @@ from crewlet.turns.context import adopted_by
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.hooks import TurnHooks
 from crewlet.turns.notes import Fates
-from crewlet.turns.runs.programs import UNKNOWN
 from crewlet.turns.runs.state_machine import Run
 
 SWEEP_S: Final = 5.0
@@ -36,7 +36,11 @@ async def setup(host: Host) -> Parts:
     if host.data is None:
         return Parts()
     runners = host.runs.programs.machines = Runners(host, host.data)
-    return Parts(hooks=TurnHooks(enter=(runners.enter,)), running=(runners.sweeping,))
+    chores = (
+        Chore("runs", runners.sweep_runs, SWEEP_S),
+        Chore("homes", runners.sweep_homes, SWEEP_HOMES_S),
+    )
+    return Parts(hooks=TurnHooks(enter=(runners.enter,)), chores=chores)
 
 
 class Runners:
@@ -102,34 +106,17 @@ class Runners:
         with suppress(NodeRefused):
             await self._host.fleet.move(handle, node)
 
-    @asynccontextmanager
-    async def sweeping(self) -> AsyncIterator[None]:
-        task = asyncio.create_task(self._sweep_periodically(), name="run-sweeper")
-        homes = asyncio.create_task(self._sweep_homes_periodically(), name="home-sweeper")
-        try:
-            yield
-        finally:
-            await cancel_and_wait(task, homes)
+    async def sweep_homes(self) -> None:
+        if any((self._data / HOMES).glob("*~*")):
+            await asyncio.to_thread(delete_unused_homes, self._data, self._host.clock)
 
-    async def _sweep_homes_periodically(self) -> None:
-        while True:
-            if any((self._data / HOMES).glob("*~*")):
-                try:
-                    await asyncio.to_thread(delete_unused_homes, self._data, self._host.clock)
-                except OSError as error:
-                    log.warning("program_home_not_deleted", error=str(error))
-            await asyncio.sleep(SWEEP_HOMES_S)
+    async def sweep_runs(self) -> None:
+        await try_each(partial(self._sweep, place) for place in sorted(self._known))
 
-    async def _sweep_periodically(self) -> None:
-        while True:
-            for place in sorted(self._known):
-                with suppress(OSError, *UNKNOWN):
-                    await self._sweep(RunFolder(self._data, place), place)
-            await asyncio.sleep(SWEEP_S)
-
-    async def _sweep(self, folder: RunFolder, place: str) -> None:
+    async def _sweep(self, place: str) -> None:
         """Look after a run that no turn attends, as after its seat has moved or was paused."""
         host = self._host
+        folder = RunFolder(self._data, place)
         handle = seat_at(place)
         if self._is_used(place):
             return

@@ -12,7 +12,7 @@ from crewlet.features.knowledge.learning.in_turn import TurnLessons
 from crewlet.features.knowledge.learning.lessons import Lessons, erase_memory
 from crewlet.features.knowledge.learning.opening import Opening
 from crewlet.features.knowledge.learning.reflection import Reflection
-from crewlet.features.knowledge.learning.reminder import reminding
+from crewlet.features.knowledge.learning.reminder import reminders
 from crewlet.framework.feature import Host, Parts
 from crewlet.turns.hooks import TurnHooks
 
@@ -30,7 +30,7 @@ async def setup(host: Host) -> Parts:
         verbs=verbs.VERBS.bound(subject) | stats.VERBS.bound(host),
         tools=(in_turn, episodes),
         reflectors=(Reflection(host, lessons, episodes, auxiliary),),
-        running=(partial(reminding, host, lessons, host.use(Notifier)),),
+        chores=(reminders(host, lessons, host.use(Notifier)),),
         briefing=(opening.told,),
         hooks=hooks.only_for(lambda company, handle: handle in company.remembering),
         todo=(partial(verbs.waiting, subject),),

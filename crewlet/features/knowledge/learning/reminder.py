@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 import structlog
 
-from actors.tasks import cancel_and_wait
 from crewlet.broker.coordination.store import MEMORY, Conflict
+from crewlet.common.chores import Chore
 from crewlet.common.wording import counted
-from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.knowledge.learning.lessons import Lessons
 from crewlet.features.spending.budgets.windows import windows_at
@@ -24,21 +20,13 @@ LOOK_S: Final = 900.0
 log = structlog.get_logger(__name__)
 
 
-@asynccontextmanager
-async def reminding(host: Host, lessons: Lessons, notifier: Notifier) -> AsyncIterator[None]:
-    async def run() -> None:
-        while True:
-            await asyncio.sleep(LOOK_S)
-            company = host.company()
-            if company.remembering and (company.approvals.notify or company.approvals.notify_url):
-                with suppress(StoreUnavailable):
-                    await _remind(host, lessons, notifier)
+def reminders(host: Host, lessons: Lessons, notifier: Notifier) -> Chore:
+    async def remind_if_wanted() -> None:
+        company = host.company()
+        if company.remembering and (company.approvals.notify or company.approvals.notify_url):
+            await _remind(host, lessons, notifier)
 
-    task = asyncio.create_task(run(), name="lesson-reminders")
-    try:
-        yield
-    finally:
-        await cancel_and_wait(task)
+    return Chore("lesson-reminders", remind_if_wanted, LOOK_S, first_s=LOOK_S)
 
 
 async def _remind(host: Host, lessons: Lessons, notifier: Notifier) -> None:

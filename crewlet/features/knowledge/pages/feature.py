@@ -6,11 +6,11 @@ from functools import partial
 from typing import Final
 
 from crewlet.features.knowledge.pages.hooks import PageHooks
-from crewlet.features.knowledge.pages.reviews import watch_reviews
+from crewlet.features.knowledge.pages.reviews import CHECK_S, mark_reviews
 from crewlet.features.work.wakes.singleton import WakeSingleton
 from crewlet.framework.domains.parts import DomainParts
 from crewlet.framework.domains.register import StateLog, log_spec
-from crewlet.framework.feature import Host, Parts, with_log
+from crewlet.framework.feature import Host, Parts, Singleton, with_log
 
 
 def _parts() -> DomainParts:
@@ -33,5 +33,6 @@ LOG: Final = StateLog(
 
 @with_log(LOG)
 async def setup(host: Host) -> Parts:
-    host.use(WakeSingleton).tasks.append(partial(watch_reviews, host.state_logs, host.company))
+    mark = partial(mark_reviews, host.state_logs, host.company)
+    host.use(WakeSingleton).tasks.append(Singleton("page-reviews", mark, every_s=CHECK_S))
     return Parts(provides=(PageHooks(host),))

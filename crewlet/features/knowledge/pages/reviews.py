@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import date
 from typing import Final
 from zoneinfo import ZoneInfo
 
-import structlog
-
 from actors.fleet.lease import SeatLease
 from crewlet.company import Company
-from crewlet.errors import CrewletError
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.service import StateLogService
@@ -22,22 +18,15 @@ CHECK_S: Final = 60.0
 
 AUTHOR: Final = Author(name="crewlet", role=SYSTEM)
 
-log = structlog.get_logger(__name__)
 
-
-async def watch_reviews(
+async def mark_reviews(
     service: StateLogService, company: Callable[[], Company], lease: SeatLease
 ) -> None:
-    """Check once a minute until cancelled. The day is that of the company's time zone."""
-    while True:
-        if company().spaces and lease.may_start(service.clock.monotonic()):
-            today = service.clock.now().astimezone(ZoneInfo(company().timezone)).date()
-            try:
-                while await _mark_due(service, today):
-                    pass
-            except CrewletError as error:
-                log.warning("reviews_postponed", error=str(error))
-        await asyncio.sleep(CHECK_S)
+    """Mark the pages whose review is due. The day is that of the company's time zone."""
+    if company().spaces:
+        today = service.clock.now().astimezone(ZoneInfo(company().timezone)).date()
+        while await _mark_due(service, today):
+            pass
 
 
 async def _mark_due(service: StateLogService, today: date) -> bool:

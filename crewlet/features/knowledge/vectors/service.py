@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Final
 from msgspec import Struct
 
 from actors.fleet.lease import WORKER, SeatLease
-from actors.machines.retry_policy import Backoff
 from actors.tasks import Tasks
 from crewlet.broker.logs import LogError
+from crewlet.common.chores import Chore
 from crewlet.company import Company
 from crewlet.company.sections.search import Embeddings, missing_extra
 from crewlet.errors import CrewletError
@@ -35,7 +35,7 @@ DUTY: Final = "vectors"
 
 LINGER_S: Final = 1.0
 LOOK_S: Final = 60.0
-RETRIES: Final = Backoff(1.0, 60.0)
+RETRY_S: Final = 10.0
 
 HAND_OFF_S: Final = 120.0
 """A node whose model has not worked for this long gives the duty to another."""
@@ -77,6 +77,7 @@ class Vectors:
         self._meaning: Meaning | None = None
         self._due = asyncio.Event()
         self._discarding = Tasks()
+        self._worked_at = 0.0
         host.state_logs.add_companion(self._attach)
 
     async def follow(self, company: Company) -> None:
@@ -125,31 +126,29 @@ class Vectors:
 
     async def run(self, lease: SeatLease) -> None:
         """The duty. A holder that has lost its lease can at worst embed a window twice."""
-        clock = self._host.clock
-        waits = RETRIES.waits()
-        caught_up = set[str]()
-        worked_s = clock.monotonic()
+        self._worked_at = self._host.clock.monotonic()
+        embed = partial(self._embed, lease, set[str]())
+        chore = Chore("embedding", embed, self._every_s, wake=self._due, linger_s=LINGER_S)
         try:
-            while True:
-                self._due.clear()
-                if self._meaning is not None and self._meaning.usable:
-                    worked_s = clock.monotonic()
-                elif clock.monotonic() - worked_s > HAND_OFF_S:
-                    worked_s = clock.monotonic()
-                    await self._host.fleet.hand_off(WORKER + DUTY)
-                try:
-                    with self._no_refill.watching():
-                        more = await self._pass(lease, caught_up)
-                except CrewletError:
-                    await asyncio.sleep(next(waits))
-                    continue
-                waits = RETRIES.waits()
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(0 if more else LOOK_S):
-                        await self._due.wait()
-                await asyncio.sleep(LINGER_S / 10 if more else LINGER_S)
+            await self._host.chores.run(chore)
         finally:
             self._no_refill.ended()
+
+    def _every_s(self) -> float:
+        return RETRY_S if self._no_refill.reason else LOOK_S
+
+    async def _embed(self, lease: SeatLease, caught_up: set[str]) -> None:
+        now = self._host.clock.monotonic()
+        if self._meaning is not None and self._meaning.usable:
+            self._worked_at = now
+        elif now - self._worked_at > HAND_OFF_S:
+            self._worked_at = now
+            await self._host.fleet.hand_off(WORKER + DUTY)
+        with suppress(CrewletError), self._no_refill.watching():  # `search_degraded` reports it
+            while await self._pass(lease, caught_up):
+                self._no_refill.ended()
+                self._worked_at = self._host.clock.monotonic()
+                await asyncio.sleep(LINGER_S / 10)
 
     async def _pass(self, lease: SeatLease, caught_up: set[str]) -> bool:
         """Return whether work is left."""

@@ -87,10 +87,8 @@ async def setup(host: Host) -> Parts:
     on_items = TurnHooks(answers=(checks.take_comments, checks.skip_reviews))
     on_help = TurnHooks(helped_item=(partial(helped_item, host),)).only_for(_may_send_help_back)
     return Parts(
-        running=(
-            partial(freeing_checkouts, host),
-            partial(upkeep, host),
-        ),
+        chores=(freeing_checkouts(host),),
+        running=(partial(upkeep, host),),
         verbs=VERBS.bound(host),
         tools=(Finishing(host),),
         briefing=(checks.text,),

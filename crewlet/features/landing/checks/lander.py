@@ -20,6 +20,7 @@ from actors.tasks import cancel_and_wait
 from crewlet.agents.job import Job
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
+from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError
 from crewlet.features.landing.checks import answers, upgrade
 from crewlet.features.landing.checks.by_hand import MergesByHand
@@ -67,39 +68,37 @@ class Lander:
         self._lease = lease
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._free_since: dict[str, float] = {}
+        self._loaded_at = 0.0
+        self._has_watched = False
         self._rechecks = asyncio.Semaphore(RECHECKS_AT_ONCE)
 
     async def run(self) -> None:
         await self._keeper.load()
         await upgrade.catch_up(self._keeper)
         await answers.take_published(self._keeper)
-        loaded = self._now()
-        watching = asyncio.create_task(self._watch_bases(), name=f"bases of {self._seat}")
+        self._loaded_at = self._now()
+        # Apart from `_look`, so that a slow fetch holds up no answer of a person.
+        watch = partial(self._watch_bases, MergesByHand(self._keeper), Leftovers(self._keeper))
+        bases = Chore(f"bases {self._seat}", watch, LOAD_S)
+        looks = Chore(f"landings {self._seat}", self._look, LOOK_S, wake=self._keeper.changed)
+        watching = asyncio.create_task(self._host.chores.run(bases), name=bases.name)
         try:
-            while True:
-                self._keeper.changed.clear()
-                is_full = self._now() - loaded >= LOAD_S
-                loaded = self._now() if is_full else loaded
-                await self._look(is_full=is_full)
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(LOOK_S):
-                        await self._keeper.changed.wait()
+            await self._host.chores.run(looks)
         finally:
             await cancel_and_wait(watching, *self._tasks.values())
 
-    async def _watch_bases(self) -> None:
-        """Apart from `_look`, so that a slow fetch holds up no answer of a person."""
-        merges = MergesByHand(self._keeper)
-        leftovers = Leftovers(self._keeper)
-        while True:
+    async def _watch_bases(self, merges: MergesByHand, leftovers: Leftovers) -> None:
+        if self._has_watched:  # not at the start, when the lander may have a merge to end
             with self._logging(), suppress(Fenced):  # the lander is about to be stopped
-                await leftovers.look()
-            await asyncio.sleep(LOAD_S)
-            with self._logging(), suppress(Fenced):
                 await merges.look()
+        self._has_watched = True
+        with self._logging(), suppress(Fenced):
+            await leftovers.look()
 
-    async def _look(self, *, is_full: bool) -> None:
+    async def _look(self) -> None:
         rows = self._keeper.rows
+        if is_full := self._now() - self._loaded_at >= LOAD_S:
+            self._loaded_at = self._now()
         with self._logging():
             if is_full and rows:
                 await self._keeper.load()

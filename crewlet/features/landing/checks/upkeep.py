@@ -6,16 +6,15 @@ the branches that it has merged.
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Final
 
 import structlog
 
-from actors.tasks import cancel_and_wait
 from crewlet.agents.workspaces.bases import keep_base
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import GitFailed
@@ -23,6 +22,7 @@ from crewlet.agents.workspaces.merged import MergedWork
 from crewlet.agents.workspaces.repository import Repository, is_checkout
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.coordination.store import LANDINGS
+from crewlet.common.chores import Chore
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import CrewletError
 from crewlet.features.landing.checks.git.own_checkout import checkouts_of
@@ -40,28 +40,26 @@ log = structlog.get_logger(__name__)
 
 @asynccontextmanager
 async def upkeep(host: Host) -> AsyncIterator[None]:
-    if (workspaces := host.workspaces()) is None:
+    async with AsyncExitStack() as owner:
+        if (workspaces := host.workspaces()) is not None:
+            await _keep_bases(host, workspaces)  # before the person can switch to another branch
+            recover = partial(_recover_merges, host, workspaces)
+            tidy = partial(_tidy, host, workspaces)
+            host.chores.start(Chore("cut-merges", recover, every_s=None), owner)
+            host.chores.start(Chore("repositories", tidy, AGAIN_S, first_s=FIRST_S), owner)
         yield
-        return
-    await _keep_bases(host, workspaces)  # before the person can switch to another branch
-    task = asyncio.create_task(_run(host, workspaces), name="upkeep of repositories")
-    try:
-        yield
-    finally:
-        await cancel_and_wait(task)
 
 
-async def _run(host: Host, workspaces: Workspaces) -> None:
+async def _recover_merges(host: Host, workspaces: Workspaces) -> None:
     for repo in {spec.repo for spec in _in_checkouts(host, workspaces) if spec.merges}:
         with _logging(repo):
             for checkout in await checkouts_of(workspaces.url_of(repo)):
                 await checkout.recover()
-    await asyncio.sleep(FIRST_S)
-    while True:
-        await _keep_bases(host, workspaces)
-        with _logging(""):
-            await delete_merged_branches(host, workspaces, host.clock.now())
-        await asyncio.sleep(AGAIN_S)
+
+
+async def _tidy(host: Host, workspaces: Workspaces) -> None:
+    await _keep_bases(host, workspaces)
+    await delete_merged_branches(host, workspaces, host.clock.now())
 
 
 def _in_checkouts(host: Host, workspaces: Workspaces) -> list[WorkspaceSpec]:

@@ -13,6 +13,7 @@ import structlog
 from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError
 from crewlet import sources, topics
+from crewlet.common.chores import Chore
 from crewlet.company import Company
 from crewlet.company.sections.integrations import POLL_S, POLLED, PolledIntegration
 from crewlet.errors import CrewletError
@@ -67,17 +68,19 @@ class VendorPoller:
             # The port may not be open yet, so the first poll does not close the gap.
             await asyncio.sleep(max(GAP_S, await self._poll(settings)))
         self._caught_up.clear()
-        while True:
-            self._revised.clear()
-            settings = self.settings(self._host.company())
-            if settings is not None and (asked_s := await self._poll(settings)):
-                await asyncio.sleep(asked_s)
-                continue
-            try:
-                async with asyncio.timeout(POLL_S if settings is None else settings.every_s):
-                    await self._revised.wait()
-            except TimeoutError:
-                pass
+        chore = Chore(f"{self.vendor}-poll", self._poll_once, self._every_s, wake=self._revised)
+        await self._host.chores.run(chore)
+
+    def _every_s(self) -> float:
+        settings = self.settings(self._host.company())
+        return POLL_S if settings is None else settings.every_s
+
+    async def _poll_once(self) -> None:
+        """The wait that the vendor asks for is part of the round, so that no revision ends it."""
+        settings = self.settings(self._host.company())
+        if settings is not None and (asked_s := await self._poll(settings)):
+            await asyncio.sleep(asked_s)
+            self._revised.set()  # the next round begins at once
 
     async def _poll(self, settings: PolledIntegration) -> float:
         """Return the seconds for which the vendor asks to be left alone."""

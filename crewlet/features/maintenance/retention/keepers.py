@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from actors.admin import Refused
 from actors.fleet.lease import SeatLease
 from crewlet.broker.logs import HasStateLogs, StateLogs
 from crewlet.broker.port import CompanyBroker
+from crewlet.common.chores import try_each
 from crewlet.company.node_file import RetentionSettings
 from crewlet.features.work.wakes.cursor import read_cursor
 from crewlet.sources import native
@@ -67,7 +69,8 @@ class NodeRetention:
             cursor=self._cursor,
             ceiling=self._ceiling,
         )
-        await trimmer.run(lambda: {one.name: one.stream for one in self.service.domains()})
+        domains = self.service.domains()
+        await try_each(partial(trimmer.trim, one.name, one.stream) for one in domains)
 
     def _ceiling(self, domain: str, max_bytes: int) -> int:
         sizes = {one.name: one.max_record_bytes for one in self.service.domains()}

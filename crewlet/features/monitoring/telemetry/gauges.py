@@ -10,12 +10,11 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING, Final
 
-import structlog
-
 from actors.tasks import cancel_and_wait
+from crewlet.common.chores import Chore
 from crewlet.common.version import __version__
 from crewlet.features.monitoring.alarms import CODES
 from crewlet.features.monitoring.alarms.facts import Backlog, FleetFacts
@@ -33,8 +32,6 @@ if TYPE_CHECKING:
 REFRESH_S: Final = 15.0
 """How often the gauges are read for OTLP, whose exporter cannot wait for the event loop."""
 
-log = structlog.get_logger(__name__)
-
 
 class NodeMetrics:
     """Counts the events that the node publishes, and holds the last reading of the gauges.
@@ -47,7 +44,6 @@ class NodeMetrics:
         self._alarms = alarms
         self._gauges: Values = {}
         self._reading: asyncio.Task[None] | None = None
-        self._refreshing: asyncio.Task[None] | None = None
         if meter is not None:
             from crewlet.features.monitoring.telemetry.meter import connect
 
@@ -60,12 +56,13 @@ class NodeMetrics:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        if self.counts.forward is not None:
-            self._refreshing = asyncio.create_task(self._refresh_always())
         try:
-            yield
+            async with AsyncExitStack() as owner:
+                if self.counts.forward is not None:
+                    self._host.chores.start(Chore("gauges", self._refresh, REFRESH_S), owner)
+                yield
         finally:
-            await cancel_and_wait(self._refreshing, self._reading)
+            await cancel_and_wait(self._reading)
             # Keep the counters for the last export. The gauges of a stopped node would be wrong.
             self._gauges = self._totals()
 
@@ -75,14 +72,6 @@ class NodeMetrics:
 
         await self._refresh()
         return exposition(self._all(), self.counts.histograms)
-
-    async def _refresh_always(self) -> None:
-        while True:
-            try:
-                await self._refresh()
-            except Exception:
-                log.exception("metrics_not_read")
-            await asyncio.sleep(REFRESH_S)
 
     async def _refresh(self) -> None:
         """Scrapes that overlap share one reading."""

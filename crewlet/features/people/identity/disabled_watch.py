@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from actors.admin import Refused
 from actors.tasks import cancel_and_wait
+from crewlet.common.chores import Chore
 from crewlet.company import Company
 from crewlet.errors import StoreUnavailable
 from crewlet.features.people.identity.directory import STREAM, Directory
@@ -27,6 +27,7 @@ class DisabledWatch:
         self._directory = directory
         self._changed = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
+        self._is_read = False
         host.state_logs.add_companion(self._listen)
 
     async def follow(self, company: Company) -> None:
@@ -34,7 +35,8 @@ class DisabledWatch:
         disabled.read_from(self._read if company.iam else None)
         if company.iam and self._task is None:
             await disabled.refresh(exact=False)  # before the first notice
-            self._task = asyncio.create_task(self._run(), name="disabled-people")
+            chore = Chore("disabled-people", self._refresh, self._every_s, wake=self._changed)
+            self._task = asyncio.create_task(self._host.chores.run(chore), name=chore.name)
         self._changed.set()
 
     async def stop(self) -> None:
@@ -44,14 +46,12 @@ class DisabledWatch:
         if replica.domain.stream == STREAM:
             replica.add_listener(self._changed.set)
 
-    async def _run(self) -> None:
-        while True:
-            self._changed.clear()
-            is_read = await self._host.disabled.refresh(exact=False)
-            hears_of_changes = is_read and self._host.state_logs.has_data
-            with suppress(TimeoutError):
-                async with asyncio.timeout(None if hears_of_changes else POLL_S):
-                    await self._changed.wait()
+    async def _refresh(self) -> None:
+        self._is_read = await self._host.disabled.refresh(exact=False)
+
+    def _every_s(self) -> float | None:
+        hears_of_changes = self._is_read and self._host.state_logs.has_data
+        return None if hears_of_changes else POLL_S
 
     async def _read(self, exact: bool) -> frozenset[str]:
         try:

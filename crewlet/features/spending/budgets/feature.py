@@ -39,7 +39,7 @@ async def setup(host: Host) -> Parts:
         verbs=verbs,
         hooks=TurnHooks(enter=(admit,)).only_for(lambda company, _: bool(company.budgets)),
         listeners=(meters.on_event, budgets.on_event),
-        running=(meters.running,),
+        chores=(meters.chore,),
         spending=budgets,
         provides=(budgets,),
     )

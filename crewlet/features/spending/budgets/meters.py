@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
 from typing import Final
 
-from actors.tasks import cancel_and_wait
-from crewlet.errors import StoreUnavailable
+from crewlet.common.chores import Chore
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import BudgetMeter, BudgetMeters
 from crewlet.features.spending.budgets.account import Usage
@@ -28,29 +25,17 @@ class Meters:
     def __init__(self, host: Host, budgets: Budgets) -> None:
         self._host = host
         self._budgets = budgets
-        self._refused = asyncio.Event()
+        self.chore = Chore(
+            "budget-meters", self._report_and_pause, TICK_S - PAUSE_S, first_s=TICK_S - PAUSE_S
+        )
 
     def on_event(self, topic: str, event: Event) -> None:
         if event.type == types.BUDGET_EXHAUSTED:
-            self._refused.set()
+            self.chore.wake.set()
 
-    @asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
-        task = asyncio.create_task(self._run(), name="budget meters")
-        try:
-            yield
-        finally:
-            await cancel_and_wait(task)
-
-    async def _run(self) -> None:
-        while True:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(TICK_S - PAUSE_S):
-                    await self._refused.wait()
-            self._refused.clear()
-            with suppress(StoreUnavailable, TimeoutError):  # the next report replaces this one
-                await self._report()
-            await asyncio.sleep(PAUSE_S)
+    async def _report_and_pause(self) -> None:
+        await self._report()
+        await asyncio.sleep(PAUSE_S)
 
     async def _report(self) -> None:
         if usages := await self._budgets.usages(self._host.company().budgets[:MOST]):

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Final
 
 from actors.admin import Caller, Refused
-from actors.tasks import cancel_and_wait
 from crewlet.broker.logs import HasStateLogs
 from crewlet.features.monitoring.alarms.feature import NodeAlarms
 from crewlet.features.spending.usage.answers import UsageArgs, UsageReport
@@ -35,8 +33,7 @@ async def setup(host: Host) -> Parts:
         )
         usage = Usage(host, DerivedLog(SPEC, host.broker.logs, host.clock), failure)
         host.closers.push_async_callback(usage.stop)
-        publishing = asyncio.create_task(usage.run(), name="usage-timer")
-        host.closers.push_async_callback(cancel_and_wait, publishing)
+        host.chores.start(usage.chore, host.closers)
     return Parts(verbs=VERBS.bound(usage), provides=(SPEC,))
 
 

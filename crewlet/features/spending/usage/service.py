@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from actors.tasks import Tasks
+from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError
 from crewlet.features.monitoring.alarms.lasting import Lasting
 from crewlet.features.spending.usage.answers import UsageArgs, UsageReport
@@ -39,12 +41,9 @@ class Usage:
         self._table = UsageTable()
         self._copy = DerivedCopy(log, self._table)
         self._publishing = Tasks()
-
-    async def run(self) -> None:
-        await asyncio.sleep(FIRST_S)
-        while True:
-            await self._publish_within(EVERY_S)
-            await asyncio.sleep(EVERY_S)
+        self.chore = Chore(
+            "usage", partial(self._publish_within, EVERY_S), EVERY_S, first_s=FIRST_S
+        )
 
     async def stop(self) -> None:
         await self._copy.stop()

@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Final
 
 from actors.consumer.leased_mailbox import is_leased
 from actors.delivery import Defer, FreeDefer
-from actors.ports import BrokerError
-from actors.tasks import cancel_and_wait
 from crewlet.agents.services import agents_of
 from crewlet.agents.workspaces.pull_requests import ITEM_NAME
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.broker.queue.decode import event_of
+from crewlet.common.chores import Chore, try_each
 from crewlet.company import Company
 from crewlet.errors import CrewletError
 from crewlet.features.supervision.board.answering import Answering
@@ -44,7 +41,8 @@ async def setup_turns(host: Host) -> Parts:
 async def setup(host: Host) -> Parts:
     """Govern waiting messages, and requests that wait for a person."""
     hooks = TurnHooks(guards=(partial(_skip_needless, host),)).only_for(_governs)
-    return Parts(hooks=hooks, running=(partial(_sweeping, host),), provides=(Answering(host),))
+    sweep = Chore("board", partial(_sweep_requests, host), SWEEP_S, first_s=SWEEP_S)
+    return Parts(hooks=hooks, chores=(sweep,), provides=(Answering(host),))
 
 
 def _governs(company: Company, handle: str, runs_model: bool = True) -> bool:
@@ -104,22 +102,10 @@ async def _skip_needless(host: Host, work: PendingTurn) -> Defer | None:
     return None
 
 
-@asynccontextmanager
-async def _sweeping(host: Host) -> AsyncIterator[None]:
-    task = asyncio.create_task(_sweep_often(host), name="board-sweeper")
-    try:
-        yield
-    finally:
-        await cancel_and_wait(task)
-
-
-async def _sweep_often(host: Host) -> None:
+async def _sweep_requests(host: Host) -> None:
     """A busy or paused seat reads no mail, and its requests must still leave people's inboxes."""
-    while True:
-        await asyncio.sleep(SWEEP_S)
-        for run in host.runs.open_requests() if host.company().projects else ():
-            with suppress(BrokerError, CrewletError, TimeoutError):  # the next sweep tries again
-                await _sweep(host, run)
+    if host.company().projects:
+        await try_each(partial(_sweep, host, run) for run in host.runs.open_requests())
 
 
 async def _sweep(host: Host, run: Run) -> None:

@@ -10,12 +10,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from actors.fleet.lease import Fenced
 from actors.tasks import cancel_and_wait
 from crewlet.agents.conversation.memory import orders
 from crewlet.agents.conversation.memory.log_state import EXPOSED
 from crewlet.agents.session import AgentSession
-from crewlet.errors import CrewletError, StoreUnavailable, TurnStopped
+from crewlet.common.chores import Chore
+from crewlet.errors import StoreUnavailable, TurnStopped
 from crewlet.features.knowledge.learning.teaching import may_teach
 from crewlet.features.supervision.board import leftovers, parts, wording
 from crewlet.features.supervision.board.asking import ask_on_item
@@ -90,7 +90,9 @@ class Watch:
 
     async def _watched(self, call: Call) -> Outcome | Stopped | None:
         """Return None if the turn was stopped outside its handler."""
-        looking = asyncio.create_task(self._look_often(), name=f"watch {self._key}")
+        look = partial(self.look, exact=False)
+        chore = Chore(f"item-watch {self._handle}", look, LOOK_S, first_s=LOOK_S)
+        looking = asyncio.create_task(self._host.chores.run(chore), name=f"watch {self._key}")
         ask = None if self._is_aside else partial(ask_on_item, self._host, self._turn, self._key)
         outcome = None
         try:
@@ -141,12 +143,6 @@ class Watch:
         woken = max(cause.position for cause in self._causes) or self._began
         answered = (act.position for act in rules.item.acts if act.at <= rules.item.worked_at)
         return max([woken, *answered])
-
-    async def _look_often(self) -> None:
-        while True:
-            await asyncio.sleep(LOOK_S)
-            with suppress(CrewletError, Fenced):  # the turn's next write fails for the same reason
-                await self.look(exact=False)
 
     async def look(self, exact: bool) -> None:
         """With `exact`, it sees every confirmed change. Raises StoreUnavailable and Fenced."""

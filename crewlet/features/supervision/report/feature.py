@@ -13,6 +13,7 @@ from typing import Final
 from actors.admin import Caller, Refused
 from actors.fleet.lease import SeatLease
 from actors.tasks import Tasks
+from crewlet.common.chores import Chore
 from crewlet.company import Company
 from crewlet.features.supervision.report.results import CompanyReport, ReportArgs
 from crewlet.framework.domains.calls import author_of
@@ -39,13 +40,16 @@ async def setup(host: Host) -> Parts:
     async def for_fleet(lease: SeatLease) -> None:
         from crewlet.features.supervision.report.sender import Sender
 
-        await Sender(host).for_fleet(lease)
+        sender = Sender(host)
+        await host.chores.run(Chore("notices", partial(sender.for_fleet, lease), sender.wait_s))
 
     async def follow(company: Company) -> None:
         if _notifies(company) and not tasks:
             from crewlet.features.supervision.report.sender import Sender
 
-            tasks.start(Sender(host).for_node(), name="node-alarms")
+            sender = Sender(host)
+            chore = Chore("node-alarms", sender.for_node, sender.wait_s, first_s=sender.wait_s())
+            tasks.start(host.chores.run(chore), name=chore.name)
 
     async def questions(handle: str) -> Sequence[Todo]:
         if not host.company().projects:

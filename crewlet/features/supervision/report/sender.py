@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -13,9 +13,9 @@ from msgspec import Struct
 
 from actors.fleet.lease import SeatLease
 from crewlet.broker.coordination.store import CONFIG
+from crewlet.common.chores import try_each
 from crewlet.company import cron
 from crewlet.features.approvals.notify import Notifier
-from crewlet.features.landing.stalls.survey import UNREADABLE
 from crewlet.features.monitoring.alarms.feature import NodeAlarms
 from crewlet.features.supervision.report import text, troubles
 from crewlet.features.supervision.report.reader import Reader
@@ -44,40 +44,36 @@ class Sent(Struct):
 
 
 class Sender:
-    """Runs one of the two loops, until it is cancelled."""
+    """Does the rounds of one of two chores: that of the fleet, or that of a node."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
         self._sent = Sent()
+        self._stored = b""
         self._seen: set[str] = set()
         self._first_try: datetime | None = None
 
     async def for_fleet(self, lease: SeatLease) -> None:
         """The row is written after sending, so a crash may repeat a notice but loses none."""
-        host = self._host
-        stored = b""
-        while True:
-            try:
-                if not stored:
-                    entry = await host.store.get(CONFIG, KEY)
-                    stored = msgspec.json.encode(Sent()) if entry is None else entry.value
-                    self._sent = msgspec.json.decode(stored, type=Sent)
-                for step in (self._report, self._alarms, self._remind):
-                    if lease.may_start(host.clock.monotonic()):
-                        await step()
-                    if (row := msgspec.json.encode(self._sent)) != stored:
-                        await host.store.put(CONFIG, KEY, row)
-                        stored = row
-            except UNREADABLE as error:
-                log.warning("notices_postponed", error=str(error))
-            await asyncio.sleep(self._wait_s())
+        if not self._stored:
+            entry = await self._host.store.get(CONFIG, KEY)
+            stored = msgspec.json.encode(Sent()) if entry is None else entry.value
+            self._sent = msgspec.json.decode(stored, type=Sent)
+            self._stored = stored
+        steps = (self._report, self._alarms, self._remind)
+        await try_each(partial(self._take, step, lease) for step in steps)
+
+    async def _take(self, step: Callable[[], Awaitable[None]], lease: SeatLease) -> None:
+        if lease.may_start(self._host.clock.monotonic()):
+            await step()
+        if (row := msgspec.json.encode(self._sent)) != self._stored:
+            await self._host.store.put(CONFIG, KEY, row)
+            self._stored = row
 
     async def for_node(self) -> None:
-        while True:
-            await asyncio.sleep(self._wait_s())
-            if self._host.company().approvals.alarms_after_s:
-                alarms = self._host.use(NodeAlarms).of_broker()
-                await self._tell([troubles.of_alarm(one) for one in alarms])
+        if self._host.company().approvals.alarms_after_s:
+            alarms = self._host.use(NodeAlarms).of_broker()
+            await self._tell([troubles.of_alarm(one) for one in alarms])
 
     async def _report(self) -> None:
         now = self._host.clock.now()
@@ -136,7 +132,7 @@ class Sender:
         times = cron.instants(company.approvals.report, company.timezone, self._sent.report)
         return next(times, None)
 
-    def _wait_s(self) -> float:
+    def wait_s(self) -> float:
         now = self._host.clock.now()
         until_report_s = ((self._next_report() or now) - now).total_seconds()
         settings = self._host.company().approvals

@@ -8,13 +8,12 @@ from __future__ import annotations
 import asyncio
 import json
 import math
-from contextlib import suppress
+from functools import partial
 from typing import Final
 
-from actors.ports import BrokerError
-from actors.tasks import cancel_and_wait
 from crewlet.agents.models.reply import Call as ToolCall
 from crewlet.agents.ports import Approver
+from crewlet.common.chores import Chore, try_each
 from crewlet.company.sections.budget import MICRO, Limit
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.features.spending.budgets import refusals
@@ -45,9 +44,8 @@ LOOK_S: Final = 5.0
 async def setup(host: Host) -> Parts:
     assert host.earlier.approver is not None
     hook = ItemBudgets(host, host.use(Budgets), host.earlier.approver)
-    sweeper = asyncio.create_task(hook.settle_raised(), name="item-budgets")
-    host.closers.push_async_callback(cancel_and_wait, sweeper)
-    return Parts(hooks=TurnHooks(wrap=(hook,)))
+    settle = Chore("item-budgets", hook.settle_raised, LOOK_S, first_s=LOOK_S)
+    return Parts(hooks=TurnHooks(wrap=(hook,)), chores=(settle,))
 
 
 class ItemBudgets:
@@ -89,12 +87,11 @@ class ItemBudgets:
     async def settle_raised(self) -> None:
         """Let turns go on whose budget a person has raised or removed on the item itself."""
         host = self._host
-        while True:
-            await asyncio.sleep(LOOK_S)
-            for run in host.runs.open_requests():
-                if (asked := raise_in(run)) and host.fleet.owner_of(run.handle) == host.node_id:
-                    with suppress(BrokerError, CrewletError, TimeoutError):  # it is tried again
-                        await self._settle_if_raised(run, asked)
+        await try_each(
+            partial(self._settle_if_raised, run, asked)
+            for run in host.runs.open_requests()
+            if (asked := raise_in(run)) and host.fleet.owner_of(run.handle) == host.node_id
+        )
 
     async def _settle_if_raised(self, run: Run, asked: Raise) -> None:
         if await self._ceiling(asked.item) > round(asked.from_usd * MICRO):

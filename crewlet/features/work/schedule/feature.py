@@ -14,6 +14,7 @@ from actors.admin import Caller, Refused
 from actors.fleet.lease import SeatLease
 from actors.ports import NoMailbox
 from crewlet import topics
+from crewlet.company import Company
 from crewlet.company.schedule_entry import Schedule
 from crewlet.features.work.schedule import events
 from crewlet.features.work.schedule.claims import Claim
@@ -72,9 +73,17 @@ async def setup(host: Host) -> Parts:
         async with asyncio.TaskGroup() as group:
             if host.run_timers is not None:
                 group.create_task(host.run_timers(lease))
-            await scheduler.run(lease)
+            await host.chores.run(scheduler.chore(lease))
 
-    return Parts(verbs=VERBS.bound(host), singletons=(Singleton("scheduler", run),), hooks=hooks)
+    async def follow(company: Company) -> None:
+        scheduler.revised.set()
+
+    return Parts(
+        verbs=VERBS.bound(host),
+        singletons=(Singleton("scheduler", run),),
+        follow=(follow,),
+        hooks=hooks,
+    )
 
 
 async def _prepare(host: Host, turn: Turn) -> Turn:

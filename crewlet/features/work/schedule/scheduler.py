@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from datetime import datetime
+from functools import partial
 from typing import Final
 
 import structlog
@@ -20,6 +21,7 @@ from actors.ports import BrokerError, Clock, NoMailbox
 from crewlet import topics
 from crewlet.broker.coordination.store import Conflict, Store
 from crewlet.broker.queue import Publisher
+from crewlet.common.chores import Chore
 from crewlet.company import Company
 from crewlet.errors import CrewletError
 from crewlet.events import Event
@@ -31,8 +33,6 @@ from crewlet.features.work.schedule.state import EntryState, ScheduleState, Sche
 TICK_S: Final = 10.0
 """Seconds between checks, and so the usual limit on how late a fire is."""
 
-PEEK_S: Final = 1.0
-"""How often the scheduler polls for a new revision. New entries are active from then on."""
 
 PUBLISH_S: Final = 10.0
 """The timeout of one publish. The next check repeats an unconfirmed one with the same id."""
@@ -68,7 +68,7 @@ class _Fired(Struct, frozen=True):
 
 
 class Scheduler:
-    """Fires schedules. It calls `company` at each check, because the revision may change."""
+    """Fires schedules. Set `revised` after a new revision, to have it checked at once."""
 
     def __init__(
         self,
@@ -77,44 +77,31 @@ class Scheduler:
         store: Store,
         clock: Clock,
         node_id: str,
-        *,
-        peek_s: float = PEEK_S,
     ) -> None:
         self._company = company
-        self._peek_s = peek_s
+        self.revised = asyncio.Event()
         self._queue = queue
         self._clock = clock
         self._states = ScheduleStateStore(store)
         self._claims = Claims(store, node_id)
         self._last: _LastCheck | None = None
 
-    async def run(self, lease: SeatLease) -> None:
-        """Run until cancelled. State cached under an earlier lease is dropped first."""
+    def chore(self, lease: SeatLease) -> Chore:
+        """State cached under an earlier lease is dropped."""
         self._last = None
-        while True:
-            company = self._company()
-            await self.tick(lease)
-            await self._wait(company)
+        return Chore("schedules", partial(self.tick, lease), TICK_S, wake=self.revised)
 
-    async def _wait(self, company: Company) -> None:
-        for _ in range(round(TICK_S / self._peek_s)):
-            await asyncio.sleep(self._peek_s)
-            if self._company() is not company:
-                return
-
-    async def tick(self, lease: SeatLease) -> bool:
-        """Check once. False if something failed: the next check then covers the same period."""
+    async def tick(self, lease: SeatLease) -> None:
+        """Check once. If it raises, the next check covers the same period."""
         company = self._company()
         now = self._clock.now()
         if self._last is not None and self._last.nothing_since(company, now):
-            return True
+            return
         try:
             self._last = await self._check(company, now, lease)
-        except (CrewletError, BrokerError) as error:
+        except Exception:
             self._last = None  # another node may have written newer state
-            log.warning("schedule_check_failed", error=str(error))
-            return False
-        return True
+            raise
 
     async def _check(self, company: Company, now: datetime, lease: SeatLease) -> _LastCheck:
         self._require_lease(lease)

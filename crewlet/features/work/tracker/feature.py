@@ -15,12 +15,12 @@ from crewlet.features.work.tracker.briefing import item_told
 from crewlet.features.work.tracker.costs import ItemCosts
 from crewlet.features.work.tracker.earlier_comments import earlier_comments
 from crewlet.features.work.tracker.lookup import item_of, read_surroundings
-from crewlet.features.work.tracker.lost_costs import LostCosts
+from crewlet.features.work.tracker.lost_costs import SWEEP_S, LostCosts
 from crewlet.features.work.tracker.requesters import people_to_ask
 from crewlet.features.work.wakes.singleton import WakeSingleton
 from crewlet.framework.domains.parts import DomainParts
 from crewlet.framework.domains.register import StateLog, log_spec
-from crewlet.framework.feature import Host, Parts, with_log
+from crewlet.framework.feature import Host, Parts, Singleton, with_log
 from crewlet.sources.native import TRACKER, Delivery
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.hooks import TurnHooks
@@ -52,7 +52,9 @@ LOG: Final = StateLog(
 async def setup(host: Host) -> Parts:
     costs = ItemCosts(host.state_logs)
     host.closers.push_async_callback(costs.stop)
-    host.use(WakeSingleton).tasks.append(LostCosts(costs, host.broker, host.clock).run)
+    lost = LostCosts(costs, host.broker, host.clock)
+    sweep = Singleton("lost-costs", lost.run, every_s=SWEEP_S, first_s=SWEEP_S)
+    host.use(WakeSingleton).tasks.append(sweep)
 
     def amend(delivery: Delivery, row: StoredWakes, tables: Tables) -> Delivery:
         from crewlet.features.work.tracker.delivery import amended  # only with a `project`

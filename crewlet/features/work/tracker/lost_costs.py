@@ -6,22 +6,20 @@ log already is answered from the ledger and appends nothing.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final
 
 import msgspec
-import structlog
 
 from actors.fleet.lease import SeatLease
-from actors.ports import BrokerError, Clock
+from actors.ports import Clock
 from crewlet import topics
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.retained import Retaining
-from crewlet.errors import CorruptEvent, CrewletError, StoreUnavailable
+from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import Event, types
 from crewlet.events.envelope import decode
 from crewlet.features.work.tracker.costs import ItemCosts, chargeable
@@ -40,8 +38,6 @@ FIRST_WINDOW: Final = timedelta(days=1)
 KEY: Final = "wakes.costs"
 """The row with the time up to which all turns are swept. An earlier time only repeats work."""
 
-log = structlog.get_logger(__name__)
-
 
 class LostCosts:
     def __init__(self, costs: ItemCosts, broker: CompanyBroker, clock: Clock) -> None:
@@ -50,14 +46,8 @@ class LostCosts:
         self._clock = clock
 
     async def run(self, lease: SeatLease) -> None:
-        """Sweep once a minute until cancelled."""
-        while isinstance(self._broker, Retaining):
-            await asyncio.sleep(SWEEP_S)
-            if self._costs.is_on() and lease.may_start(self._clock.monotonic()):
-                try:
-                    await self._sweep(self._broker)
-                except (BrokerError, CrewletError) as error:
-                    log.warning("costs_postponed", error=str(error))
+        if isinstance(self._broker, Retaining) and self._costs.is_on():
+            await self._sweep(self._broker)
 
     async def _sweep(self, broker: Retaining) -> None:
         until = self._clock.now() - GRACE

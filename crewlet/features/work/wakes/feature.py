@@ -30,10 +30,10 @@ async def setup(host: Host) -> Parts:
     wakes = WakeSingleton(
         host.state_logs, host.company, host.queue, host.store, notices.keep, leave
     )
-    wakes.tasks.append(notices.run)
+    wakes.tasks.append(Singleton("people-notices", notices.run))
     return Parts(
         hooks=TurnHooks(prepare=(raise_floors,)),
-        singletons=(Singleton("wakes", wakes.run, reads_logs=True),),
+        singletons=(Singleton("wakes", partial(wakes.run, host.chores), reads_logs=True),),
         provides=(wakes,),
         retained=wakes.read_retained,
     )

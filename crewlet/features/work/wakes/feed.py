@@ -17,10 +17,11 @@ import msgspec
 import structlog
 
 from actors.fleet.lease import SeatLease
-from actors.ports import BrokerError, Clock
+from actors.ports import Clock
 from crewlet import topics
 from crewlet.broker.coordination.store import Store
 from crewlet.broker.queue import Publisher
+from crewlet.common.chores import Chore
 from crewlet.company import Company
 from crewlet.errors import CrewletError
 from crewlet.events import Event, Trace, types
@@ -90,17 +91,16 @@ class WakeFeed:
         self._through: Mark = NEVER
         self._reported: Position | None = None
 
-    async def run(self, lease: SeatLease) -> None:
-        """Publish after each commit until cancelled, or until a later holder has the cursor."""
-        while True:
-            try:
-                cursor = Cursor(self._store, self.name, lease.fence.revision, lease.fence.resource)
+    def chore(self, lease: SeatLease) -> Chore:
+        """Publish after each commit, until a later holder has the cursor."""
+
+        async def publish() -> None:
+            cursor = Cursor(self._store, self.name, lease.fence.revision, lease.fence.resource)
+            with suppress(Superseded):
                 await self._follow(lease, cursor)
-            except Superseded:
-                return
-            except (BrokerError, CrewletError) as error:
-                log.warning("wakes_postponed", domain=self.name, error=str(error))
-                await asyncio.sleep(AGAIN_S)
+            await asyncio.Event().wait()  # the singleton is about to be stopped
+
+        return Chore(f"{self.name}-wakes", publish, AGAIN_S, is_endless=True)
 
     async def has_published_all(self) -> bool:
         """Whether this node's feed has passed the last record of its copy."""

@@ -12,9 +12,10 @@ import structlog
 from actors.fleet.lease import SeatLease
 from crewlet.broker.coordination.store import Store
 from crewlet.broker.queue import Publisher
+from crewlet.common.chores import Chore, Chores
 from crewlet.company import Company
 from crewlet.features.work.wakes.feed import Amend, Listener, WakeFeed
-from crewlet.framework.feature import Run
+from crewlet.framework.feature import Singleton
 from crewlet.sources.native import NAMES, Delivery
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.service import StateLogService
@@ -32,7 +33,7 @@ class WakeSingleton:
     """Create it before the service runs a domain. `published` is called with each delivery.
 
     `hand_off` moves the singleton to another data node, if there is one. Features add to `tasks`
-    what runs beside the feeds."""
+    what runs beside the feeds, under the same lease."""
 
     def __init__(
         self,
@@ -44,19 +45,23 @@ class WakeSingleton:
         hand_off: Callable[[], Awaitable[None]],
     ) -> None:
         self._hand_off = hand_off
-        self.tasks: list[Run] = []
+        self.tasks: list[Singleton] = []
+        self._stuck: set[str] = set()
         self._service = service
         self._feeds = {
             name: WakeFeed(name, company, queue, store, service.clock, published) for name in NAMES
         }
         service.add_companion(self._companion)
 
-    async def run(self, lease: SeatLease) -> None:
+    async def run(self, chores: Chores, lease: SeatLease) -> None:
         """The singleton's task."""
+        self._stuck = set()
+        feeds = [feed.chore(lease) for feed in self._feeds.values()]
+        others = [one.chore(lease, self._service.clock) for one in self.tasks]
         async with asyncio.TaskGroup() as group:
-            for run in (*(feed.run for feed in self._feeds.values()), *self.tasks):
-                group.create_task(run(lease))
-            group.create_task(self._watch_copies())
+            for chore in (*feeds, *others):
+                group.create_task(chores.run(chore))
+            await chores.run(Chore("stuck-wakes", self._check_copies, CHECK_S, first_s=CHECK_S))
 
     def amend_with(self, source: str, amend: Amend) -> None:
         self._feeds[source].amend = amend
@@ -67,17 +72,14 @@ class WakeSingleton:
     async def has_published_all(self) -> bool:
         return all([await feed.has_published_all() for feed in self._feeds.values()])
 
-    async def _watch_copies(self) -> None:
+    async def _check_copies(self) -> None:
         """Other nodes answer the reads of a broken copy, so only its wakes would show the fault."""
-        before: set[str] = set()
-        while True:
-            await asyncio.sleep(CHECK_S)
-            names = (domain.name for domain in self._service.domains())
-            stuck = {name for name in names if name in self._feeds and not self._follows(name)}
-            if stuck & before:
-                log.warning("wakes_stuck", domains=sorted(stuck), hint="crewlet retention status")
-                await self._hand_off()
-            before = stuck
+        before = self._stuck
+        names = (domain.name for domain in self._service.domains())
+        self._stuck = {name for name in names if name in self._feeds and not self._follows(name)}
+        if self._stuck & before:
+            log.warning("wakes_stuck", domains=sorted(self._stuck), hint="crewlet retention status")
+            await self._hand_off()
 
     def _follows(self, name: str) -> bool:
         if (replica := self._feeds[name].replica) is None:

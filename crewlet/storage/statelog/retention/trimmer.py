@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias
 
 import structlog
 from msgspec.structs import replace
 
-from actors.ports import BrokerError, Clock
+from actors.ports import Clock
 from crewlet import topics
 from crewlet.broker.logs import LogError, StateLogs
-from crewlet.errors import CrewletError, StoreUnavailable
+from crewlet.errors import StoreUnavailable
 from crewlet.storage.statelog import trim
 from crewlet.storage.statelog.position import Mark
 from crewlet.storage.statelog.retention.rows import RetentionRows, now_us
@@ -53,17 +52,6 @@ class Trimmer:
         self._wait_for_backup = wait_for_backup
         self._cursor = cursor
         self._ceiling = ceiling
-
-    async def run(self, streams: Callable[[], Mapping[str, str]]) -> None:
-        """Trim the streams, given by domain, every minute until cancelled."""
-        await asyncio.sleep(FIRST_PASS_S)
-        while True:
-            for domain, stream in streams().items():
-                try:
-                    await self.trim(domain, stream)
-                except (CrewletError, BrokerError) as error:
-                    log.warning("trim_failed", domain=domain, error=str(error))
-            await asyncio.sleep(trim.TRIM_S)
 
     async def trim(self, domain: str, stream: str) -> Floor:
         """One pass over one log. Returns the floor that is published afterwards."""

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from typing import Any, Final, cast
 
 from actors.delivery import Fence
+from crewlet.common.chores import Chores
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event
 from crewlet.events.bodies import RawWebhook
@@ -65,7 +66,8 @@ class WakeSingleton:
         node.on_commit = feed.changed.set
         fence = Fence("worker:wakes", epoch=self._fence, revision=self._fence)
         lease = SimpleNamespace(fence=fence, may_settle=bool)
-        self._world.runtime.spawn(feed.run(cast(Any, lease)), node.life)
+        chores = Chores(WorldClock(self._world))
+        self._world.runtime.spawn(chores.run(feed.chore(cast(Any, lease))), node.life)
         return link
 
     def _receive(self, node: str, event: Event) -> None:

@@ -11,10 +11,11 @@ from typing import Any, TypeVar
 from actors.fleet.lease import Fence, SeatLease, Session
 from crewlet import topics
 from crewlet.broker.memory.client import MemoryClient
+from crewlet.common.chores import Chores
 from crewlet.company import Company, parse_company
 from crewlet.events import Event, decode
 from crewlet.events.bodies import ScheduledTask, ScheduledTaskFired
-from crewlet.features.work.schedule.scheduler import TICK_S, Scheduler
+from crewlet.features.work.schedule.scheduler import Scheduler
 from crewlet.queue import Publisher
 from crewlet.testing import MemoryBroker, run_virtual
 
@@ -40,10 +41,9 @@ class SetClock:
 class Worker:
     """One node's scheduler. `begin` starts a fresh process, `kill` stops it without cleanup."""
 
-    def __init__(self, world: World, name: str, peek_s: float) -> None:
+    def __init__(self, world: World, name: str) -> None:
         self.world = world
         self.name = name
-        self._peek_s = peek_s
         self.clock = SetClock(world)
         self.client: MemoryClient = world.broker.client(name)
         self.lease = _lease()
@@ -58,10 +58,12 @@ class Worker:
             self.client.store,
             self.clock,
             self.name,
-            peek_s=self._peek_s,
         )
+        self.world.schedulers.append(self.scheduler)
         self.lease = _lease()
-        self._running = asyncio.ensure_future(self.scheduler.run(self.lease))
+        self._running = asyncio.ensure_future(
+            Chores(self.clock).run(self.scheduler.chore(self.lease))
+        )
 
     def kill(self) -> None:
         if self._running is not None:
@@ -80,6 +82,7 @@ class World:
         self.broker = MemoryBroker()
         self.company: Company = parse_company(text, env={})
         self._start = start.astimezone(UTC)  # arithmetic in a local zone would use wall time
+        self.schedulers: list[Scheduler] = []
         self._reader = self.broker.client("reader")
 
     def now(self) -> datetime:
@@ -92,10 +95,11 @@ class World:
 
     def apply(self, text: str) -> None:
         self.company = parse_company(text, env={})
+        for scheduler in self.schedulers:
+            scheduler.revised.set()
 
-    def worker(self, name: str, peek_s: float = TICK_S) -> Worker:
-        """Make a worker. It polls once a tick by default, because most tests simulate days."""
-        return Worker(self, name, peek_s)
+    def worker(self, name: str) -> Worker:
+        return Worker(self, name)
 
     async def until(self, moment: datetime) -> None:
         """Sleep until this true time."""

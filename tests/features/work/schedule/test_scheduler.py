@@ -13,7 +13,7 @@ from crewlet import topics
 from crewlet.broker.coordination.store import SCHEDULES
 from crewlet.events.bodies import ScheduledTask
 from crewlet.features.work.schedule.claims import FIRE_CLAIMS
-from crewlet.features.work.schedule.scheduler import PEEK_S, TICK_S
+from crewlet.features.work.schedule.scheduler import TICK_S
 from crewlet.features.work.schedule.state import ScheduleStateStore
 from tests.features.work.schedule.schedule_bench import Worker, World, in_a_world
 
@@ -79,7 +79,7 @@ def test_a_unit_schedule_targets_each_agent_or_the_lead() -> None:
 @pytest.mark.field("C07")
 def test_a_new_company_is_seen_within_a_second() -> None:
     async def play(world: World) -> None:
-        await world.worker("a", PEEK_S).begin()
+        await world.worker("a").begin()
         await world.until(at(8, 59, 58))
         world.apply(NINE.replace("Look around", "Look again"))
         await world.until(at(8, 59, 58, day=3))
