@@ -1,33 +1,25 @@
 """Stores the tasks that ended badly and that no item follows, for the inbox and the report.
 
-| Key | Value |
-|---|---|
-| `seat.HANDLE` | the seat's `Tally` |
-| `start.HANDLE.TRACE` | what has started a task that goes on in a later turn |
-
 They are not read from the history, which lacks the events of a node that is down.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
 from datetime import datetime
 from typing import Final, Literal, TypeAlias
 
-import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
-from crewlet.broker.coordination.store import UNFINISHED, Entry, Store, update_row
+from crewlet.broker.coordination.store import UNFINISHED, Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.events import Trace
 
 MAX_NAMED: Final = 10
 MAX_COUNTED: Final = 1000
-TRIES: Final = 50
 
-_STARTS: Final = replace(UNFINISHED, age_s=7 * 24 * 3600.0)
 
 How: TypeAlias = Literal["gave_up", "check_failed", "unpushed", "at_limit"]
 
@@ -63,6 +55,14 @@ class Tally(Struct, frozen=True):
     counted: tuple[int, ...] = ()
 
 
+TALLIES: Final = StoreTable(UNFINISHED, "seat.{handle}", Tally, erasure="redact")
+
+STARTS: Final = StoreTable(
+    replace(UNFINISHED, age_s=7 * 24 * 3600.0), "start.{handle}.{trace}", Start, erasure="delete"
+)
+"""What has started a task that goes on in a later turn."""
+
+
 def with_task(tally: Tally, new: UnfinishedTask) -> Tally:
     """A turn or a branch counts once. A schedule that keeps failing hides no other failure."""
     others = (one for one in tally.named if one.turn_id != new.turn_id)
@@ -89,40 +89,25 @@ class UnfinishedStore:
         self._store = store
 
     async def by_seat(self) -> dict[str, Tally]:
-        entries = await self._store.list(UNFINISHED, "seat.")
-        return {entry.key.removeprefix("seat."): _tally(entry) for entry in entries}
+        return {row.key: row.value for row in await TALLIES.readable(self._store)}
 
     async def add(self, handle: str, task: UnfinishedTask) -> None:
-        await self._change(handle, lambda tally: with_task(tally, task))
+        await TALLIES.change(self._store, handle, lambda tally: with_task(tally, task), Tally())
 
     async def mend(self, handle: str, branch: str, how: How) -> None:
-        await self._change(handle, lambda tally: mended(tally, branch, how))
+        await TALLIES.change(self._store, handle, lambda tally: mended(tally, branch, how), Tally())
 
     async def keep_start(self, handle: str, trace: Trace, start: Start) -> None:
-        await self._store.put(_STARTS, _start_key(handle, trace), msgspec.json.encode(start))
+        await STARTS.put(self._store, _start_key(handle, trace), start)
 
     async def start_of(self, handle: str, trace: Trace, conversation: str) -> Start:
         """For a later turn or check of a task, which has the trace of its first turn."""
-        if entry := await self._store.get(_STARTS, _start_key(handle, trace)):
-            return msgspec.json.decode(entry.value, type=Start)
+        if start := await STARTS.get(self._store, _start_key(handle, trace)):
+            return start
         if conversation:
             return Start(conversation.partition(":")[0], f"a message in {conversation}")
         return Start("task", "an earlier task")
 
-    async def _change(self, handle: str, change: Callable[[Tally], Tally]) -> None:
-        def apply(entry: Entry | None) -> tuple[Tally, bool]:
-            old = _tally(entry)
-            new = change(old)
-            return new, new != old
-
-        key = f"seat.{handle}"
-        what = f"the unfinished tasks of {handle}"
-        await update_row(self._store, UNFINISHED, key, apply, tries=TRIES, what=what)
-
-
-def _tally(entry: Entry | None) -> Tally:
-    return Tally() if entry is None else msgspec.json.decode(entry.value, type=Tally)
-
 
 def _start_key(handle: str, trace: Trace) -> str:
-    return f"start.{handle}.{digest_of(trace.trace_id.encode())}"
+    return f"{handle}.{digest_of(trace.trace_id.encode())}"

@@ -7,23 +7,26 @@ from __future__ import annotations
 
 import hashlib
 from contextlib import suppress
+from typing import Final
 
 from crewlet.broker.coordination.store import FOLLOWERS, Store
+from crewlet.broker.coordination.table import TEXT, StoreTable
 from crewlet.errors import StoreUnavailable
+
+SAID: Final = StoreTable(FOLLOWERS, "said.{conversation}", TEXT, erasure="no_text")
 
 
 async def note_comment(store: Store, conversation: str, id: str) -> None:
     with suppress(StoreUnavailable):
-        await store.put(FOLLOWERS, _key(conversation), id.encode())
+        await SAID.put(store, _key(conversation), id)
 
 
 async def last_comment(store: Store, conversation: str) -> str:
     """Return the id that was noted last, or ''."""
     with suppress(StoreUnavailable):
-        if (entry := await store.get(FOLLOWERS, _key(conversation))) is not None:
-            return entry.value.decode()
+        return await SAID.get(store, _key(conversation)) or ""
     return ""
 
 
 def _key(conversation: str) -> str:
-    return f"said.{hashlib.sha256(conversation.encode()).hexdigest()[:32]}"
+    return hashlib.sha256(conversation.encode()).hexdigest()[:32]

@@ -8,23 +8,21 @@ from __future__ import annotations
 
 import asyncio
 from datetime import datetime
+from functools import partial
 from typing import Final
 
-import msgspec
 import structlog
 from msgspec import Struct
 
-from crewlet.broker.coordination.store import RATES, Entry, Store, update_row
+from crewlet.broker.coordination.store import RATES, Store
+from crewlet.broker.coordination.table import TEXT, StoreTable
 from crewlet.errors import StoreUnavailable
-
-TRIES: Final = 8
-"""After this many write conflicts, the notification is allowed."""
 
 SKEW_S: Final = 2
 """Clock skew between nodes, in seconds, within which they still count in the same window."""
 
-LET: Final = b"let"
-DROPPED: Final = b"dropped"
+LET: Final = "let"
+DROPPED: Final = "dropped"
 """The stored decision for a notification, reused when its delivery is retried. Retries come at
 least every 30 s, and each one renews the row for a minute (RATES)."""
 
@@ -36,6 +34,10 @@ class RateWindow(Struct, frozen=True):
 
     second: int
     count: int
+
+
+WINDOWS: Final = StoreTable(RATES, "notify.{agent}", RateWindow, erasure="no_text")
+DECISIONS: Final = StoreTable(RATES, "wake.{id}", TEXT, erasure="no_text")
 
 
 def counted(last: RateWindow | None, second: int, limit: int) -> RateWindow | None:
@@ -68,38 +70,22 @@ class RateLimiter:
             return True
         try:
             async with self._lock:
-                return await self._admit(f"notify.{agent_id}", limit, f"wake.{wake}", at)
+                return await self._admit(agent_id, limit, wake, at)
         except StoreUnavailable as error:
             log.warning("rate_not_counted", agent=agent_id, error=str(error))
         return True
 
-    async def _admit(self, key: str, limit: int, wake: str, at: datetime) -> bool:
+    async def _admit(self, agent_id: str, limit: int, wake: str, at: datetime) -> bool:
         """Store the decision, then count. A crash in between allows one notification uncounted.
 
         The opposite order would count it twice.
         """
-        previous = await self._store.get(RATES, wake)
-        await self._store.put(RATES, wake, LET if previous is None else previous.value)
+        previous = await DECISIONS.get(self._store, wake)
+        await DECISIONS.put(self._store, wake, previous or LET, check=False)
         if previous is not None:
-            return previous.value != DROPPED
-        lets = await self._count(key, limit, int(at.timestamp()))
+            return previous != DROPPED
+        count = partial(counted, second=int(at.timestamp()), limit=limit)
+        lets = (await WINDOWS.change(self._store, agent_id, count, None)).written
         if not lets:
-            await self._store.put(RATES, wake, DROPPED)
+            await DECISIONS.put(self._store, wake, DROPPED, check=False)
         return lets
-
-    async def _count(self, key: str, limit: int, second: int) -> bool:
-        def count(entry: Entry | None) -> tuple[RateWindow | None, bool]:
-            window = counted(_decoded(entry), second, limit)
-            return window, window is not None
-
-        return (await update_row(self._store, RATES, key, count, tries=TRIES, what=key)).written
-
-
-def _decoded(entry: Entry | None) -> RateWindow | None:
-    """Decode the window. An unreadable row counts as empty and is overwritten."""
-    if entry is None:
-        return None
-    try:
-        return msgspec.json.decode(entry.value, type=RateWindow)
-    except msgspec.MsgspecError:
-        return None

@@ -8,7 +8,12 @@ from typing import Any, Final
 
 from crewlet.broker.coordination.table import TABLES, StoreTable
 
-LAZY: Final[tuple[str, ...]] = ()
+LAZY: Final = (
+    "features.knowledge.skills.ageing",
+    "web.api.repeats",
+    "web.api.sign_in",
+    "web.artifacts.tickets",
+)
 
 
 def all_tables() -> Sequence[StoreTable[Any]]:

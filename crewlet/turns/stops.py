@@ -6,18 +6,16 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Final
 
-import msgspec
 from msgspec import Struct
 
 from actors.delivery import ReceivedMessage
-from crewlet.broker.coordination.store import PAUSES, Entry, Store, update_row
+from crewlet.broker.coordination.store import PAUSES, Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.turns.cancelled import SAME_TASK
 from crewlet.turns.running import RunningTurn
 
 MOST: Final = 100
 """The stopped turns in a seat's row. Only those that ran at the node's death are needed."""
-
-TRIES: Final = 8
 
 
 class Stop(Struct, frozen=True, kw_only=True):
@@ -34,27 +32,21 @@ class Stop(Struct, frozen=True, kw_only=True):
         return message.id in self.messages and not is_later
 
 
+STOPS: Final = StoreTable(
+    PAUSES, "stopped.{handle}", list[Stop], until="the seat is retired", erasure="no_text"
+)
+
+
 async def save_stops(store: Store, handle: str, turns: Sequence[RunningTurn]) -> None:
     """Store those of the turns that were asked to stop. Raises StoreUnavailable."""
     stops = [_stop_of(turn) for turn in turns if turn.stopped_by]
 
-    def add(entry: Entry | None) -> tuple[list[Stop], bool]:
-        known = _decoded(entry)
+    def add(known: list[Stop]) -> list[Stop]:
         new = [stop for stop in stops if stop not in known]
-        return [*known, *new][-MOST:], bool(new)
+        return [*known, *new][-MOST:]
 
     if stops:
-        what = f"the stops of {handle}"
-        await update_row(store, PAUSES, key_of(handle), add, tries=TRIES, what=what)
-
-
-async def saved_stops(store: Store, handle: str) -> list[Stop]:
-    """Raises StoreUnavailable."""
-    return _decoded(await store.get(PAUSES, key_of(handle)))
-
-
-def key_of(handle: str) -> str:
-    return f"stopped.{handle}"
+        await STOPS.change(store, handle, add, [])
 
 
 def _stop_of(turn: RunningTurn) -> Stop:
@@ -66,7 +58,3 @@ def _stop_of(turn: RunningTurn) -> Stop:
         by_seat=turn.stopped_by_seat,
         reason=turn.stop_reason,
     )
-
-
-def _decoded(entry: Entry | None) -> list[Stop]:
-    return [] if entry is None else msgspec.json.decode(entry.value, type=list[Stop])

@@ -14,7 +14,8 @@ from typing import Final
 
 import structlog
 
-from crewlet.broker.coordination.store import FOLLOWERS, Conflict, Store
+from crewlet.broker.coordination.store import FOLLOWERS, Store
+from crewlet.broker.coordination.table import TEXT, StoreTable
 from crewlet.errors import StoreUnavailable
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
@@ -29,6 +30,9 @@ WITHIN_S: Final = 2.0
 
 _NO_KIND: Final = "none"
 """Stored if no `message` event came, so that an app without them waits once per channel."""
+
+FACTS: Final = StoreTable(FOLLOWERS, "slack.{digest}", TEXT, erasure="no_text")
+"""They may expire with the followers."""
 
 log = structlog.get_logger()
 
@@ -68,21 +72,17 @@ class SlackContext:
         channel = identifier(event, "channel")
         kind = fields.name(event, "channel_type")
         if kind and await self._get(channel) != kind:
-            await self._store.put(FOLLOWERS, _key(channel), kind.encode())
+            await FACTS.put(self._store, _key(channel), kind, check=False)
         thread = stamp(event, "thread_ts")
         if thread and self._is_agent(identifier(event, "user")):
-            await self._store.put(FOLLOWERS, _key(channel, stamp(event, "ts")), thread.encode())
+            await FACTS.put(self._store, _key(channel, stamp(event, "ts")), thread)
 
     async def _await_kind(self, channel: str) -> str:
         for _ in range(round(TWIN_WAIT_S / POLL_S)):
             if kind := await self._get(channel):
                 return kind
             await asyncio.sleep(POLL_S)
-        try:
-            await self._store.create(FOLLOWERS, _key(channel), _NO_KIND.encode())
-        except Conflict:
-            return await self._get(channel)
-        return _NO_KIND
+        return (await FACTS.claim(self._store, _key(channel), _NO_KIND)).value
 
     async def _locate(self, item: Payload, found: dict[str, str]) -> None:
         channel = identifier(item, "channel")
@@ -90,10 +90,8 @@ class SlackContext:
         found[THREAD] = await self._get(channel, stamp(item, "ts"))
 
     async def _get(self, *names: str) -> str:
-        entry = await self._store.get(FOLLOWERS, _key(*names))
-        return "" if entry is None else entry.value.decode(errors="replace")
+        return await FACTS.get(self._store, _key(*names)) or ""
 
 
 def _key(*names: str) -> str:
-    """Return a key beside the followers, because these facts may expire with them."""
-    return "slack." + hashlib.sha256(":".join(names).encode()).hexdigest()[:32]
+    return hashlib.sha256(":".join(names).encode()).hexdigest()[:32]

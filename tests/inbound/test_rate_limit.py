@@ -88,12 +88,13 @@ def test_a_failing_store_allows_the_notification(error: Exception) -> None:
     on_a_bench(play)
 
 
-def test_an_unreadable_row_is_overwritten() -> None:
+def test_an_unreadable_window_is_kept_and_drops_nothing() -> None:
     async def play(bench: Bench) -> None:
         await bench.client.store.put(RATES, "notify.a-1", b"nonsense")
         limiter = RateLimiter(bench.client.store)
         assert await limiter.lets("a-1", 1, wake="w1", at=START)
-        assert not await limiter.lets("a-1", 1, wake="w2", at=START)
+        assert await limiter.lets("a-1", 1, wake="w2", at=START)
+        assert (await bench.client.store.get(RATES, "notify.a-1")).value == b"nonsense"
 
     on_a_bench(play)
 

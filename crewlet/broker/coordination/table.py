@@ -40,6 +40,9 @@ class Codec(Struct, Generic[T], frozen=True):
 
 TEXT: Final = Codec[str](str.encode, bytes.decode)
 
+MARK: Final = Codec[bool](lambda _: b"{}", lambda _: True)
+"""For a row that only has to exist."""
+
 
 def json_of(shape: Any) -> Codec[Any]:
     return Codec(msgspec.json.encode, partial(msgspec.json.decode, type=shape))
@@ -167,6 +170,11 @@ class StoreTable(Generic[T]):
         """The readable rows, for a caller that concludes nothing from a row's absence."""
         entries = await store.list(self.bucket, self.stored_key(prefix))
         return [row for entry in entries if (row := self.if_readable(store, entry))]
+
+    async def by_key(self, store: Store, prefix: str = "") -> dict[str, Row[T] | None]:
+        """All rows, with None for each unreadable one."""
+        entries = await self._entries(store, prefix)
+        return {key: self.if_readable(store, entry) for key, entry in entries.items()}
 
     async def keys(self, store: Store, prefix: str = "") -> list[str]:
         """The keys of all rows, also of unreadable ones."""

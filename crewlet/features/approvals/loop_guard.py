@@ -18,7 +18,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from actors.delivery import Defer, Nak
-from crewlet.broker.coordination.store import FOLLOWERS, Entry, update_row
+from crewlet.broker.coordination.store import FOLLOWERS
+from crewlet.broker.coordination.table import StoreTable
+from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.broker.queue.decode import conversation_identity, event_of, partition_key
 from crewlet.company import Company
 from crewlet.errors import StoreUnavailable
@@ -41,7 +43,6 @@ MOST_HELD: Final = 3 * 1024 * 1024
 
 UNRECORDED: Final = "the loop guard could not store the messages that it holds"
 AGAIN_S: Final = 1.0
-TRIES: Final = 16
 
 ASKS_WITHIN: Final = timedelta(seconds=30)
 """If the seat that the row names has not asked by then, another seat asks."""
@@ -49,6 +50,8 @@ ASKS_WITHIN: Final = timedelta(seconds=30)
 _ASKER: Final = "asks "
 _FAILED_CI: Final = "ci "
 _FILED: Final = "filed"
+
+CAUSES: Final = StoreTable(FOLLOWERS, "loop.{conversation}", list[str], erasure="no_text")
 
 log = structlog.get_logger(__name__)
 
@@ -224,19 +227,20 @@ class LoopGuard:
             return None
         asks: Asker | None = None
 
-        def change(entry: Entry | None) -> tuple[list[str], bool]:
+        def change(before: list[str]) -> list[str]:
             nonlocal asks
-            before = [] if entry is None else msgspec.json.decode(entry.value, type=list[str])
             causes, asker = _causes_and_asker(before)
             after, admitted = counted(causes, wakes, limit)
             asks = None if admitted else own if asker in (None, replaced) else asker
             if after and (kept := asks or asker):
                 after.append(kept.stored())
-            return after, after != before
+            return after
 
-        key = f"loop.{hashlib.sha256(conversation.encode()).hexdigest()[:32]}"
+        key = hashlib.sha256(conversation.encode()).hexdigest()[:32]
         try:
-            await update_row(self._store, FOLLOWERS, key, change, tries=TRIES, what="a loop count")
+            await CAUSES.change(self._store, key, change, [])
+        except UnreadableRow:
+            raise  # it would never count again
         except StoreUnavailable as error:
             log.warning("loop_not_counted", error=str(error))
             return None

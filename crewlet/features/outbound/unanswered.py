@@ -10,13 +10,13 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import Final
 
-import msgspec
 import structlog
 from msgspec import Struct
 from msgspec.structs import replace
 
 from crewlet import topics
 from crewlet.broker.coordination.store import UNFINISHED
+from crewlet.broker.coordination.table import MARK, StoreTable
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, decode, types
 from crewlet.events.bodies import DeadLetterStored
@@ -35,16 +35,21 @@ from crewlet.turns.runs.events import resumed_turn
 NO_ANSWER: Final = "I could not finish this, and a part may be done. `crewlet report` says why."
 """It has no reason, because strangers may read the thread."""
 
-_OWED: Final = replace(UNFINISHED, age_s=24 * 3600.0)
 
 log = structlog.get_logger(__name__)
 
 
 class Notice(Struct, frozen=True):
-    """The value of `owed.ID`. A key `told.ID` marks each message that has had a notice."""
-
     handle: str
     place: Place
+
+
+OWED: Final = StoreTable(
+    replace(UNFINISHED, age_s=24 * 3600.0), "owed.{id}", Notice, erasure="no_text"
+)
+
+TOLD: Final = StoreTable(UNFINISHED, "told.{id}", MARK, erasure="no_text")
+"""The messages that have had a notice."""
 
 
 class Unanswered:
@@ -91,30 +96,29 @@ class Unanswered:
         sender = self._host.company().seat(waker_of(turn, self._host.company()))
         from_agent = sender is not None and sender.is_agent
         ids = [derived_id(handle, one.id) for one in events if asks(one, from_agent=from_agent)]
-        if not ids or await self._store.get(UNFINISHED, f"told.{ids[-1]}"):
+        if not ids or await TOLD.get(self._store, ids[-1]):
             return
-        key = f"owed.{ids[-1]}"
-        await self._store.put(_OWED, key, msgspec.json.encode(Notice(handle, place)))
+        await OWED.put(self._store, ids[-1], Notice(handle, place))
         try:
             for id in ids:
-                await self._store.put(UNFINISHED, f"told.{id}", b"{}")
+                await TOLD.put(self._store, id, True)
         finally:
-            self._retrying.start(partial(self._post, key))
+            self._retrying.start(partial(self._post, ids[-1]))
 
     async def _resume(self) -> None:
-        for entry in await self._store.list(_OWED, "owed."):
-            self._retrying.start(partial(self._post, entry.key))
+        for row in await OWED.readable(self._store):
+            self._retrying.start(partial(self._post, row.key))
 
-    async def _post(self, key: str) -> None:
-        if (entry := await self._store.get(_OWED, key)) is None:
+    async def _post(self, id: str) -> None:
+        if (notice := await OWED.get(self._store, id)) is None:
             return
-        notice = msgspec.json.decode(entry.value, type=Notice)
+        key = OWED.stored_key(id)
         sent = await self._poster.post_at(notice.handle, notice.place, NO_ANSWER, key=key)
         if sent.retry:
             raise StoreUnavailable(f"the notice waits to be posted: {sent.reason}")
         if not sent.posted:
             log.warning("failure_not_posted", seat=notice.handle, reason=sent.reason)
-        await self._store.delete(_OWED, key)
+        await OWED.delete(self._store, id)
 
 
 def asks(event: Event, *, from_agent: bool) -> bool:

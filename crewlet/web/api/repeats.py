@@ -17,11 +17,9 @@ from msgspec import Struct
 
 from actors.admin import Refused
 from actors.ports import Clock
-from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Store
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.errors import StoreUnavailable
-
-ACTS: Final = Bucket("acts", age_s=7 * 24 * 3600.0, log=OWNERSHIP)
-"""By the SHA-256 of the caller, the id and the arguments. It needs no further stream."""
 
 POLL_S: Final = 0.1
 
@@ -34,6 +32,12 @@ class Attempt(Struct, frozen=True):
 
     ends: datetime
     answer: str | None = None
+
+
+ACTS: Final = StoreTable(
+    Bucket("acts", age_s=7 * 24 * 3600.0, log=OWNERSHIP), "{digest}", Attempt, erasure="redact"
+)
+"""By the SHA-256 of the caller, the id and the arguments."""
 
 
 class Repeats:
@@ -50,8 +54,7 @@ class Repeats:
         key = hashlib.sha256(msgspec.json.encode(call, order="sorted")).hexdigest()
         while True:
             begun = Attempt(self._clock.now() + timedelta(seconds=within_s))
-            with suppress(Conflict):
-                await self._store.create(ACTS, key, msgspec.json.encode(begun))
+            if await ACTS.try_write(self._store, key, begun):
                 break
             if (answer := await self._answer_of(key)) is not None:
                 return answer
@@ -69,14 +72,13 @@ class Repeats:
     async def _end(self, key: str, attempt: Attempt | None) -> None:
         with suppress(StoreUnavailable):  # a repeat is then told that the outcome is not known
             if attempt is None:
-                await self._store.delete(ACTS, key)
+                await ACTS.delete(self._store, key)
             else:
-                await self._store.put(ACTS, key, msgspec.json.encode(attempt))
+                await ACTS.put(self._store, key, attempt, check=False)
 
     async def _answer_of(self, key: str) -> bytes | None:
         """Wait for the attempt that came first. None if it was refused."""
-        while (entry := await self._store.get(ACTS, key)) is not None:
-            attempt = msgspec.json.decode(entry.value, type=Attempt)
+        while (attempt := await ACTS.get(self._store, key)) is not None:
             if attempt.answer:
                 return attempt.answer.encode()
             if attempt.answer is not None:

@@ -28,7 +28,8 @@ from starlette.routing import Route
 
 from actors.admin import Refused
 from actors.ports import Clock
-from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Store
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
+from crewlet.broker.coordination.table import Codec, StoreTable
 from crewlet.common.extras import extra_command
 from crewlet.company.node_file import DashboardSettings
 from crewlet.errors import NodeRefused, StoreUnavailable
@@ -44,7 +45,6 @@ if TYPE_CHECKING:
     from crewlet.web.api.oidc import Provider
 
 ATTEMPT_S: Final = 600
-ATTEMPTS: Final = Bucket("sign_ins", age_s=ATTEMPT_S, log=OWNERSHIP)
 CODE_S: Final = 60.0
 
 _PLACE: Final = re.compile(r"#/[\w/?&=%.:~+@-]{0,500}", re.ASCII)
@@ -64,6 +64,16 @@ class Attempt(Struct, frozen=True):
     verifier: str
     place: str
     expires_at: datetime
+
+
+_UNLESS_USED: Final = Codec[Attempt | None](
+    lambda attempt: msgspec.json.encode(attempt) if attempt else b"used",
+    lambda value: None if value == b"used" else msgspec.json.decode(value, type=Attempt),
+)
+
+ATTEMPTS: Final = StoreTable(
+    Bucket("sign_ins", age_s=ATTEMPT_S, log=OWNERSHIP), "{state}", _UNLESS_USED, erasure="no_text"
+)
 
 
 class SignIn:
@@ -120,7 +130,7 @@ class SignIn:
         until = self._clock.now() + timedelta(seconds=ATTEMPT_S)
         # Only a page of the dashboard, or a link could send a person elsewhere after the login.
         attempt = Attempt(nonce, verifier, place if _PLACE.fullmatch(place) else "", until)
-        await self._store.create(ATTEMPTS, _state(secret), msgspec.json.encode(attempt))
+        await ATTEMPTS.write(self._store, _state(secret), attempt)
         response = RedirectResponse(url, 303)
         secure = self._url.startswith("https:")
         # Lax, because the browser comes back from the provider's site.
@@ -161,14 +171,11 @@ class SignIn:
         state = _state(request.cookies.get(self._cookie, ""))
         same = hmac.compare_digest(state.encode(), request.query_params.get("state", "").encode())
         over = Refused("unauthorized", "this sign-in was used, has expired, or began elsewhere")
-        entry = await self._store.get(ATTEMPTS, state) if same else None
-        if entry is None or entry.value == b"used":
+        row = await ATTEMPTS.read(self._store, state) if same else None
+        if row is None or (attempt := row.value) is None:
             raise over
-        try:
-            await self._store.update(ATTEMPTS, state, b"used", entry.revision)
-        except Conflict:
-            raise over from None
-        attempt = msgspec.json.decode(entry.value, type=Attempt)
+        if not await ATTEMPTS.try_write(self._store, state, None, row.revision):
+            raise over
         if self._clock.now() >= attempt.expires_at:
             raise over
         return attempt

@@ -10,7 +10,6 @@ import hashlib
 import hmac
 import re
 import secrets
-from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final, Literal, TypeAlias
 
@@ -19,7 +18,8 @@ from msgspec import Struct
 
 from actors.admin import Refused
 from actors.ports import Clock
-from crewlet.broker.coordination.store import TOKENS, Conflict, Entry, Store
+from crewlet.broker.coordination.store import TOKENS, Entry, Store
+from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.common.redaction import OWN_TOKEN
 from crewlet.framework.people import Person
 from crewlet.framework.people import Role as Role
@@ -101,20 +101,15 @@ class Grant(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return hmac.compare_digest(self.digest, _digest(secret))
 
 
+GRANTS: Final = StoreTable(
+    TOKENS, "{name}", Grant, until="it is revoked, or a login has expired", erasure="no_text"
+)
+
+
 def name_in(secret: str) -> str | None:
     """Return the name in a secret, or None if the text is not shaped like one."""
     found = OWN_TOKEN.fullmatch(secret)
     return found[1] if found else None
-
-
-def grant_in(entry: Entry | None) -> Grant | None:
-    """Decode a row. One that this version cannot read allows nothing."""
-    if entry is None or entry.gone:
-        return None
-    try:
-        return msgspec.json.decode(entry.value, type=Grant)
-    except (msgspec.MsgspecError, UnicodeDecodeError):
-        return None
 
 
 def _digest(secret: str) -> str:
@@ -175,11 +170,9 @@ class Tokens:
         )
         if maker is not None:
             grant = _made_by(maker, grant)
-        try:
-            await self._store.create(TOKENS, name, msgspec.json.encode(grant))
-        except Conflict:
+        if not await GRANTS.try_write(self._store, name, grant):
             fix = f"choose another name, or run `crewlet token revoke {name}`"
-            raise Refused("conflict", f"a token named {name} exists; {fix}") from None
+            raise Refused("conflict", f"a token named {name} exists; {fix}")
         return grant, secret
 
     async def _check_room(self, holder: Holder) -> None:
@@ -207,7 +200,7 @@ class Tokens:
         own = [one for one in logins if holder.person_id and one.person_id == holder.person_id]
         surplus = sorted(own, key=lambda one: one.created_at)[: 1 - MOST_OF_A_PERSON]
         for grant in {*surplus, *(one for one in logins if one.expires_at < stale)}:
-            await self._store.delete(TOKENS, grant.name)
+            await GRANTS.delete(self._store, grant.name)
         user = re.sub(r"[^a-z0-9]+", "-", (holder.person or by).lower()).strip("-")[:32]
         name = f"{user or 'browser'}-{secrets.token_hex(4)}"
         _, code = await self.create(
@@ -225,49 +218,45 @@ class Tokens:
 
     async def bind(self, grant: Grant, holder: Holder) -> tuple[Grant, bool]:
         """Give a holder to a grant from before `iam: true`. Return it, and if this call wrote."""
-        while True:
-            entry = await self._store.get(TOKENS, grant.name)
-            stored = grant_in(entry)
-            if entry is None or stored is None or stored.created_at != grant.created_at:
-                return msgspec.structs.replace(grant, **msgspec.structs.asdict(holder)), False
-            if not stored.predates_iam:
-                return stored, False
-            bound = msgspec.structs.replace(stored, **msgspec.structs.asdict(holder))
-            with suppress(Conflict):
-                await self._store.update(
-                    TOKENS, grant.name, msgspec.json.encode(bound), entry.revision
-                )
-                return bound, True
+        fields = msgspec.structs.asdict(holder)
+
+        def bound(stored: Grant | None) -> Grant | None:
+            if stored and stored.created_at == grant.created_at and stored.predates_iam:
+                return msgspec.structs.replace(stored, **fields)
+            return None
+
+        row = await GRANTS.change(self._store, grant.name, bound, None, touch=True)
+        if row.value is None or row.value.created_at != grant.created_at:
+            return msgspec.structs.replace(grant, **fields), False
+        return row.value, row.written
 
     async def get(self, name: str) -> Grant | None:
-        return grant_in(await self._store.get(TOKENS, name)) if NAME.fullmatch(name) else None
+        return await GRANTS.get(self._store, name) if NAME.fullmatch(name) else None
 
-    async def redeem(self, link: Grant, revision: int) -> tuple[Entry, str] | None:
+    async def redeem(self, link: Grant, revision: int) -> tuple[Row[Grant], str] | None:
         """Turn a link into a session. Return its row and secret, or None if the link is used."""
         secret = _new_secret(link.name)
         session = msgspec.structs.replace(
             link, kind="session", digest=_digest(secret), inviter=None
         )
-        entry = await self.renew(session, revision)
-        return None if entry is None else (entry, secret)
+        row = await self.renew(session, revision)
+        return None if row is None else (row, secret)
 
-    async def renew(self, session: Grant, revision: int) -> Entry | None:
+    async def renew(self, session: Grant, revision: int) -> Row[Grant] | None:
         """Let a session last from now on. Return its row, or None if that has changed."""
         until = self._clock.now() + timedelta(seconds=session.session_s)
-        value = msgspec.json.encode(msgspec.structs.replace(session, expires_at=until))
-        try:
-            revision = await self._store.update(TOKENS, session.name, value, revision)
-        except Conflict:
-            return None
-        return Entry(session.name, value, revision)
+        renewed = msgspec.structs.replace(session, expires_at=until)
+        revision = await GRANTS.try_write(self._store, session.name, renewed, revision)
+        return Row(session.name, renewed, revision) if revision else None
 
     async def all(self) -> list[Grant]:
-        entries = await self._store.list(TOKENS)
-        return [grant for entry in entries if (grant := grant_in(entry)) is not None]
+        return [row.value for row in await GRANTS.readable(self._store)]
 
     async def revoke(self, name: str) -> Entry | None:
-        """Delete a row, which ends those that it made. Return it; None if there is none."""
+        """Delete a row, which ends those that it made. Return it; None if there is none.
+
+        It need not be readable, because a later version may still accept it."""
         entry = await self._store.get(TOKENS, name) if NAME.fullmatch(name) else None
         if entry is not None:
-            await self._store.delete(TOKENS, name)
+            await GRANTS.delete(self._store, name)
         return entry

@@ -7,19 +7,16 @@ import secrets
 from datetime import datetime, timedelta
 from typing import Final
 
-import msgspec
 from msgspec import Struct
 
 from actors.admin import Refused
 from actors.ports import Clock
 from crewlet.broker.coordination.store import Bucket, Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.web.api.guard import Login
 from crewlet.web.api.tokens import Grant
 
 VALID_S: Final = 3600.0
-
-TICKETS: Final = Bucket("tickets", age_s=VALID_S)
-"""By the SHA-256 of the secret. It is created with the first ticket."""
 
 
 class Ticket(Struct, frozen=True, kw_only=True):
@@ -30,6 +27,9 @@ class Ticket(Struct, frozen=True, kw_only=True):
     parent: str
     grant: Grant
     expires: datetime
+
+
+TICKETS: Final = StoreTable(Bucket("tickets", age_s=VALID_S), "{digest}", Ticket, erasure="no_text")
 
 
 class Tickets:
@@ -46,15 +46,14 @@ class Tickets:
             artifact=artifact, version=version, parent=parent, grant=grant, expires=expires
         )
         secret = secrets.token_urlsafe(24)
-        await self._store.create(TICKETS, _key(secret), msgspec.json.encode(ticket))
+        await TICKETS.write(self._store, _key(secret), ticket)
         return secret, ticket
 
     async def check(self, secret: str) -> Ticket:
         """Raises Refused if the ticket is unknown, has expired, or its login has ended."""
-        if (entry := await self._store.get(TICKETS, _key(secret))) is not None:
-            ticket = msgspec.json.decode(entry.value, type=Ticket)
-            if self._clock.now() < ticket.expires and await self._is_live(ticket.grant):
-                return ticket
+        ticket = await TICKETS.get(self._store, _key(secret))
+        if ticket and self._clock.now() < ticket.expires and await self._is_live(ticket.grant):
+            return ticket
         raise Refused("not_found", "this address has ended; open the artifact in the dashboard")
 
     async def _is_live(self, grant: Grant) -> bool:

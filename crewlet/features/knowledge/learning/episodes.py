@@ -9,11 +9,10 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
 
-import msgspec
 from msgspec import Struct
 
-from crewlet.broker.coordination.archive import discard
-from crewlet.broker.coordination.store import MEMORY, Conflict, Entry
+from crewlet.broker.coordination.store import MEMORY
+from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.events.bodies import Signal
 from crewlet.features.knowledge.learning.lesson import digest
 from crewlet.framework.feature import Host
@@ -53,6 +52,11 @@ class Episode(Struct, frozen=True, kw_only=True):
     cost_usd: float
 
 
+EPISODES: Final = StoreTable(
+    MEMORY, "{handle}.episodes.{turn}", Episode, until="200 later turns", erasure="delete"
+)
+
+
 def learns(host: Host, handle: str) -> bool:
     company = host.company()
     return handle in company.learning and handle in company.remembering
@@ -67,25 +71,20 @@ class Episodes:
 
     async def add(self, handle: str, episode: Episode) -> bool:
         """False if the turn has an episode already. Only one caller in the fleet gets True."""
-        key = f"{handle}.episodes.{digest(episode.turn_id)}"
-        try:
-            await self._store.create(MEMORY, key, msgspec.json.encode(episode))
-        except Conflict:
-            return False
-        return True
+        key = f"{handle}.{digest(episode.turn_id)}"
+        return bool(await EPISODES.try_write(self._store, key, episode))
 
     async def of_seat(self, handle: str) -> list[Episode]:
         """The latest first."""
-        entries = (await self._entries(handle))[:MAX_EPISODES]
-        return [msgspec.json.decode(entry.value, type=Episode) for entry in entries]
+        return [row.value for row in (await self._rows(handle))[:MAX_EPISODES]]
 
     async def prune(self, handle: str) -> None:
-        for entry in (await self._entries(handle))[MAX_EPISODES:]:
-            await discard(self._store, MEMORY, entry.key, entry.revision)
+        for row in (await self._rows(handle))[MAX_EPISODES:]:
+            await EPISODES.discard(self._store, row.key, row.revision)
 
-    async def _entries(self, handle: str) -> list[Entry]:
-        entries = await self._store.list(MEMORY, f"{handle}.episodes.")
-        return sorted(entries, key=lambda entry: -entry.revision)
+    async def _rows(self, handle: str) -> list[Row[Episode]]:
+        rows = await EPISODES.readable(self._store, f"{handle}.")
+        return sorted(rows, key=lambda row: -row.revision)
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
         return (RECALL,) if learns(self._host, turn.seat.handle) else ()

@@ -284,7 +284,7 @@ def key_for(text: str) -> str:
 
 def key_of(row: Lesson) -> str:
     """The row's key in the bucket `memory`."""
-    return f"{row.handle}.lessons.{digest(row.key)}"
+    return f"{row.handle}.{digest(row.key)}"
 
 
 def digest(key: str) -> str:

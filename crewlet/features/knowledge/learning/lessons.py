@@ -1,10 +1,4 @@
-"""Stores the lessons of all seats in the broker, and publishes each change.
-
-| key in the bucket `memory` | value                                                     |
-|----------------------------|-----------------------------------------------------------|
-| `HANDLE.lessons.DIGEST`    | a `Lesson`, changed by compare-and-set                    |
-| `_open.HANDLE.DIGEST`      | the time of a proposal, so that an inbox reads no others  |
-"""
+"""Stores the lessons of all seats in the broker, and publishes each change."""
 
 from __future__ import annotations
 
@@ -16,16 +10,14 @@ from datetime import datetime, timedelta
 from typing import Final, Protocol, TypeAlias, runtime_checkable
 from weakref import WeakKeyDictionary
 
-import msgspec
-import structlog
-
-from crewlet.broker.coordination.archive import discard
-from crewlet.broker.coordination.store import MEMORY, Conflict, Entry, Store, delete_unchanged
+from crewlet.broker.coordination.store import MEMORY, Store, delete_unchanged
+from crewlet.broker.coordination.table import StoreTable
+from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies import CounterpartyProfileUpdated, LessonChanged, SkillRefined
 from crewlet.events.event_type import Body
 from crewlet.features.knowledge.learning.events import publish
-from crewlet.features.knowledge.learning.lesson import Lesson, Version, check_limits, digest, key_of
+from crewlet.features.knowledge.learning.lesson import Lesson, Version, check_limits, key_of
 from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import Turn
 
@@ -33,13 +25,24 @@ MAX_CLOSED: Final = 100
 """Rows that the seat itself removed. Every turn reads them, so the oldest beyond this go."""
 
 TRIES: Final = 8
-OPEN: Final = "_open."
+
+LESSONS: Final = StoreTable(
+    MEMORY,
+    "{handle}.lessons.{digest}",
+    Lesson,
+    until="it is pruned, or the seat is retired",
+    erasure="delete",
+)
+
+OPEN: Final = StoreTable(
+    MEMORY, "_open.{handle}.{digest}", datetime, until="the decision", erasure="no_text"
+)
+"""The time of each proposal, so that an inbox reads no other lessons."""
+
 IN_FLIGHT: Final = timedelta(minutes=5)
 """A mark in OPEN precedes its proposal, so it is not stale before this age."""
 
 Change: TypeAlias = Callable[[Lesson], Lesson]
-
-log = structlog.get_logger(__name__)
 
 
 @runtime_checkable
@@ -85,14 +88,13 @@ class Lessons:
         """The rows of all seats that have an open proposal."""
         found = []
         now = self._host.clock.now()
-        for mark in await self._store.list(MEMORY, OPEN):
-            handle, _, name = mark.key.removeprefix(OPEN).partition(".")
-            entry = await self._store.get(MEMORY, f"{handle}.lessons.{name}")
-            row = None if entry is None else self._decoded(entry)
-            if row is not None and row.proposal is not None:
-                found.append(row)
-            elif now - msgspec.json.decode(mark.value, type=datetime) > IN_FLIGHT:
-                await discard(self._store, MEMORY, mark.key, mark.revision)
+        for mark in await OPEN.readable(self._store):
+            with suppress(UnreadableRow):
+                row = await LESSONS.get(self._store, mark.key)
+                if row is not None and (row := row.as_of(now)).proposal is not None:
+                    found.append(row)
+                elif now - mark.value > IN_FLIGHT:
+                    await OPEN.discard(self._store, mark.key, mark.revision)
         return found
 
     async def change(
@@ -105,13 +107,13 @@ class Lessons:
             for _ in range(TRIES):
                 rows = {row.key: (row, revision) for row, revision in await self._read(handle)}
                 old, revision = rows.pop(key, (Lesson(handle=handle, key=key), 0))
+                if not revision:
+                    await LESSONS.get(self._store, key_of(old))  # raises if it is only unreadable
                 if (new := change(old)) == old:
                     return old, False
                 others = [row for row, _ in rows.values()]
                 check_limits(others, old, new)
-                try:
-                    await self._write(old, new, revision)
-                except Conflict:
+                if not await self._write(old, new, revision):
                     continue
                 self._announce(old, new, by, turn)
                 with suppress(StoreUnavailable):  # the next change tries again
@@ -120,25 +122,15 @@ class Lessons:
         raise StoreUnavailable(f"could not update {handle}/{key}: too many concurrent changes")
 
     async def _read(self, handle: str) -> list[tuple[Lesson, int]]:
-        entries = await self._store.list(MEMORY, f"{handle}.lessons.")
-        found = [(self._decoded(entry), entry.revision) for entry in entries]
-        return sorted(((row, at) for row, at in found if row), key=lambda one: one[0].key)
+        now = self._host.clock.now()
+        rows = await LESSONS.readable(self._store, f"{handle}.")
+        found = [(row.value.as_of(now), row.revision) for row in rows]
+        return sorted(found, key=lambda one: one[0].key)
 
-    def _decoded(self, entry: Entry) -> Lesson | None:
-        try:
-            return msgspec.json.decode(entry.value, type=Lesson).as_of(self._host.clock.now())
-        except msgspec.MsgspecError as error:
-            log.warning("memory_row_skipped", key=entry.key, error=str(error))
-            return None
-
-    async def _write(self, old: Lesson, new: Lesson, revision: int) -> None:
+    async def _write(self, old: Lesson, new: Lesson, revision: int) -> int:
         if new.proposal is not None and new.proposal != old.proposal:
-            mark = f"{OPEN}{new.handle}.{digest(new.key)}"
-            await self._store.put(MEMORY, mark, msgspec.json.encode(self._host.clock.now()))
-        if revision:
-            await self._store.update(MEMORY, key_of(new), msgspec.json.encode(new), revision)
-        else:
-            await self._store.create(MEMORY, key_of(new), msgspec.json.encode(new))
+            await OPEN.put(self._store, key_of(new), self._host.clock.now())
+        return await LESSONS.try_write(self._store, key_of(new), new, revision)
 
     async def _prune(self, rows: list[tuple[Lesson, int]]) -> None:
         closed = [(row, at) for row, at in rows if row.is_closed and not row.is_refused]
@@ -146,7 +138,7 @@ class Lessons:
         own = [(row, at) for row, at in closed if row.versions]
         own.sort(key=lambda one: one[0].decided_at or datetime.min)
         for row, revision in (*expired, *own[:-MAX_CLOSED]):
-            await delete_unchanged(self._store, MEMORY, key_of(row), revision)
+            await delete_unchanged(self._store, MEMORY, LESSONS.stored_key(key_of(row)), revision)
 
     def _announce(self, old: Lesson, new: Lesson, by: str, turn: Turn | None) -> None:
         for body in _events(old, new, by):

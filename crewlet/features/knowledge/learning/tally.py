@@ -1,14 +1,14 @@
-"""A seat's counts by week, and its requests for reflection today, in the row `HANDLE.tally`."""
+"""A seat's counts by week, and its requests for reflection today."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Final
 
-import msgspec
 from msgspec import Struct, field
 
-from crewlet.broker.coordination.store import MEMORY, Entry, update_row
+from crewlet.broker.coordination.store import MEMORY
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.features.spending.budgets.windows import windows_at
 from crewlet.framework.feature import Host
 
@@ -31,27 +31,25 @@ class Tally(Struct):
     weeks: dict[str, Week] = field(default_factory=dict)
 
 
+TALLIES: Final = StoreTable(
+    MEMORY, "{handle}.tally", Tally, until="the seat is retired", erasure="no_text"
+)
+
+
 async def tally_of(host: Host, handle: str) -> Tally:
-    return _decoded(await host.store.get(MEMORY, f"{handle}.tally"))
+    return await TALLIES.get(host.store, handle) or Tally()
 
 
 async def count(host: Host, handle: str, change: Callable[[Tally, Week], None]) -> Tally:
     """Change the row and its current week, in the company's zone. Raises StoreUnavailable."""
     windows = windows_at(host.clock.now(), host.company().timezone)
 
-    def changed(entry: Entry | None) -> tuple[Tally, bool]:
-        tally = _decoded(entry)
+    def changed(tally: Tally) -> Tally:
         if tally.day != windows["day"].label:
             tally.day = windows["day"].label
             tally.requests = 0
         change(tally, tally.weeks.setdefault(windows["week"].label, Week()))
         tally.weeks = dict(sorted(tally.weeks.items())[-KEPT_WEEKS:])
-        return tally, True
+        return tally
 
-    key = f"{handle}.tally"
-    what = f"the counts of {handle}"
-    return (await update_row(host.store, MEMORY, key, changed, tries=8, what=what)).value
-
-
-def _decoded(entry: Entry | None) -> Tally:
-    return Tally() if entry is None else msgspec.json.decode(entry.value, type=Tally)
+    return (await TALLIES.change(host.store, handle, changed, Tally(), touch=True)).value

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
@@ -11,7 +10,7 @@ import msgspec
 import structlog
 from msgspec import Struct
 
-from crewlet.broker.coordination.store import MEMORY, Conflict, Entry
+from crewlet.broker.coordination.store import MEMORY, Entry
 from crewlet.broker.upgrade import Step, Upgrade
 from crewlet.features.knowledge.learning.lesson import (
     MAX_KEY,
@@ -21,6 +20,7 @@ from crewlet.features.knowledge.learning.lesson import (
     key_of,
     one_line,
 )
+from crewlet.features.knowledge.learning.lessons import LESSONS
 
 _NOTE: Final = re.compile(r"[^._][^.]*\.notes\.")
 
@@ -56,8 +56,7 @@ async def _convert_notes(upgrade: Upgrade) -> None:
 
     async def convert(entry: Entry) -> None:
         if (row := lesson_of_note(entry.key.partition(".")[0], entry)) is not None:
-            with suppress(Conflict):
-                await store.create(MEMORY, key_of(row), msgspec.json.encode(row))
+            await LESSONS.try_write(store, key_of(row), row)
             await store.delete(MEMORY, entry.key)
 
     entries = await store.list(MEMORY)

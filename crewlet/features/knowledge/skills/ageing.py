@@ -1,4 +1,4 @@
-"""Counts a seat's loads of each skill in the row `HANDLE.skills`, and ages those without any."""
+"""Counts a seat's loads of each skill, and ages those without any."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from datetime import datetime, timedelta
 from typing import Final, Literal, TypeAlias
 
-import msgspec
 from msgspec import Struct
 
-from crewlet.broker.coordination.store import MEMORY, Entry, update_row
+from crewlet.broker.coordination.store import MEMORY
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies import (
     SkillArchived,
@@ -41,6 +41,10 @@ class Use(Struct, frozen=True, omit_defaults=True):
 Uses: TypeAlias = dict[str, Use]
 """By the id of the skill's page."""
 
+USES: Final = StoreTable(
+    MEMORY, "{handle}.skills", Uses, until="the seat is retired", erasure="no_text"
+)
+
 
 def aged(skill: Skill, use: Use | None, now: datetime, *, loaded: bool = False) -> Use:
     use = use or Use(now)
@@ -54,25 +58,22 @@ def aged(skill: Skill, use: Use | None, now: datetime, *, loaded: bool = False) 
 
 async def uses_of(host: Host, handle: str) -> Uses:
     """Raises StoreUnavailable."""
-    return _decoded(await host.store.get(MEMORY, f"{handle}.skills"))
+    return await USES.get(host.store, handle) or {}
 
 
 async def update(host: Host, turn: Turn, skills: Mapping[str, Skill], loaded: str = "") -> Uses:
     """Age the seat's skills, count the load of one, and publish the changes. Raises nothing."""
     handle = turn.seat.handle
     now = host.clock.now()
-    old: Uses = {}
     new: Uses = {}
 
-    def changed(entry: Entry | None) -> tuple[Uses, bool]:
-        nonlocal old, new
-        old = _decoded(entry)
+    def changed(old: Uses) -> Uses:
+        nonlocal new
         new = {s.id: aged(s, old.get(s.id), now, loaded=s.name == loaded) for s in skills.values()}
-        return new, new != old
+        return new
 
     try:
-        what = f"the skills of {handle}"
-        await update_row(host.store, MEMORY, f"{handle}.skills", changed, tries=10, what=what)
+        old = (await USES.change(host.store, handle, changed, {})).before
     except StoreUnavailable as error:
         if loaded:
             failed = SkillTelemetryWriteFailed(
@@ -84,7 +85,3 @@ async def update(host: Host, turn: Turn, skills: Mapping[str, Skill], loaded: st
         if skill.id in old and (age := new[skill.id].age) != old[skill.id].age:
             publish(host, _EVENTS[age](agent_role=handle, turn_id=turn.turn_id, skill=name), turn)
     return new
-
-
-def _decoded(entry: Entry | None) -> Uses:
-    return {} if entry is None else msgspec.json.decode(entry.value, type=Uses)

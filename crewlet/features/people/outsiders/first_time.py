@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
-import msgspec
 from msgspec import Struct
 
-from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.features.people.outsiders.settings import private_keys
 from crewlet.framework.feature import Host
-
-WITHHELD: Final = Bucket("withheld", log=OWNERSHIP)
-"""One row for each seat, by its handle."""
 
 
 class FirstTime(Struct, frozen=True):
@@ -23,6 +19,15 @@ class FirstTime(Struct, frozen=True):
 
     at: datetime
     keys: tuple[str, ...]
+
+
+WITHHELD: Final = StoreTable(
+    Bucket("withheld", log=OWNERSHIP),
+    "{handle}",
+    FirstTime,
+    until="the seat is retired",
+    erasure="no_text",
+)
 
 
 class FirstTimes:
@@ -35,23 +40,20 @@ class FirstTimes:
     async def note(self, handle: str, withheld: Collection[str]) -> None:
         if handle in self._noted or not (keys := self._private(handle, withheld)):
             return
-        row = FirstTime(self._host.clock.now(), keys)
-        with suppress(Conflict):
-            await self._host.store.create(WITHHELD, handle, msgspec.json.encode(row))
+        await WITHHELD.try_write(self._host.store, handle, FirstTime(self._host.clock.now(), keys))
         self._noted.add(handle)
 
     async def since(self, start: datetime) -> dict[str, FirstTime]:
         """Return the recent rows by handle, without the keys that the file has set by now."""
         found = {}
-        for entry in await self._host.store.list(WITHHELD):
-            row = msgspec.json.decode(entry.value, type=FirstTime)
-            if row.at >= start and (keys := self._private(entry.key, row.keys)):
-                found[entry.key] = FirstTime(row.at, keys)
+        for row in await WITHHELD.readable(self._host.store):
+            if row.value.at >= start and (keys := self._private(row.key, row.value.keys)):
+                found[row.key] = FirstTime(row.value.at, keys)
         return found
 
     async def forget(self, handle: str) -> None:
         self._noted.discard(handle)
-        await self._host.store.delete(WITHHELD, handle)
+        await WITHHELD.delete(self._host.store, handle)
 
     def _private(self, handle: str, keys: Collection[str]) -> tuple[str, ...]:
         return tuple(key for key in private_keys(self._host.company(), handle) if key in keys)

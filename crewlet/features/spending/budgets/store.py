@@ -10,15 +10,15 @@ from typing import Final
 
 import msgspec
 
-from crewlet.broker.coordination.store import Bucket, Entry, Store, update_row
+from crewlet.broker.coordination.store import Bucket, Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.company.sections.budget import Budget
-from crewlet.errors import StoreUnavailable
 from crewlet.features.spending.budgets.account import Account, ItemBudget
 
 BUDGETS: Final = Bucket("budgets", age_s=35 * 24 * 3600.0)
 """Created on first use. An account outlasts its longest window, then expires if it is unused."""
 
-TRIES: Final = 50
+ACCOUNTS: Final = StoreTable(BUDGETS, "{scope}", Account, erasure="no_text")
 
 
 class AccountStore:
@@ -30,20 +30,18 @@ class AccountStore:
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def read(self, budget: Budget) -> Account:
-        return _decoded(await self._store.get(BUDGETS, key_of(budget)))
+        return await ACCOUNTS.get(self._store, key_of(budget)) or Account()
 
     async def change(self, budget: Budget, edit: Callable[[Account], bool]) -> bool:
         """Write the account if `edit` returns True. It is called again after a conflict."""
 
-        def changed(entry: Entry | None) -> tuple[Account, bool]:
-            account = _decoded(entry)
-            return account, edit(account)
+        def edited(stored: Account | None) -> Account | None:
+            account = stored or Account()
+            return account if edit(account) else None
 
         key = key_of(budget)
-        what = f"the budget of {budget.scope}"
         async with self._locks[key]:
-            row = await update_row(self._store, BUDGETS, key, changed, tries=TRIES, what=what)
-        return row.written
+            return (await ACCOUNTS.change(self._store, key, edited, None, touch=True)).written
 
 
 def key_of(budget: Budget) -> str:
@@ -52,12 +50,3 @@ def key_of(budget: Budget) -> str:
     if budget.kind == "unit":  # names of units are free text
         return f"unit.{hashlib.sha256(msgspec.json.encode(budget.path)).hexdigest()[:32]}"
     return ".".join((budget.kind, *budget.path))
-
-
-def _decoded(entry: Entry | None) -> Account:
-    if entry is None:
-        return Account()
-    try:
-        return msgspec.json.decode(entry.value, type=Account)
-    except msgspec.DecodeError as error:  # an empty account instead would lift the limit
-        raise StoreUnavailable(f"the row budgets/{entry.key} is unreadable: {error}") from error

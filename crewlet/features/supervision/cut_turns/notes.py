@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from functools import partial
 
-from crewlet.broker.coordination.store import PAUSES
 from crewlet.events import Event, types
 from crewlet.framework.feature import Host
 from crewlet.framework.retrying import Retrying
@@ -12,7 +11,7 @@ from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import node_context
 from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call
-from crewlet.turns.saved_notes import forget_note, key_of, notes_for
+from crewlet.turns.saved_notes import NOTES, forget_note, notes_for
 
 
 class EarlierNotes:
@@ -34,7 +33,7 @@ class EarlierNotes:
             self._retrying.start(partial(forget_note, self._host.store, handle, id))
 
     async def retire(self, handle: str) -> None:
-        await self._host.store.delete(PAUSES, key_of(handle))
+        await NOTES.delete(self._host.store, handle)
 
     async def _restore(self, turn: Turn) -> None:
         host = self._host

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from actors.delivery import Defer
-from crewlet.broker.coordination.store import PAUSES
 from crewlet.errors import StoreUnavailable
 from crewlet.framework.feature import Host
 from crewlet.turns.attempt import Stopped
@@ -11,7 +10,7 @@ from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.steps import AGAIN_S
-from crewlet.turns.stops import Stop, key_of, saved_stops
+from crewlet.turns.stops import STOPS, Stop
 
 
 class EarlierStops:
@@ -48,9 +47,9 @@ class EarlierStops:
 
     async def retire(self, handle: str) -> None:
         self._read.pop(handle, None)
-        await self._host.store.delete(PAUSES, key_of(handle))
+        await STOPS.delete(self._host.store, handle)
 
     async def _stops_of(self, handle: str, fence: object) -> list[Stop]:
         if handle not in self._read or self._read[handle][0] != fence:
-            self._read[handle] = fence, await saved_stops(self._host.store, handle)
+            self._read[handle] = fence, await STOPS.get(self._host.store, handle) or []
         return self._read[handle][1]

@@ -8,22 +8,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
-import msgspec
 from msgspec import Struct, structs
 
-from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Entry, Store
-from crewlet.errors import StoreUnavailable
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
+from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.features.work.schedule.fires import Fire
 
 FIRE_CLAIMS: Final = Bucket("fired", log=OWNERSHIP)
-"""A claim has no age until the saved state has passed it, because its fire may be any time late."""
 
-_PASSED: Final = structs.replace(FIRE_CLAIMS, age_s=2 * 24 * 3600.0)
-"""A passed claim still stops a scheduler whose clock is behind or was set back."""
 
 _NOT_IN_KEYS: Final = re.compile(r"[^A-Za-z0-9_-]")
 
@@ -47,6 +42,19 @@ class Claim(Struct, frozen=True, kw_only=True):
     revision: int = 0
 
 
+CLAIMS: Final = StoreTable(
+    FIRE_CLAIMS,
+    "{schedule}.{label}.{handle}",
+    Claim,
+    until="the saved state has passed it",
+    erasure="no_text",
+)
+"""A claim has no age before that, because its fire may be any time late."""
+
+_PASSED: Final = CLAIMS.aged(2 * 24 * 3600.0)
+"""A passed claim still stops a scheduler whose clock is behind or was set back."""
+
+
 class Claims:
     """One scheduler's access to the claims. Each method raises StoreUnavailable."""
 
@@ -57,7 +65,7 @@ class Claims:
 
     async def load(self) -> None:
         """Find the claims that an earlier scheduler has left without an age."""
-        claims = map(_decoded, await self._store.list(FIRE_CLAIMS))
+        claims = map(_claim_in, await CLAIMS.readable(self._store))
         self._ageless = {claim.key: claim for claim in claims if not claim.passed}
 
     async def take(self, fire: Fire, target: str, now: datetime) -> Claim:
@@ -68,34 +76,25 @@ class Claims:
         key = key_of(fire, target)
         node = self._node_id
         claim = Claim(key=key, label=fire.label, target=target, at=now, due=fire.due, node=node)
-        try:
-            revision = await self._store.create(FIRE_CLAIMS, key, msgspec.json.encode(claim))
-        except Conflict:
-            entry = await self._store.get(FIRE_CLAIMS, key)
-            if entry is None:  # expired between the two calls
-                raise StoreUnavailable(f"the claim {key} expired while it was read") from None
-            return _decoded(entry)
-        return structs.replace(claim, revision=revision)
+        stored = await CLAIMS.claim(self._store, key, claim)
+        return structs.replace(stored.value, key=key, revision=stored.revision)
 
     async def finish(self, claim: Claim, *, kept: bool) -> None:
         """Mark the claim as done. A conflict means that another node has done so."""
         done = structs.replace(claim, done=True, kept=kept)
-        with suppress(Conflict):
-            value = msgspec.json.encode(done)
-            revision = await self._store.update(FIRE_CLAIMS, claim.key, value, claim.revision)
+        if revision := await CLAIMS.try_write(self._store, claim.key, done, claim.revision):
             self._ageless[claim.key] = structs.replace(done, revision=revision)
 
     async def let_expire(self, looked: datetime) -> None:
         """Give an age to the claims up to `looked`, which no later check covers again."""
         for claim in [one for one in self._ageless.values() if one.due <= looked]:
-            value = msgspec.json.encode(structs.replace(claim, passed=True))
-            with suppress(Conflict):
-                await self._store.update(_PASSED, claim.key, value, claim.revision)
+            passed = structs.replace(claim, passed=True)
+            await _PASSED.try_write(self._store, claim.key, passed, claim.revision)
             del self._ageless[claim.key]
 
     async def of(self, id: str) -> Sequence[Claim]:
         """All claims for the schedule with this id."""
-        return [_decoded(row) for row in await self._store.list(FIRE_CLAIMS, f"{id}.")]
+        return [_claim_in(row) for row in await CLAIMS.rows(self._store, f"{id}.")]
 
 
 def key_of(fire: Fire, target: str) -> str:
@@ -107,9 +106,5 @@ def key_for(id: str, label: str, target: str) -> str:
     return f"{id}.{_NOT_IN_KEYS.sub('_', label)}.{target}"
 
 
-def _decoded(entry: Entry) -> Claim:
-    try:
-        claim = msgspec.json.decode(entry.value, type=Claim)
-    except msgspec.MsgspecError as error:
-        raise StoreUnavailable(f"the claim {entry.key} cannot be read: {error}") from None
-    return structs.replace(claim, key=entry.key, revision=entry.revision)
+def _claim_in(row: Row[Claim]) -> Claim:
+    return structs.replace(row.value, key=row.key, revision=row.revision)

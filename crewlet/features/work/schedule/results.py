@@ -1,7 +1,7 @@
 """Reads from the history what each seat last made of a schedule's task.
 
-The history has no index of schedules. So the row `HANDLE.scheduled.DIGEST` names the last two tasks
-that got a turn; the newer one may still run.
+The history has no index of schedules. So a row names the last two tasks that got a turn; the newer
+one may still run.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from actors.ports import BrokerError
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.agents.conversation.memory.log_state import shortened
 from crewlet.broker.coordination.store import CONVERSATIONS, Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.company.schedule_entry import Schedule
 from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import Event, Trace, decode, types
@@ -35,6 +36,10 @@ READ_S: Final = 5.0
 MOST_READ: Final = 200
 """One listing reads the results of this many pairs of a schedule and a seat."""
 AT_ONCE: Final = 8
+
+NOTED: Final = StoreTable(
+    CONVERSATIONS, "{handle}.scheduled.{digest}", list[SentTask], erasure="no_text"
+)
 
 
 class ScheduleResult(Struct, frozen=True, kw_only=True):
@@ -59,8 +64,8 @@ async def note_turn(store: Store, turn: Turn) -> None:
         event.id, Trace.joined(turn.traceparent).trace_id, str(event.metadata.get("label"))
     )
     with suppress(StoreUnavailable):
-        if task not in (noted := await _noted(store, key)):
-            await store.put(CONVERSATIONS, key, msgspec.json.encode([task, *noted[:1]]))
+        if task not in (noted := await NOTED.get(store, key) or []):
+            await NOTED.put(store, key, [task, *noted[:1]], check=False)
 
 
 class LastResults:
@@ -114,7 +119,7 @@ class LastResults:
 
     async def _tasks(self, entry: Schedule, seat: str) -> list[SentTask]:
         """The newest first. The row may lack the last fire, as after a renaming."""
-        tasks = await _noted(self._store, _key(seat, entry.scope, entry.name))
+        tasks = await NOTED.get(self._store, _key(seat, entry.scope, entry.name)) or []
         if (state := self._states.get(entry.id)) and state.last:
             tasks.append(task_of_fire(entry, state.last, seat))
         return sorted(dict.fromkeys(tasks), key=lambda task: time_of(task.label), reverse=True)
@@ -146,10 +151,5 @@ def _recency(result: ScheduleResult) -> tuple[datetime, bool]:
     return result.ended_at, result.outcome != "suspend"
 
 
-async def _noted(store: Store, key: str) -> list[SentTask]:
-    entry = await store.get(CONVERSATIONS, key)
-    return [] if entry is None else msgspec.json.decode(entry.value, type=list[SentTask])
-
-
 def _key(handle: str, scope: str, name: str) -> str:
-    return f"{handle}.scheduled.{digest_of(msgspec.json.encode([scope, name]))}"
+    return f"{handle}.{digest_of(msgspec.json.encode([scope, name]))}"

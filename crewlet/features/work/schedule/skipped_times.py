@@ -1,26 +1,30 @@
 """Tells a model which times its task replaces, so that "sum up the last hour" loses no hour.
 
-A skipped task passes its time, and those that it got, to the next: `HANDLE.skipped.DIGEST`.
-The time of the first of these skips has a row of its own.
+A skipped task passes its time, and those that it got, to the next.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Final
+from typing import Any, Final
 
-import msgspec
 from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.broker.coordination.store import CONVERSATIONS, Store
+from crewlet.broker.coordination.table import StoreTable, json_of
 from crewlet.features.work.schedule.events import time_of
 from crewlet.features.work.schedule.stale import WaitingFire
 from crewlet.turns.contract.turn import Turn
 
 LISTED: Final = 24
 """Of more times, a model reads the first and the last."""
+
+SKIPPED: Final = StoreTable[Any](
+    CONVERSATIONS, "{handle}.skipped.{digest}", json_of(list[str] | datetime), erasure="no_text"
+)
+"""A task's times. The time of the first of these skips has a row of its own."""
 
 
 async def pass_on(store: Store, fire: WaitingFire, later: WaitingFire, began: datetime) -> None:
@@ -30,14 +34,13 @@ async def pass_on(store: Store, fire: WaitingFire, later: WaitingFire, began: da
     labels = {fire.task.label, *await _read(store, own), *await _read(store, following)}
     first, *rest = sorted(labels, key=time_of)
     began = min(began, await first_skip(store, later) or began)
-    await store.put(CONVERSATIONS, _first_skip_key(later), msgspec.json.encode(began))
-    await store.put(CONVERSATIONS, following, msgspec.json.encode([first, *rest[-LISTED:]]))
+    await SKIPPED.put(store, _first_skip_key(later), began, check=False)
+    await SKIPPED.put(store, following, [first, *rest[-LISTED:]], check=False)
 
 
 async def first_skip(store: Store, fire: WaitingFire) -> datetime | None:
     """None if the task replaces no other. Raises StoreUnavailable."""
-    entry = await store.get(CONVERSATIONS, _first_skip_key(fire))
-    return None if entry is None else msgspec.json.decode(entry.value, type=datetime)
+    return await SKIPPED.get(store, _first_skip_key(fire))
 
 
 async def with_skipped_times(store: Store, turn: Turn) -> Turn:
@@ -57,8 +60,7 @@ def _notice(labels: Sequence[str]) -> str:
 
 
 async def _read(store: Store, key: str) -> list[str]:
-    entry = await store.get(CONVERSATIONS, key)
-    return [] if entry is None else msgspec.json.decode(entry.value, type=list[str])
+    return await SKIPPED.get(store, key) or []
 
 
 def _first_skip_key(fire: WaitingFire) -> str:
@@ -66,4 +68,4 @@ def _first_skip_key(fire: WaitingFire) -> str:
 
 
 def _key(handle: str, task_id: str) -> str:
-    return f"{handle}.skipped.{digest_of(task_id.encode())}"
+    return f"{handle}.{digest_of(task_id.encode())}"

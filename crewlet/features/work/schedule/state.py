@@ -10,12 +10,11 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Final
 
-import msgspec
 from msgspec import Struct, field, structs
 
 from crewlet.broker.coordination.store import SCHEDULES, Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.company.schedule_entry import Schedule
-from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies import FIRED, NO_MAILBOX
 from crewlet.features.work.schedule.fires import ActiveEntry, Agenda
 
@@ -23,7 +22,6 @@ SKEW: Final = timedelta(minutes=2)
 """The allowed clock difference between nodes. A stored time further in the future came from a clock
 that has since been set back."""
 
-KEY: Final = "scheduler"
 
 NOBODY: Final[Mapping[str, tuple[str, ...]]] = {}
 
@@ -73,31 +71,27 @@ class ScheduleState(Struct, frozen=True, kw_only=True):
         return ScheduleState(looked=max(self.looked, now), entries=entries)
 
 
+STATE: Final = StoreTable(
+    SCHEDULES, "scheduler", ScheduleState, until="for good", erasure="no_text", backup="first"
+)
+
+
 class ScheduleStateStore:
     """Reads and conditionally writes the state row for one node."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._revision: int | None = None
+        self._revision = 0
 
     async def read(self) -> ScheduleState | None:
         """The state, or None before the first check. After StoreUnavailable nothing may fire."""
-        entry = await self._store.get(SCHEDULES, KEY)
-        self._revision = None if entry is None else entry.revision
-        if entry is None:
-            return None
-        try:
-            return msgspec.json.decode(entry.value, type=ScheduleState)
-        except msgspec.MsgspecError as error:
-            raise StoreUnavailable(f"the scheduler's state cannot be read: {error}") from None
+        row = await STATE.read(self._store)
+        self._revision = 0 if row is None else row.revision
+        return None if row is None else row.value
 
     async def write(self, state: ScheduleState) -> None:
         """Replace the row last read or written. Conflict means another node is the scheduler."""
-        value = msgspec.json.encode(state)
-        if self._revision is None:
-            self._revision = await self._store.create(SCHEDULES, KEY, value)
-        else:
-            self._revision = await self._store.update(SCHEDULES, KEY, value, self._revision)
+        self._revision = await STATE.write(self._store, "", state, self._revision)
 
 
 def _known(known: EntryState | None, now: datetime) -> EntryState:

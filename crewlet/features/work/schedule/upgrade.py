@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Final
 
 import msgspec
 import structlog
 
-from crewlet.broker.coordination.store import FIRES, Conflict, Entry
+from crewlet.broker.coordination.store import FIRES, Entry
 from crewlet.broker.upgrade import Step, Upgrade
-from crewlet.features.work.schedule.claims import FIRE_CLAIMS, Claim
+from crewlet.features.work.schedule.claims import CLAIMS, Claim
 
 _NOTICES: Final = "notice."
 
@@ -27,8 +26,7 @@ async def _copy_claims(upgrade: Upgrade) -> None:
         except msgspec.MsgspecError as error:
             log.warning("claim_skipped", key=entry.key, error=str(error))
             return
-        with suppress(Conflict):
-            await upgrade.store.create(FIRE_CLAIMS, entry.key, msgspec.json.encode(claim))
+        await CLAIMS.try_write(upgrade.store, entry.key, claim)
 
     entries = await upgrade.store.list(FIRES)
     await upgrade.each([one for one in entries if not one.key.startswith(_NOTICES)], copy)

@@ -8,11 +8,10 @@ import msgspec
 from msgspec import Struct
 
 from actors.fleet.lease import ERA
-from crewlet.broker.coordination.store import CONFIG, LEASES, Entry, Store, lease_key, update_row
-from crewlet.errors import CrewletError, StoreUnavailable
+from crewlet.broker.coordination.store import CONFIG, LEASES, Store, lease_key
+from crewlet.broker.coordination.table import Row, StoreTable
+from crewlet.errors import CrewletError
 from crewlet.storage.statelog.position import NEVER, Mark
-
-TRIES: Final = 8
 
 
 class Superseded(CrewletError):
@@ -29,9 +28,14 @@ class _Row(Struct, frozen=True):
     fence: int = 0
 
 
+CURSORS: Final = StoreTable(
+    CONFIG, "wakes.{log}", _Row, until="for good", erasure="no_text", backup="first"
+)
+
+
 async def read_cursor(store: Store, domain: str) -> Mark:
     """Return the mark up to which all wakes are published. Raises StoreUnavailable."""
-    return _decoded(await store.get(CONFIG, _key(domain))).through
+    return (await CURSORS.get(store, domain) or _Row()).through
 
 
 class Cursor:
@@ -40,11 +44,11 @@ class Cursor:
 
     def __init__(self, store: Store, domain: str, fence: int, resource: str = "") -> None:
         self._store = store
-        self._key = _key(domain)
+        self._key = domain
         self._revision = fence
         self._fence = fence % ERA
         self._resource = resource
-        self._known: Entry | None = None
+        self._known: Row[_Row] | None = None
 
     async def advance(self, through: Mark = NEVER) -> Mark:
         """Move the cursor forward, shut out earlier holders, and return where it stands.
@@ -53,7 +57,7 @@ class Cursor:
         try:
             return await self._advance(through, self._fence)
         except Superseded:
-            fence = _decoded(await self._store.get(CONFIG, self._key)).fence
+            fence = (await CURSORS.get(self._store, self._key) or _Row()).fence
             if not await self._holds_lease():
                 raise
         # There is no later holder, so the fence is one that a restored broker has lost.
@@ -64,28 +68,13 @@ class Cursor:
         return lease is not None and lease.revision == self._revision
 
     async def _advance(self, through: Mark, highest_fence: int) -> Mark:
-        def change(entry: Entry | None) -> tuple[_Row, bool]:
-            row = _decoded(entry)
+        def change(row: _Row) -> _Row:
             if row.fence > highest_fence:
                 raise Superseded("another node publishes the wakes")
-            new = _Row(max(row.through, through), self._fence)
-            return new, new != row
+            return _Row(max(row.through, through), self._fence)
 
         known = self._known or msgspec.UNSET
         self._known = None
-        done = await update_row(
-            self._store, CONFIG, self._key, change, tries=TRIES, what="the wake cursor", known=known
-        )
-        self._known = Entry(self._key, msgspec.json.encode(done.value), done.revision)
+        done = await CURSORS.change(self._store, self._key, change, _Row(), known=known)
+        self._known = Row(self._key, done.value, done.revision)
         return done.value.through
-
-
-def _key(domain: str) -> str:
-    return f"wakes.{domain}"
-
-
-def _decoded(entry: Entry | None) -> _Row:
-    try:
-        return _Row() if entry is None else msgspec.json.decode(entry.value, type=_Row)
-    except msgspec.MsgspecError as error:
-        raise StoreUnavailable(f"the wake cursor cannot be read: {error}") from None

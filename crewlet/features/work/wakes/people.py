@@ -14,7 +14,8 @@ import structlog
 
 from actors.fleet.lease import SeatLease
 from actors.tasks import Tasks, cancel_and_wait
-from crewlet.broker.coordination.store import FIRES, Conflict, Store
+from crewlet.broker.coordination.store import FIRES, Store
+from crewlet.broker.coordination.table import StoreTable, json_of
 from crewlet.company import Company
 from crewlet.errors import StoreUnavailable
 from crewlet.events.ids import derived_id
@@ -27,9 +28,14 @@ RESEND_S: Final = 60.0
 RESENDS: Final = 600
 """A notice that no way has taken is tried for a night."""
 
-PREFIX: Final = "notice."
-SENT: Final = b"null"
-"""It replaces a notice's row, so that a wake which is published again tells no person twice."""
+NOTICES: Final = StoreTable[tuple[Delivery, Change, str] | None](
+    FIRES,
+    "notice.{id}",
+    json_of(tuple[Delivery, Change, str] | None),
+    erasure="published",
+    backup="first",
+)
+"""None replaces a notice that was sent, so that a repeated wake tells no person twice."""
 
 T = TypeVar("T")
 
@@ -56,19 +62,16 @@ class PeopleNotices:
         for change, handle in self._addressed(delivery):
             key = _key(delivery, change, handle)
             row = (msgspec.structs.replace(delivery, changes=()), change, handle)
-            with suppress(Conflict):
-                await self._store.create(FIRES, key, msgspec.json.encode(row))
+            await NOTICES.try_write(self._store, key, row)
         self.add(delivery)
 
     async def run(self, lease: SeatLease) -> None:
         """Send what earlier holders of the singleton have left, and leave the rest to the next."""
         assert self._store is not None
         try:
-            for entry in await _retried(partial(self._store.list, FIRES, PREFIX)):
-                if entry.value != SENT:
-                    self._queue(
-                        *msgspec.json.decode(entry.value, type=tuple[Delivery, Change, str])
-                    )
+            for row in await _retried(partial(NOTICES.readable, self._store)):
+                if row.value is not None:
+                    self._queue(*row.value)
             await asyncio.Event().wait()
         finally:
             await self.stop()
@@ -122,20 +125,20 @@ class PeopleNotices:
         """Send first and record afterwards: after a crash between them a person is told twice."""
         key = _key(delivery, change, handle)
         try:
-            entry = None if self._store is None else await self._store.get(FIRES, key)
-            is_sent = entry is not None and entry.value == SENT
+            row = None if self._store is None else await NOTICES.read(self._store, key)
+            is_sent = row is not None and row.value is None
             errors = [] if is_sent else await self._notifier.tell(handle, change, delivery)
         except Exception as error:
             return [repr(error)]
         if not errors or not all(errors):
             if self._store is not None:
-                await _retried(partial(self._store.put, FIRES, key, SENT))
+                await _retried(partial(NOTICES.put, self._store, key, None, check=False))
             self._unsent.discard(key)
         return errors
 
 
 def _key(delivery: Delivery, change: Change, handle: str) -> str:
-    return f"{PREFIX}{derived_id(delivery.position, change.conversation, handle)}"
+    return derived_id(delivery.position, change.conversation, handle)
 
 
 async def _retried(call: Callable[[], Awaitable[T]]) -> T:

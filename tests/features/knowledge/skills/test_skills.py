@@ -215,7 +215,7 @@ def test_a_load_that_cannot_be_counted_still_returns_the_skill(monkeypatch):
     async def down(*_, **__):
         raise StoreUnavailable("no quorum")
 
-    monkeypatch.setattr(ageing, "update_row", down)
+    monkeypatch.setattr(ageing.USES, "change", down)
     attend(test, SKILLED)
 
 
