@@ -92,9 +92,9 @@ class Coding:
         spec = _spec_for_tools(turn)
         workspace = open_workspace(turn)
         bench = None if workspace is None else self._benches.get(workspace.path)
-        if name != offer.PUSH.name or spec is None or not spec.forge or bench is None:
+        if name != offer.PUSH.name or spec is None or bench is None:
             return False
-        return await bench.would_change_ci(spec)
+        return await bench.needs_approval(spec)
 
     async def preview(
         self, turn: Turn, name: str, arguments: Mapping[str, Any]

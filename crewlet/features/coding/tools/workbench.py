@@ -87,9 +87,11 @@ class Workbench:
         self._shown_tree = asked.tree
         return dict(msgspec.to_builtins(structs.replace(asked, **structs.asdict(push))))
 
-    async def would_change_ci(self, spec: WorkspaceSpec) -> bool:
-        """If it cannot tell, the preview says why."""
+    async def needs_approval(self, spec: WorkspaceSpec) -> bool:
+        """Whether a push would change a forge's CI. If it cannot tell, the preview says why."""
         self._shown_tree = ""
+        if not spec.forge:
+            return False
         try:
             async with self._busy:
                 asked = await self._publication(spec)

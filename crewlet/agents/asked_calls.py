@@ -1,0 +1,53 @@
+"""Notes in a conversation's log which calls a person was asked about.
+
+Such a call needs its verdict even if the company file has since dropped the rule. The request
+itself cannot tell that: it may show a preview in place of the arguments, and it is kept for a day.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from crewlet.agents.conversation.memory.conversation_log import ConversationLog
+
+NOTE: Final = "asked_calls"
+"""For each call's digest, the turn that has got its refusal, or WAITS."""
+
+WAITS: Final = ""
+
+MAX_CALLS: Final = 100
+"""The call of a cancelled task never reads its verdict, and so stays until newer ones come."""
+
+
+class AskedCalls:
+    """As the turn `turn_id` sees them. Its methods raise the errors of the log."""
+
+    def __init__(self, log: ConversationLog, turn_id: str) -> None:
+        self._log = log
+        self._turn_id = turn_id
+
+    def has(self, digest: str) -> bool:
+        return digest in self._current()
+
+    async def asking(self, digest: str) -> None:
+        """Call this before the request is stored, so that no crash leaves one without its note."""
+        await self._save({digest: WAITS} | self._current())
+
+    async def refused(self, digest: str) -> None:
+        await self._save(self._current() | {digest: self._turn_id})
+
+    async def approved(self, digest: str) -> None:
+        await self._save({key: turn for key, turn in self._current().items() if key != digest})
+
+    def _current(self) -> dict[str, str]:
+        """A refusal stands only for its own turn: the same call in a later one is a new call."""
+        noted = msgspec.json.decode(self._log.note(NOTE) or "{}", type=dict[str, str])
+        return {digest: turn for digest, turn in noted.items() if turn in (WAITS, self._turn_id)}
+
+    async def _save(self, calls: dict[str, str]) -> None:
+        """`calls` has the newest first."""
+        if calls != self._current():
+            newest = dict(list(calls.items())[:MAX_CALLS])
+            await self._log.set_note(NOTE, msgspec.json.encode(newest).decode())
