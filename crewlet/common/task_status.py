@@ -9,11 +9,20 @@ from msgspec import Struct
 
 from crewlet.errors import TaskFailed
 
-__all__ = ["DelayedTask", "Piece", "TaskState", "TaskStatus"]
+__all__ = ["DelayedTask", "Piece", "StepStatus", "TaskState", "TaskStatus"]
 
 CHECK_FAILED: Final = "check_failed"
 
 TaskState: TypeAlias = Literal["unknown", "delayed", "waiting", "running", "done", "failed"]
+
+
+class StepStatus(Struct, frozen=True, kw_only=True):
+    """A finished step of a task, and the turn that ran it. Only the handler gets its value."""
+
+    name: str
+    started_at: datetime
+    duration_s: float
+    turn_id: str
 
 
 class TaskStatus(Struct, frozen=True, kw_only=True):
@@ -28,6 +37,7 @@ class TaskStatus(Struct, frozen=True, kw_only=True):
       expired task is `stopped`. With `check_failed` it also has the `answer`.
     - `cancel_requested`: a cancel is stored. `note` says why a call of `cancel`, `retry` or
       `reschedule` changed nothing.
+    - `steps` are its handler's finished steps, oldest first. Only the call `status` reads them.
     """
 
     handle: str
@@ -43,6 +53,7 @@ class TaskStatus(Struct, frozen=True, kw_only=True):
     cancel_requested: bool = False
     note: str = ""
     waits_for: str = ""
+    steps: tuple[StepStatus, ...] = ()
 
     @property
     def has_ended(self) -> bool:

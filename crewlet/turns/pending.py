@@ -9,7 +9,9 @@ from typing import Protocol, TypeAlias
 from msgspec import Struct
 
 from actors.delivery import Defer, Outcome, PartialOutcome, Partition, ReceivedMessage
+from crewlet.broker.queue.decode import event_of
 from crewlet.company import Seat
+from crewlet.events.bodies.tasks import TaskRef, tasks_of
 from crewlet.turns.admission import Admission
 from crewlet.turns.coalesce import Trigger
 from crewlet.turns.contract.handler import Handler
@@ -86,6 +88,12 @@ class PendingTurn:
     def has_model(self) -> bool:
         """Whether the model loop or an agent program answers, and not a user's code."""
         return self.runs_model or bool(getattr(self.handler, "program", ""))
+
+    @property
+    def tasks(self) -> tuple[TaskRef, ...]:
+        """What a later turn must continue, to share this one's steps. A model has no steps."""
+        events = () if self.has_model else map(event_of, self.messages)
+        return tuple(dict.fromkeys(task for event in events for task in tasks_of(event)))
 
     def stop(self, cancel: StopRequest, turns: TurnRegistry) -> None:
         """Stop the turn as an operator does, also if it is about to start."""

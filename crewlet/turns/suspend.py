@@ -17,8 +17,8 @@ from actors.fleet.lease import Fenced
 from actors.retry import retry_until_answered
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import StoreUnavailable
-from crewlet.turns.context import conversation_in, fence_of, is_for_chat
-from crewlet.turns.contract.turn import Turn
+from crewlet.turns.context import conversation_in, fence_of, is_for_chat, tasks_in
+from crewlet.turns.contract.turn import Suspend, Turn
 from crewlet.turns.outsiders import serves_outsider
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.events import triggers_of
@@ -51,6 +51,7 @@ def run_origin(turn: Turn, node_id: str, agent_id: str, triggers: tuple[str, ...
         work_item=turn.work_item,
         for_chat=is_for_chat(turn),
         outsider=serves_outsider(turn),
+        tasks=tasks_in(turn),
     )
 
 
@@ -61,7 +62,7 @@ class TurnSuspender:
         self._services = services
         self._clock = services.clock
 
-    async def suspend(self, work: PendingTurn, turn: Turn, run_id: str) -> Ack | Defer:
+    async def suspend(self, work: PendingTurn, turn: Turn, wait: Suspend) -> Ack | Defer:
         """Return Ack once the row is written, the seat is held and the triggers are recorded.
 
         Raises Fenced if another node owns the seat, after withdrawing the row.
@@ -70,7 +71,7 @@ class TurnSuspender:
 
         async def attempt() -> None:
             nonlocal opened
-            opened = opened or await self._open(work, turn, run_id)
+            opened = opened or await self._open(work, turn, wait)
             reached("after_run_opened")
             await self._record(work, turn)
 
@@ -93,10 +94,16 @@ class TurnSuspender:
         reached("after_complete_before_ack")
         return Ack()
 
-    async def _open(self, work: PendingTurn, turn: Turn, run_id: str) -> Opened:
+    async def _open(self, work: PendingTurn, turn: Turn, wait: Suspend) -> Opened:
         triggers = triggers_of([event_of(message) for message in work.messages])
         origin = run_origin(turn, self._services.node_id, work.seat.agent_id, triggers)
-        return await self._services.runs.open(work.seat.handle, run_id, origin)
+        return await self._services.runs.open(
+            work.seat.handle,
+            wait.run_id,
+            origin,
+            holds_seat=wait.holds_seat,
+            timeout_s=wait.timeout_s,
+        )
 
     async def _record(self, work: PendingTurn, turn: Turn) -> None:
         await self._services.ledger.record(

@@ -18,6 +18,7 @@ from crewlet.events.bodies import (
     WorkItem,
     end_in_words,
 )
+from crewlet.events.bodies.tasks import continued_by, continuing
 from crewlet.events.bodies.turns import InquiryState
 from crewlet.turns.attempt import (
     ABANDONED,
@@ -53,7 +54,10 @@ def started(attempt: Attempt, woken_by: str) -> Event:
         work_item_basis=basis or UNSET,
         resumed=turn.turn_id == resumed_turn_id(attempt.work),
     )
-    return Event.new(types.AGENT_TURN_STARTED, at=attempt.started, trace=attempt.trace, body=body)
+    events = map(event_of, attempt.work.messages)
+    payload = continuing(tuple(task for event in events for task in continued_by(event)))
+    at = attempt.started
+    return Event.new(body.TYPE, at=at, trace=attempt.trace, payload=payload, body=body)
 
 
 def _charge(attempt: Attempt) -> tuple[WorkItem | None, Basis | None]:

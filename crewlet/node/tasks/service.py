@@ -42,6 +42,7 @@ from crewlet.node.tasks.state import (
     status_of,
     why_not_cancelled,
 )
+from crewlet.node.tasks.steps import steps_of
 from crewlet.node.tasks.sweep import Sweeps, erase_covered_values
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, Timer, decoded, key_of
@@ -160,6 +161,14 @@ class Tasks:
         if not activity.is_running:  # its turn may have ended since the read
             facts = await self._facts(handle, id)
         return status_of(handle, id, structs.replace(facts, activity=activity))
+
+    async def status_with_steps(self, handle: str, id: str) -> TaskStatus:
+        """Raises as `status`."""
+        status = await self.status(handle, id)
+        event_id = named_id(handle, id)
+        if status.state in ("unknown", "delayed") or not (row := await self._rows.get(event_id)):
+            return status
+        return structs.replace(status, steps=await steps_of(self._host.store, event_id, row))
 
     async def cancel(self, handle: str, id: str, *, by: str = "", within_s: float) -> TaskStatus:
         """Raises as `status`, and NoOwner."""

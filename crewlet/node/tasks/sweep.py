@@ -33,6 +33,7 @@ from crewlet.node.task_rows import TaskRows, decoded_row
 from crewlet.node.tasks.cancels import CANCELS
 from crewlet.node.tasks.host import TaskHost
 from crewlet.node.tasks.owner import OUTAGES
+from crewlet.node.tasks.steps import EndedSteps
 from crewlet.node.timer_rows import TIMERS, decoded
 from crewlet.turns.cancelled import erase_cancelled
 from crewlet.turns.inquiry_store import InquiryStore
@@ -133,13 +134,16 @@ async def _delete_returned_timers(host: TaskHost) -> None:
 
 
 class _EndedWork:
-    """The rows of the ledger, of inquiries and of tasks."""
+    """The rows of the ledger, of inquiries, of tasks and of their steps."""
 
     def __init__(self, host: TaskHost, work: OpenWork, now: datetime) -> None:
         self._store = host.store
         self._ledger = host.ledger
         self._work = work
         self._now = now
+        self._steps = EndedSteps(host.store, TaskRows(host.store, host.clock), work.ids, now)
+        self._late: list[tuple[str, str]] = []
+        """The seats and ids of the tasks whose rows have gone long after their first send."""
         self._tasks: set[str] = set()
         """The tasks that have lost a row of the ledger, and may still have their own."""
 
@@ -149,6 +153,9 @@ class _EndedWork:
         await InquiryStore(store).erase_ended(links, self._work.ids)
         await erase_ended(store, Rule(TASKS, KEPT, _sent_at, self._needs_row), self._now)
         await self._erase_rows_of(list(self._tasks))
+        await self._steps.erase()
+        for handle, task in self._late:
+            await self._steps.erase_of(handle, task)
 
     async def _erase_rows_of(self, tasks: Collection[str]) -> None:
         """A row that was written late, or was once needed, lies behind younger ones."""
@@ -178,7 +185,11 @@ class _EndedWork:
         self._tasks.discard(entry.key)
         if entry.key in self._work.ids:
             return True
-        return await self._ledger.with_result(row.handle, entry.key) is not None
+        if await self._ledger.with_result(row.handle, entry.key) is not None:
+            return True
+        if row.replayed or (row.at is not None and row.at + KEPT + EVERY < self._now):
+            self._late.append((row.handle, entry.key))
+        return False
 
 
 def _worked_at(entry: Entry) -> datetime | None:

@@ -63,7 +63,7 @@ VERBS: Final = Verbs[NodeParts]()
 async def show(node: NodeParts, args: OfTask, caller: Caller) -> Rows:
     await _check_seat(node, args.handle)
     with _refusing():
-        status = await node.tasks.status(args.handle, args.id)
+        status = await node.tasks.status_with_steps(args.handle, args.id)
     yield status
 
 

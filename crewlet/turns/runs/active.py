@@ -44,6 +44,7 @@ class ActiveRuns:
         self._cache: defaultdict[str, dict[str, StoredRun]] = defaultdict(dict)
         self._hold_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.on_request: Callable[[str], None] = lambda handle: None
+        self.on_change: Callable[[Run], None] = lambda run: None
 
     def of(self, handle: str) -> Sequence[Run]:
         return [stored.run for stored in self._cache[handle].values()]
@@ -71,6 +72,7 @@ class ActiveRuns:
             self._cache[run.handle][run.run_id] = stored
             if run.request is not None:
                 self.on_request(run.handle)
+        self.on_change(run)
         return stored
 
     async def change(

@@ -16,6 +16,7 @@ from crewlet.broker.queue.decode import CONVERSATION_IDENTITY, PARTITION_KEY
 from crewlet.events import Event, Trace, decode, encode, types
 from crewlet.events.bodies import RunAnswered, RunAsked, RunEnded, RunSaid, RunStarted
 from crewlet.events.bodies.runs import AnswerOutcome, AnswerRoute
+from crewlet.events.bodies.tasks import TaskRef, continuing
 from crewlet.events.ids import derived_id
 from crewlet.turns.runs.state_machine import Asked, Ended, Run, RunNotice, RunReply, RunState
 
@@ -26,6 +27,8 @@ ENDS: Final = (types.RUN_COMPLETED, types.RUN_FAILED)
 Said: TypeAlias = Asked | Ended
 """The inputs that a control message can carry."""
 
+
+TIMED_OUT: Final = "timed out: it had not ended within its timeout_s"
 
 RELEASED: Final = "released_by_run"
 """Extra field of an event that the loop guard had held."""
@@ -39,6 +42,12 @@ def said(event_type: str, run_id: str, text: str, at: datetime, of: Sequence[str
     body = RunSaid(run_id=run_id, text=text)
     payload = {"of": list(of)} if of else {}
     return Event.new(event_type, at=at, trace=Trace.current(), payload=payload, body=body)
+
+
+def timed_out(run: Run, at: datetime) -> Event:
+    """The control message that ends a run after its `timeout_s`. Each node gives it one id."""
+    event = said(types.RUN_FAILED, run.run_id, TIMED_OUT, at)
+    return msgspec.structs.replace(event, id=derived_id(run.handle, run.run_id, run.fails_at))
 
 
 def input_of(event: Event) -> Said | None:
@@ -94,7 +103,7 @@ def ended(run: Run, end: RunNotice, advice: str = "") -> Event:
         body = msgspec.structs.replace(body, outsider=True)
     if advice:
         body = msgspec.structs.replace(body, advice=advice)
-    return _event(event_type, run, body, end.at, end.id, "ended")
+    return _event(event_type, run, body, end.at, end.id, "ended", tasks=run.origin.tasks)
 
 
 def handed_back(run: Run, reply: RunReply) -> Event:
@@ -150,7 +159,14 @@ def _of(run: Run) -> dict[str, Any]:
     }
 
 
-def _event(event_type: str, run: Run, body: Struct, at: datetime, *cause: str) -> Event:
+def _event(
+    event_type: str,
+    run: Run,
+    body: Struct,
+    at: datetime,
+    *cause: str,
+    tasks: tuple[TaskRef, ...] = (),
+) -> Event:
     """Build an event in the conversation and trace of the suspended turn."""
     keys = {
         PARTITION_KEY: run.origin.partition_key,
@@ -164,6 +180,7 @@ def _event(event_type: str, run: Run, body: Struct, at: datetime, *cause: str) -
         payload={
             "recipient_handle": run.handle,
             **{key: value for key, value in keys.items() if value},
+            **continuing(tasks),
         },
         delegation_depth=run.origin.depth,
         delegation_chain=run.origin.chain,

@@ -56,6 +56,7 @@ from crewlet.turns.runs.state_machine import (
     step,
 )
 from crewlet.turns.runs.store import RunStore, StoredRun
+from crewlet.turns.runs.timeouts import RunTimeouts
 
 KEPT: Final = timedelta(days=1)
 """The least time for which a finished run is kept, for late or repeated control messages."""
@@ -100,6 +101,8 @@ class Runs:
         self._node_id = node_id
         self._active = ActiveRuns(self._store, holds)
         self._finisher = RunFinisher(self._store, self._active, queue, ledger, clock, node_id, kept)
+        self.timeouts = RunTimeouts(self._store, queue, clock)
+        self._active.on_change = self.timeouts.follow
         self.on_verdict: Callable[[Run], Awaitable[None]] | None = None
         self.programs = ProgramRuns(
             store, self._active, self._finisher, queue, ledger, clock, node_id
@@ -263,13 +266,23 @@ class Runs:
 
     # -- suspending a turn -------------------------------------------------------------
 
-    async def open(self, handle: str, run_id: str, origin: Origin) -> Opened:
-        """Write the run's row and hold the seat.
+    async def open(
+        self,
+        handle: str,
+        run_id: str,
+        origin: Origin,
+        *,
+        holds_seat: bool = True,
+        timeout_s: float | None = None,
+    ) -> Opened:
+        """Write the run's row and hold the seat. The options are those of `Suspend`.
 
         Raises Fenced if a later owner of the seat wrote the row. After StoreUnavailable the result
         is unknown and a retry is safe.
         """
-        given = Suspended(origin=origin, at=self._clock.now())
+        now = self._clock.now()
+        fails_at = None if timeout_s is None else now + timedelta(seconds=timeout_s)
+        given = Suspended(origin=origin, at=now, holds_seat=holds_seat, fails_at=fails_at)
         before = await self._store.get(handle, run_id)
         if before is None:
             stored = await self._create(opened(handle, run_id, given))

@@ -98,6 +98,7 @@ class AskService:
             work_item=asker.work_item,
             for_chat=_is_for_chat(self._company(), asker),
             outsider=asker.outsider,
+            tasks=asker.tasks,
         )
         channel, is_new = await self._channels.open(wanted)
         reached("after_channel_opened")

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from crewlet.errors import ReplyRefused
 from crewlet.events import Trace
 from crewlet.events.bodies import WorkItem
+from crewlet.events.bodies.tasks import TaskRef
 
 _ID: Final = re.compile(r"a2a-[0-9a-f]{12}")
 
@@ -50,7 +51,7 @@ class Channel(Struct, frozen=True, kw_only=True):
     and `work_item` belong to the asking turn. Question and answer are erased once they are
     delivered. `announced` means that the closing event is in the event log. With `for_chat`, a
     chat waits for the answer, perhaps through other seats. With `outsider`, the question serves an
-    outsider's task.
+    outsider's task. The turn on the reply shares the steps of the asker's `tasks`.
     """
 
     id: str
@@ -67,6 +68,7 @@ class Channel(Struct, frozen=True, kw_only=True):
     work_item: WorkItem | None = None
     for_chat: bool = False
     outsider: bool = False
+    tasks: tuple[TaskRef, ...] = ()
     state: State = "open"
     reply: ChannelReply | None = None
     reason: str = ""

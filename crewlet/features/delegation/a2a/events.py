@@ -17,6 +17,7 @@ from crewlet.events.bodies import (
     A2AMessageSent,
     A2ARequest,
 )
+from crewlet.events.bodies.tasks import continuing
 from crewlet.events.ids import derived_id
 from crewlet.features.delegation.a2a.channel import Channel
 from crewlet.turns.inquiry import reply_id
@@ -130,7 +131,7 @@ def message(channel: Channel) -> Event:
         at=reply.at,
         trace=reply.trace.child(),
         source=reply.by or "system",
-        payload={"recipient_handle": channel.asker},
+        payload={"recipient_handle": channel.asker, **continuing(channel.tasks)},
         body=body,
         delegation_depth=channel.depth,
         delegation_chain=(*channel.chain, channel.target),

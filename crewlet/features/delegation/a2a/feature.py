@@ -37,8 +37,10 @@ class A2AService:
         self.sweep = ChannelMaintenance(host, self.channels, self.answering)
 
     async def open_ids(self) -> list[str]:
-        ids = [one.channel.id for one in await self.channels.all() if not one.channel.closed_at]
-        return [*ids, *map(request_id, ids), *map(reply_id, ids)]
+        channels = [one.channel for one in await self.channels.all() if not one.channel.closed_at]
+        ids = [channel.id for channel in channels]
+        tasks = [task.id for channel in channels for task in channel.tasks]
+        return [*ids, *map(request_id, ids), *map(reply_id, ids), *tasks]
 
 
 async def setup(host: Host) -> Parts:

@@ -1,0 +1,69 @@
+"""Ties the stored steps to the row of their task: which it lists, and when they go."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from datetime import datetime
+
+from crewlet.broker.coordination.plain_archive import archive_of
+from crewlet.broker.coordination.store import Entry, Store
+from crewlet.broker.coordination.sweep import Rule, erase_ended
+from crewlet.common.task_status import StepStatus
+from crewlet.events.bodies.tasks import TaskRef
+from crewlet.events.ids import is_named
+from crewlet.node.task_ids import KEPT
+from crewlet.node.task_rows import TaskRow, TaskRows
+from crewlet.turns.durable.rows import SAME_TASK, STEPS, StepRow, TaskSteps, task_of, task_prefix
+
+
+def is_row_of(row: TaskRow | None, task: TaskRef) -> bool:
+    """False if the row is that of a later task with the same id. A retry renews a row's time."""
+    return row is not None and (row.replayed or row.at is None or row.at - task.at < SAME_TASK)
+
+
+async def steps_of(store: Store, event_id: str, row: TaskRow) -> tuple[StepStatus, ...]:
+    """The finished steps of the task that has this id now. Raises StoreUnavailable."""
+    keys = await archive_of(store).names(STEPS.bucket, task_prefix(row.handle, event_id))
+    latest = max((task_of(key, event_id) for key in keys), key=lambda one: one.at, default=None)
+    if latest is None or not is_row_of(row, latest):
+        return ()
+    return await TaskSteps(store, row.handle, latest, keys).listed()
+
+
+class EndedSteps:
+    """One sweep, after that of the tasks' rows. Methods raise StoreUnavailable."""
+
+    def __init__(
+        self, store: Store, rows: TaskRows, open_ids: Collection[str], now: datetime
+    ) -> None:
+        self._store = store
+        self._rows = rows
+        self._open_ids = open_ids
+        self._now = now
+        self._last_read: tuple[str, TaskRow | None] = ("", None)
+
+    async def erase(self) -> None:
+        rule = Rule(STEPS.bucket, KEPT, self._written_at, self._is_entry_needed)
+        await erase_ended(self._store, rule, self._now)
+
+    async def erase_of(self, handle: str, event_id: str) -> None:
+        """For a task that has lasted long, whose steps a sweep has moved behind younger ones."""
+        for row in await STEPS.readable(self._store, task_prefix(handle, event_id)):
+            if row.value.at + KEPT <= self._now and not await self._is_needed(row.key, row.value):
+                await STEPS.discard(self._store, row.key, row.revision)
+
+    def _written_at(self, entry: Entry) -> datetime:
+        """An unreadable row fails the sweep, because its task may still need it."""
+        return STEPS.decode(self._store, entry).value.at
+
+    async def _is_entry_needed(self, entry: Entry) -> bool:
+        return await self._is_needed(entry.key, STEPS.decode(self._store, entry).value)
+
+    async def _is_needed(self, key: str, step: StepRow) -> bool:
+        if step.task in self._open_ids:
+            return True
+        if not is_named(step.task):
+            return False
+        if self._last_read[0] != step.task:  # the steps of a task mostly lie side by side
+            self._last_read = (step.task, await self._rows.get(step.task))
+        return is_row_of(self._last_read[1], task_of(key, step.task))

@@ -1,0 +1,195 @@
+"""The rules of `Turn.step` that need no node: names, keys and values."""
+
+from __future__ import annotations
+
+import inspect
+import reprlib
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any, Final, TypeAlias, TypeVar, cast
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.common.task_arguments import as_json
+from crewlet.errors import StepFailed
+from crewlet.events.ids import derived_id
+
+T = TypeVar("T")
+
+MAX_NAME: Final = 200
+"""Maximum characters of a step's name."""
+
+MAX_VALUE_BYTES: Final = 1024 * 1024
+"""Maximum bytes of a step's value, as JSON."""
+
+_WITHOUT_VALUE: Final = ("Expected `", "Object missing required field")
+"""The starts of those decoding errors that quote no part of the value."""
+
+Function: TypeAlias = Callable[[str], Any]
+Wait: TypeAlias = Callable[[Callable[[], Coroutine[Any, Any, Any]]], Any]
+"""Runs a call of `Steps` to its end, for a handler in a thread."""
+
+
+class Begun(Struct, frozen=True):
+    """A step of `task`. If an earlier attempt has finished it, its JSON is `stored`."""
+
+    task: str
+    name: str
+    key: str
+    stored: bytes | None = None
+
+
+class Steps:
+    """The steps of one call of a handler. This class stores nothing, as outside a node.
+
+    After a `begin` without a stored value, the caller ends the step with `finish` or `abort`."""
+
+    def __init__(self, handle: str, tasks_by_event: dict[str, Sequence[str]]) -> None:
+        self._handle = handle
+        self._tasks_by_event = tasks_by_event
+        self._used: set[tuple[str, str]] = set()
+
+    async def begin(self, name: str, event: str) -> Begun:
+        """`event` is the id of an event or of a task, or ''. Raises ValueError for a wrong call."""
+        task = self._claim(name, event)
+        return Begun(task, name, step_key(self._handle, task, 0, name))
+
+    async def finish(self, step: Begun, value: bytes) -> bytes:
+        """Store the step's value, and return the one that each later attempt gets."""
+        return value
+
+    async def abort(self, step: Begun, failure: StepFailed | None = None) -> None:
+        """End a step that has no value. A `failure` ends its task."""
+
+    def _claim(self, name: str, event: str) -> str:
+        """Return the step's task, and note that it has used this name."""
+        if not (isinstance(name, str) and 0 < len(name) <= MAX_NAME and name.isprintable()):
+            rule = f"a step's name has 1 to {MAX_NAME} printable characters"
+            raise ValueError(f"{rule}, not {reprlib.repr(name)}")
+        task = self._task_of(name, event)
+        if (task, name) in self._used:
+            raise ValueError(
+                f"the step {name!r} was already used in this attempt: put the loop's index into "
+                "the name; to try one effect again, do so inside the step's function"
+            )
+        self._used.add((task, name))
+        return task
+
+    def _task_of(self, name: str, event: str) -> str:
+        all_tasks = {task for tasks in self._tasks_by_event.values() for task in tasks}
+        if event in all_tasks:
+            return event
+        if event and event not in self._tasks_by_event:
+            raise ValueError(f"`event=` of the step {name!r} is not one of `turn.events`")
+        tasks = sorted(self._tasks_by_event[event] if event else all_tasks)
+        if len(tasks) == 1:
+            return tasks[0]
+        if event:
+            raise ValueError(
+                f"`event=` of the step {name!r} continues {len(tasks)} earlier events: pass the id "
+                f"of one, such as {tasks[0]!r}"
+            )
+        raise ValueError(
+            f"the step {name!r} needs `event=`, because this turn is for {len(tasks)} tasks or "
+            "notifications: write `for event in turn.events:` and pass `event=event`"
+        )
+
+
+def step_key(handle: str, task: str, since: int, name: str) -> str:
+    """A UUID that reveals none of its parts. `since` tells two tasks with one id apart."""
+    return derived_id("step", handle, task, since, name)
+
+
+async def run_step(steps: Steps, name: str, function: Function, shape: Any, event: str) -> Any:
+    """See `Turn.step`."""
+    _check_function(name, function)
+    step = await steps.begin(name, event)
+    if step.stored is not None:
+        return _decoded(name, step.stored, shape)
+    try:
+        result = function(step.key)
+        if inspect.isawaitable(result):
+            result = await result
+    except BaseException:
+        await steps.abort(step)
+        raise
+    return _decoded(name, await _store(steps, step, result), shape)
+
+
+def run_step_blocking(
+    steps: Steps, wait: Wait, name: str, function: Function, shape: Any, event: str
+) -> Any:
+    """See `Turn.step_blocking`. The function runs in the caller's thread."""
+    _check_function(name, function)
+    step: Begun = wait(lambda: steps.begin(name, event))
+    if step.stored is not None:
+        return _decoded(name, step.stored, shape)
+    try:
+        result = function(step.key)
+        if inspect.iscoroutine(result):
+            result.close()
+            raise TypeError(f"the step {name!r} is async: use `await turn.step` in an `async def`")
+    except BaseException:
+        wait(lambda: steps.abort(step))
+        raise
+    return _decoded(name, wait(lambda: _store(steps, step, result)), shape)
+
+
+def without_loop(call: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    """The `Wait` outside a node, where no call of `Steps` ever suspends."""
+    try:
+        call().send(None)
+    except StopIteration as end:
+        return cast(T, end.value)
+    raise AssertionError("only the steps of a node wait for anything")
+
+
+def _check_function(name: str, function: object) -> None:
+    if not callable(function):
+        if inspect.iscoroutine(function):
+            function.close()
+        raise TypeError(
+            f"the step {reprlib.repr(name)} needs a function of its key, such as "
+            f"`lambda key: pay(key)`, not {type(function).__name__}"
+        )
+
+
+async def _store(steps: Steps, step: Begun, result: object) -> bytes:
+    try:
+        value = _encoded(step.name, result)
+    except StepFailed as failure:
+        await steps.abort(step, failure)
+        raise
+    return await steps.finish(step, value)
+
+
+def _encoded(name: str, result: object) -> bytes:
+    """The error never quotes the value, which may hold a secret."""
+    final = "it has had its effect, so the task is not tried again"
+    try:
+        value = as_json(result)
+    except Exception:  # encoding may run the value's own code
+        what = f"a {type(result).__name__[:100]} that is not JSON"
+        raise StepFailed(f"the step {name!r} returned {what}; {final}") from None
+    if len(value) > MAX_VALUE_BYTES:
+        what = f"{len(value)} bytes of JSON, and the limit is {MAX_VALUE_BYTES}"
+        raise StepFailed(f"the step {name!r} returned {what}; {final}")
+    return value
+
+
+def _decoded(name: str, value: bytes, shape: Any) -> Any:
+    if shape is None:
+        return msgspec.json.decode(value)
+    try:
+        return msgspec.json.decode(value, type=shape, dec_hook=_pydantic_model)
+    except (ValueError, TypeError) as error:
+        detail = f" ({error})" if str(error).startswith(_WITHOUT_VALUE) else ""
+    # Outside the handler of the first error, whose text may quote the value.
+    wanted = getattr(shape, "__name__", shape)
+    raise TypeError(f"the stored value of the step {name!r} does not fit {wanted}{detail}")
+
+
+def _pydantic_model(shape: Any, data: object) -> object:
+    if not hasattr(shape, "model_validate_json"):
+        raise NotImplementedError
+    return shape.model_validate_json(msgspec.json.encode(data))

@@ -1,0 +1,222 @@
+"""Stores the finished steps of tasks, each with one fenced write (docs/internals/adr/0046).
+
+| key, after `HANDLE.TASK.SINCE.` | row                                                  |
+|---------------------------------|------------------------------------------------------|
+| `NAME`                          | a finished step, with its value or that value's parts |
+| `NAME.PART`                     | a part of a large value, written before its step     |
+| `begun`                         | the task's keys are in use, and no step has finished |
+
+TASK, NAME and PART are digests. SINCE tells apart the tasks that have had one id.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Collection, Iterable
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from msgspec import Raw, Struct, structs
+
+from actors.fleet.lease import Fence
+from crewlet.broker.coordination.plain_archive import archive_of
+from crewlet.broker.coordination.store import (
+    OWNERSHIP,
+    Bucket,
+    Conflict,
+    KeyListing,
+    Store,
+    Unwritten,
+)
+from crewlet.broker.coordination.table import StoreTable
+from crewlet.common.task_status import StepStatus
+from crewlet.errors import StoreUnavailable
+from crewlet.events.bodies.tasks import TaskRef
+from crewlet.events.ids import is_named
+from crewlet.turns.ledger import ledger_key
+
+INLINE_BYTES: Final = 16 * 1024
+"""A larger value has its own rows, so that a listing of steps does not read it."""
+
+PART_BYTES: Final = 192 * 1024
+"""Rows share a connection with lease renewals, which should not wait behind a large message."""
+
+MAX_STEPS: Final = 10_000
+"""The most steps of one task."""
+
+MAX_ROWS: Final = 100_000
+"""The most keys that one request lists. MAX_STEPS values of 1 MiB have 70,000."""
+
+SAME_TASK: Final = timedelta(days=6)
+"""An id is free again seven days after its task. A day allows for the nodes' clocks."""
+
+AT_ONCE: Final = 32
+"""How many rows a listing reads at a time."""
+
+BEGUN: Final = "begun"
+
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_MICROSECOND: Final = timedelta(microseconds=1)
+
+
+class StepRow(Struct, frozen=True, omit_defaults=True):
+    """`task` is the id of the task's event, and `at` the time of the write.
+
+    A step has a `name`. Its JSON is in `value`, or else in the `data` of its `parts`."""
+
+    task: str
+    at: datetime
+    name: str = ""
+    turn_id: str = ""
+    duration_s: float = 0.0
+    value: Raw = Raw()
+    parts: tuple[str, ...] = ()
+    data: bytes = b""
+
+
+STEPS: Final = StoreTable(
+    Bucket("steps", log=OWNERSHIP),
+    "{handle}.{task}.{since}.{name}",
+    StepRow,
+    erasure="delete",
+    until="its task has ended, and has lost its own row",
+)
+
+
+def since_of(task: TaskRef) -> int:
+    """The microsecond of a task's send. Only an id that a sender chose can be used again."""
+    return (task.at - _EPOCH) // _MICROSECOND if is_named(task.id) else 0
+
+
+def task_of(key: str, id: str) -> TaskRef:
+    """The named task that a row belongs to."""
+    return TaskRef(id, _EPOCH + int(key.split(".")[2]) * _MICROSECOND)
+
+
+def task_prefix(handle: str, task: str) -> str:
+    """The start of the keys of all tasks that have had this event id."""
+    return f"{ledger_key(handle, task)}."
+
+
+class TaskSteps:
+    """The stored steps of one task. Each method raises StoreUnavailable, and may be repeated."""
+
+    def __init__(self, store: Store, handle: str, task: TaskRef, keys: Collection[str]) -> None:
+        """`keys` are those that begin with `task_prefix`.
+
+        A send that was cut and repeated leaves two copies of a task, with two times. The copy that
+        has written first gives its time to both."""
+        self._store = store
+        self._task = task.id
+        self.since = _nearest(since_of(task), {int(key.split(".")[2]) for key in keys})
+        self._prefix = f"{task_prefix(handle, task.id)}{self.since}."
+        own = [key.removeprefix(self._prefix) for key in keys if key.startswith(self._prefix)]
+        self.has_rows = bool(own)
+        self._finished = {name for name in own if name != BEGUN and "." not in name}
+
+    @property
+    def count(self) -> int:
+        return len(self._finished)
+
+    def has(self, name: str) -> bool:
+        return _digest(name.encode()) in self._finished
+
+    async def value_of(self, name: str) -> bytes:
+        """The JSON of a finished step."""
+        key = _digest(name.encode())
+        row = await self._row(key)
+        if not row.parts:
+            return bytes(row.value)
+        return b"".join([(await self._row(f"{key}.{part}")).data for part in row.parts])
+
+    async def add(self, step: StepRow, value: bytes, fence: Fence | None) -> bytes:
+        """Store a step, and return its value. If it has a row, that one stays. Raises Fenced."""
+        key = _digest(step.name.encode())
+        if len(value) <= INLINE_BYTES:
+            step = structs.replace(step, value=Raw(value))
+        else:
+            parts = [value[at : at + PART_BYTES] for at in range(0, len(value), PART_BYTES)]
+            step = structs.replace(step, parts=tuple(map(_digest, parts)))
+            for digest, data in dict(zip(step.parts, parts, strict=True)).items():
+                await self._create(
+                    f"{key}.{digest}", StepRow(self._task, step.at, data=data), fence
+                )
+        is_new = await self._create(key, step, fence)
+        self._finished.add(key)
+        return value if is_new else await self.value_of(step.name)
+
+    async def mark_begun(self, at: datetime, fence: Fence | None) -> None:
+        """Fix the task's keys for its other copies. Raises Fenced."""
+        await self._create(BEGUN, StepRow(self._task, at), fence)
+
+    async def listed(self) -> tuple[StepStatus, ...]:
+        """The finished steps without their values, the earliest start first."""
+        keys = sorted(self._finished)
+        rows: list[StepRow | None] = []
+        for at in range(0, len(keys), AT_ONCE):
+            reads = (STEPS.get(self._store, self._prefix + key) for key in keys[at : at + AT_ONCE])
+            rows += await asyncio.gather(*reads)
+        return _in_order(_status(row) for row in rows if row is not None)
+
+    async def _row(self, key: str) -> StepRow:
+        if (row := await STEPS.get(self._store, self._prefix + key)) is None:
+            raise StoreUnavailable("a server that is behind the others lacks a finished step")
+        return row
+
+    async def _create(self, key: str, row: StepRow, fence: Fence | None) -> bool:
+        """Return False if the row exists."""
+        stored_key = STEPS.stored_key(self._prefix + key)
+        value = STEPS.codec.encode(row)
+        is_new = True
+        try:
+            if fence is None:
+                await self._store.create(STEPS.bucket, stored_key, value)
+            else:
+                await self._store.record(STEPS.bucket, Unwritten({stored_key: value}), fence)
+        except Conflict:
+            is_new = False
+        self.has_rows = True
+        return is_new
+
+
+async def read_steps(store: Store, handle: str, task: TaskRef, fence: Fence | None) -> TaskSteps:
+    """With a `fence`, the result has all steps of the seat's earlier owners.
+
+    Raises StoreUnavailable."""
+    prefix = task_prefix(handle, task.id)
+    if fence is None or not isinstance(store, KeyListing):
+        return TaskSteps(store, handle, task, await archive_of(store).names(STEPS.bucket, prefix))
+    if (keys := await store.keys(STEPS.bucket, prefix, fence, MAX_ROWS)) is None:
+        raise StoreUnavailable("the server that listed the task's steps is behind the others")
+    return TaskSteps(store, handle, task, keys)
+
+
+async def list_steps(store: Store, handle: str, tasks: Iterable[TaskRef]) -> tuple[StepStatus, ...]:
+    """The finished steps of these tasks, the earliest start first. Raises StoreUnavailable."""
+    found: list[StepStatus] = []
+    for task in tasks:
+        found += await (await read_steps(store, handle, task, None)).listed()
+    return _in_order(found)
+
+
+def _in_order(steps: Iterable[StepStatus]) -> tuple[StepStatus, ...]:
+    return tuple(sorted(steps, key=lambda step: (step.started_at, step.name)))
+
+
+def _nearest(since: int, stored: Iterable[int]) -> int:
+    near = (one for one in stored if abs(one - since) * _MICROSECOND < SAME_TASK)
+    return min(near, default=since)
+
+
+def _status(row: StepRow) -> StepStatus:
+    return StepStatus(
+        name=row.name,
+        started_at=row.at - timedelta(seconds=row.duration_s),
+        duration_s=row.duration_s,
+        turn_id=row.turn_id,
+    )
+
+
+def _digest(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()[:32]

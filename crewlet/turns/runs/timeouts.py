@@ -1,0 +1,66 @@
+"""Fails the runs whose `timeout_s` is over.
+
+The failure goes through the seat's control mailbox, like a worker's report. So a result that was
+reported while no node ran comes first, and wins.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import datetime
+from typing import Final
+
+from actors.ports import Clock, NoMailbox
+from crewlet import topics
+from crewlet.broker.queue import Publisher
+from crewlet.common.chores import Chore
+from crewlet.turns.runs.events import timed_out
+from crewlet.turns.runs.state_machine import Run
+from crewlet.turns.runs.store import RunStore
+
+LOOK_S: Final = 60.0
+"""The longest wait, because the wall clock goes on while the machine sleeps."""
+
+SHORTEST_S: Final = 0.1
+"""The shortest wait, also after a round that has failed."""
+
+
+class RunTimeouts:
+    """One for each node. It reads the row before it acts, because the seat may have moved."""
+
+    def __init__(self, store: RunStore, queue: Publisher, clock: Clock) -> None:
+        self._store = store
+        self._queue = queue
+        self._clock = clock
+        self._times: dict[tuple[str, str], datetime] = {}
+        self._next: datetime | None = None
+        self.chore = Chore("run-timeouts", self._fail_due, self._wait_s)
+
+    def follow(self, run: Run) -> None:
+        """Take note of a run that was loaded or changed on this node."""
+        key = (run.handle, run.run_id)
+        if run.fails_at is None or run.over:
+            self._times.pop(key, None)
+            return
+        self._times[key] = run.fails_at
+        if self._next is None or run.fails_at < self._next:
+            self._next = run.fails_at
+            self.chore.wake.set()
+
+    def _wait_s(self) -> float | None:
+        self._next = min(self._times.values(), default=None)
+        if self._next is None:
+            return None
+        left_s = (self._next - self._clock.now()).total_seconds()
+        return min(max(left_s, SHORTEST_S), LOOK_S)
+
+    async def _fail_due(self) -> None:
+        now = self._clock.now()
+        for key, at in [(key, at) for key, at in self._times.items() if at <= now]:
+            stored = await self._store.get(*key)
+            if stored is not None and not stored.run.over and stored.run.fails_at == at:
+                with suppress(NoMailbox):  # the retirement of its seat ends the run
+                    event = timed_out(stored.run, self._clock.now())
+                    await self._queue.publish(topics.control(stored.run.handle), event)
+            if self._times.get(key) == at:
+                del self._times[key]
