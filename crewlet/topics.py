@@ -175,6 +175,16 @@ def custody() -> Mailbox:
     return Mailbox(topic="crewlet.record_custody.batches", group="data-nodes")
 
 
+def dead_letters_of(topic: str) -> str:
+    """The pattern of the dead-letter topics of a seat's inbox, control or reflect topic."""
+    return f"dlq.{topic}.>"
+
+
+def seat_of_dead_letter(topic: str) -> str | None:
+    """Return the handle in a dead-letter topic; None for that of a shared mailbox."""
+    return handle_of(".".join(topic.split(".")[1:5]))
+
+
 def dead_letter(mailbox: Mailbox) -> str:
     """The dead-letter topic of a mailbox.
 

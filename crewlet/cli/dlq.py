@@ -21,8 +21,6 @@ from crewlet.cli.output import Output
 from crewlet.cli.table import Column, columns_of
 from crewlet.cli.terminal import visible_json
 
-ALL: Final = 100_000
-
 LETTERS: Final = columns_of(
     "id handle topic group deliveries at type event_id size reason",
     free="reason",
@@ -32,8 +30,8 @@ REPLAYED: Final = columns_of("id event_id message_id replayed note")
 DROPPED: Final = columns_of("id dropped note")
 
 GROUP_EPILOG = """\b
-A message that was delivered 25 times without success becomes a dead letter. It is kept as long
-as events are, or until you replay or drop it.
+A message that was delivered 25 times without success becomes a dead letter. It is kept until
+you replay or drop it.
 \b
 Examples:
   crewlet dlq list
@@ -51,7 +49,7 @@ def dlq() -> None:
 @dlq.command("list", epilog=examples("dlq list", "dlq list --limit 1000 -o jsonl"))
 @click.option(
     "--limit",
-    type=click.IntRange(1, ALL),
+    type=click.IntRange(1, 100_000),
     default=100,
     show_default=True,
     metavar="N",
@@ -90,7 +88,7 @@ def show(letter: str, data: Path, out: Output) -> None:
 @click.option("--dry-run", is_flag=True, help="Show what would happen, without replaying.")
 @remote_options
 def replay(letters: Sequence[str], every: bool, dry_run: bool, data: Path, out: Output) -> int:
-    """Publish dead letters again, once each.
+    """Publish dead letters again, once each, the oldest message first.
 
     The same event is sent in a new message with a delivery count of zero. ID is the id of a dead
     letter or of its event. A dead letter that was already replayed is skipped. The output notes if
@@ -120,7 +118,8 @@ def _chosen(letters: Sequence[str], every: bool, data: Path) -> list[str]:
         raise click.UsageError("name the dead letters by id, or take --all")
     if not every:
         return list(dict.fromkeys(letters))
-    return [str(json.loads(row)["id"]) for row in ask(data, "dlq.list", {"limit": ALL})]
+    rows = ask(data, "dlq.list", {"limit": sys.maxsize})
+    return [str(json.loads(row)["id"]) for row in rows]
 
 
 def _confirm(count: int) -> None:

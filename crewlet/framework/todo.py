@@ -9,14 +9,11 @@ from typing import Final, Literal, Self, TypeAlias
 from msgspec import Struct, structs
 
 from actors.admin import Caller
-from crewlet import topics
-from crewlet.broker.port import CompanyBroker, DeadLetter
-from crewlet.broker.queue.decode import conversation_identity
+from crewlet.broker.letter_reads import LetterHead, letter_heads
+from crewlet.broker.port import CompanyBroker
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.common.wording import argument
 from crewlet.company import Company
-from crewlet.errors import CorruptEvent
-from crewlet.events import decode
 from crewlet.framework.people import includes, is_local
 from crewlet.turns.runs.repeats import is_repeat
 from crewlet.turns.runs.runs import Runs
@@ -81,22 +78,18 @@ async def open_requests(
     rows.sort(key=lambda row: row.since)
     for waiting in added:
         rows += await waiting()
-    return [*rows, *map(failure_row, await broker.dead_letters(FAILED_SHOWN))]
+    return [*rows, *map(failure_row, await letter_heads(broker, FAILED_SHOWN))]
 
 
-def failure_row(letter: DeadLetter) -> Todo:
-    try:
-        event = decode(letter.body)
-    except CorruptEvent:
-        event = None
+def failure_row(letter: LetterHead) -> Todo:
     return Todo(
         kind="failed",
         id=letter.id,
-        handle=topics.handle_of(letter.mailbox.topic) or "",
-        conversation="" if event is None else conversation_identity(event),
+        handle=letter.handle,
+        conversation=letter.event.conversation,
         since=letter.at,
         text=letter.reason,
-        event_type="" if event is None else event.type,
+        event_type=letter.event.type,
     )
 
 

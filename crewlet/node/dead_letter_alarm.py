@@ -10,18 +10,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from datetime import datetime
 from typing import Final
 
 import msgspec
 import structlog
-from msgspec import Struct
 
 from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError, Clock, NoMailbox
 from crewlet import topics
 from crewlet.agents.insiders import from_insiders
-from crewlet.broker.coordination.store import CONFIG
+from crewlet.broker.letter_reads import event_of, head_of, letters_after, place_of
 from crewlet.broker.port import CompanyBroker, DeadLetter, Subscription
 from crewlet.broker.queue import Publisher
 from crewlet.company import Company
@@ -29,17 +27,19 @@ from crewlet.errors import CrewletError
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import DeadLetterStored, TaskAssigned
 from crewlet.events.ids import derived_id, new_span
-from crewlet.node.dead_letters import SEARCHED, event_of, row_of, summary_of
+from crewlet.node.dead_letters import finish_cut_replays, row_of, summary_of
+from crewlet.node.letter_marks import ANNOUNCED, LetterMarks
 from crewlet.node.task_rows import TaskRows
 from crewlet.turns.build import turn_event
 from crewlet.turns.constituent import whatever_of
 from crewlet.turns.ledger import Ledger
 from crewlet.turns.reflect_outbox import send_unsent
 
-CURSOR: Final = "dead_letters.announced"
-
 POLL_S: Final = 60.0
 """Covers a lost broadcast and a failed pass."""
+
+REPLAYS_S: Final = 300.0
+"""How often it looks for replays that were cut, which takes one read for each dead letter."""
 
 SETTLE_S: Final = 1.0
 """The broadcast of a dead letter arrives before the dead letter can be read."""
@@ -49,17 +49,6 @@ NOTICE_TRACE: Final = "dead1e77"
 dead letters are recognised and cause no further notice."""
 
 log = structlog.get_logger(__name__)
-
-
-class Cursor(Struct, frozen=True):
-    """The last dead letter that was announced."""
-
-    position: int
-    at: datetime
-
-    def covers(self, letter: DeadLetter) -> bool:
-        """The time is compared too, because positions restart if the stream is recreated."""
-        return int(letter.id) <= self.position and letter.at <= self.at
 
 
 class DeadLetterAlarm:
@@ -72,10 +61,13 @@ class DeadLetterAlarm:
         self._broker = broker
         self._queue = queue
         self._clock = clock
+        self._marks = LetterMarks(broker, clock)
+        self._replays_at = 0.0
 
     async def run(self, lease: SeatLease) -> None:
         stored = asyncio.Event()
         subscription: Subscription | None = None
+        self._replays_at = 0.0
         try:
             while True:
                 stored.clear()
@@ -83,6 +75,7 @@ class DeadLetterAlarm:
                     subscription = subscription or await self._broker.subscribe(
                         topics.DEAD_LETTERS, lambda topic, body: stored.set()
                     )
+                    await self._finish_replays()
                     await self.announce_new(lease)
                 except (BrokerError, CrewletError) as error:
                     log.info("dead_letter_check_postponed", error=str(error))
@@ -94,45 +87,37 @@ class DeadLetterAlarm:
             if subscription is not None:
                 await subscription.close()
 
+    async def _finish_replays(self) -> None:
+        if self._clock.monotonic() >= self._replays_at:
+            # Set first, so that a replay which keeps failing does not stop the announcements.
+            self._replays_at = self._clock.monotonic() + REPLAYS_S
+            await finish_cut_replays(self._broker, Ledger(self._broker.store), self._clock)
+
     async def announce_new(self, lease: SeatLease) -> None:
         """Announce the dead letters after the cursor, oldest first."""
-        for letter in await self._unannounced():
-            if not lease.may_settle(self._clock.monotonic()):
-                return
-            await self._announce(letter)
-            cursor = msgspec.json.encode(Cursor(int(letter.id), letter.at))
-            await self._broker.store.put(CONFIG, CURSOR, cursor)
-
-    async def _unannounced(self) -> list[DeadLetter]:
-        """Read in growing steps, because each dead letter comes with its whole body."""
-        limit = 1
-        newest = await self._broker.dead_letters(1)
-        if not newest:
-            return []
-        cursor = await self._cursor()
-        while True:
-            new = [one for one in newest if cursor is None or not cursor.covers(one)]
-            if len(new) < limit or limit >= SEARCHED:
-                return new[::-1]
-            limit *= 4
-            newest = await self._broker.dead_letters(limit)
-
-    async def _cursor(self) -> Cursor | None:
-        entry = await self._broker.store.get(CONFIG, CURSOR)
-        try:
-            return None if entry is None else msgspec.json.decode(entry.value, type=Cursor)
-        except msgspec.MsgspecError:
-            return None
+        store = self._broker.store
+        last = await self._marks.catch_up()  # first, because a burst takes long to announce
+        if last is None:
+            return
+        cursor = await ANNOUNCED.get(store)
+        if cursor is not None and cursor.covers(last):
+            return
+        async with contextlib.aclosing(letters_after(self._broker, cursor)) as letters:
+            async for letter in letters:
+                if not lease.may_settle(self._clock.monotonic()):
+                    return
+                await self._announce(letter)
+                await ANNOUNCED.put(store, "", place_of(letter), check=False)
 
     async def _announce(self, letter: DeadLetter) -> None:
-        row = row_of(letter)
+        row = row_of(head_of(letter))
         dead = event_of(letter)
         id = derived_id(types.DEAD_LETTER_STORED, letter.id, letter.at.isoformat())
         summary = summary_of(letter)
         continues: tuple[str, ...] = ()
         if dead is not None and row.handle and letter.mailbox == topics.inbox_of(row.handle):
+            await self._marks.mark(letter)
             tasks = TaskRows(self._broker.store, self._clock)
-            await tasks.mark_dead(row.handle, dead, summary, letter.id)
             waiting = await tasks.waiting_on(row.handle, dead)
             continues = tuple(one for one in waiting if one != dead.id)
             await self._reflect(row.handle, dead)

@@ -15,11 +15,11 @@ from msgspec.structs import replace
 from actors.admin import Caller, Refused
 from actors.ports import BrokerError
 from crewlet import topics
+from crewlet.broker.letter_reads import count_letters
 from crewlet.broker.port import Subscription
 from crewlet.errors import CrewletError
 from crewlet.events import Event, types
 from crewlet.events.phases import Spend
-from crewlet.node.dead_letters import by_seat
 from crewlet.node.parts import NodeParts
 from crewlet.node.seats import SeatRow, mail_of, rows_of
 from crewlet.node.step_notices import seats_in
@@ -203,8 +203,7 @@ class LiveFeed:
     async def _count_dead(self, *, broker_answers: bool) -> None:
         if broker_answers and self._node.clock.monotonic() >= self._dead_at:
             self._dead_at = self._node.clock.monotonic() + SLOW_S
-            letters = await by_seat(self._node.broker)
-            self._dead = {handle: len(found) for handle, found in letters.items()}
+            self._dead = (await count_letters(self._node.broker)).by_seat
 
     async def _read_pauses(self, seats: Sequence[LiveSeat]) -> None:
         """Read when each paused seat was paused, once for each pause."""

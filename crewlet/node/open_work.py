@@ -11,12 +11,11 @@ from msgspec import Struct, field
 
 from actors.delivery import Mailbox
 from crewlet import topics
-from crewlet.broker.dead_letter_pages import all_dead_letters
+from crewlet.broker.letter_reads import copy_id, event_of, letters_after
 from crewlet.broker.peeking import PeeksFurther
 from crewlet.broker.port import CompanyBroker, DeadLetter, Waiting
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode
-from crewlet.node.dead_letters import event_of
 from crewlet.node.timer_rows import TimerRows
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.runs.events import held_events, resumed_turn, triggers_of
@@ -61,8 +60,9 @@ async def _outside_inboxes(broker: CompanyBroker, further: Sequence[OpenIds]) ->
             ids.update(run.origin.triggers, [run.origin.turn_id])
             ids.update([run.reply.event_id] if run.reply else [])
             ids.update(id for _, event in held_events(run) for id in ids_of(event))
-    async for _, event in dead_events(broker):
-        ids.update(ids_of(event))
+    async for letter, event in dead_events(broker):
+        # Without the ledger's row of a replay that was cut, the next replay would run it again.
+        ids.update(ids_of(event), [copy_id(letter)])
     for read in further:
         ids.update(await read())
     return ids
@@ -75,7 +75,7 @@ def ids_of(event: Event) -> list[str]:
 
 
 async def dead_events(broker: CompanyBroker) -> AsyncGenerator[tuple[DeadLetter, Event]]:
-    async for letter in all_dead_letters(broker):
+    async for letter in letters_after(broker):
         if (event := event_of(letter)) is not None:
             yield letter, event
 

@@ -19,13 +19,13 @@ from actors.node import ROUTER
 from actors.ports import BrokerError, MailboxState
 from actors.runtime import SeatRuntime
 from crewlet import topics
+from crewlet.broker.letter_reads import count_letters
 from crewlet.broker.port import CompanyBroker
 from crewlet.company import Contact, Seat
 from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import decode, types
 from crewlet.framework.removed_seat import RemovedSeat
 from crewlet.node.core import NodeCore
-from crewlet.node.dead_letters import by_seat
 from crewlet.node.fleet import FleetService
 from crewlet.node.removed_seats import RemovedSeats
 from crewlet.turns.condition import Condition, braked
@@ -89,7 +89,7 @@ async def with_history(
     If the broker does not answer, the rows stay as they are."""
     try:
         removed = await gone.all(core.company)
-        dead = await by_seat(core.broker)
+        dead = (await count_letters(core.broker)).by_seat
         boxes = await core.broker.list(REFLECTS)
         unknown = any(row.kind == "agent" and row.last_turn is None for row in rows)
         last = await _last_turns(core.broker) if unknown else {}
@@ -101,13 +101,13 @@ async def with_history(
         if row.kind == "human"
         else msgspec.structs.replace(
             row,
-            dead=len(dead.get(row.handle, ())),
+            dead=dead.get(row.handle, 0),
             to_reflect=to_reflect.get(topics.reflect_of(row.handle)),
             last_turn=row.last_turn or last.get(row.handle),
         )
         for row in (*rows, *map(_removed_row, removed))
     ]
-    if shared := len(dead.get("", ())):
+    if shared := dead.get("", 0):
         state = "has dead letters"
         row = SeatRow(handle=ROUTER, name="", kind="shared", unit="", contact={}, state=state)
         found.append(msgspec.structs.replace(row, dead=shared))

@@ -6,17 +6,30 @@ in the completion ledger (docs/internals/adr/0037).
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import datetime
+from functools import partial
 from typing import Final
 
 import msgspec
 from msgspec import Struct, structs
 
 from actors.ports import Clock
-from crewlet.broker.coordination.store import TASKS, Conflict, Entry, Store, update_row
+from crewlet.broker.coordination.store import (
+    OWNERSHIP,
+    TASKS,
+    Bucket,
+    Conflict,
+    Entry,
+    Store,
+    update_row,
+)
+from crewlet.broker.coordination.table import StoreTable
+from crewlet.broker.letter_reads import Place, place_of
+from crewlet.broker.port import DeadLetter
 from crewlet.events import Event
+from crewlet.events.bodies.tasks import task_id_of
 from crewlet.events.ids import is_named
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.runs.events import triggers_of
@@ -31,8 +44,9 @@ class TaskRow(Struct, frozen=True, omit_defaults=True):
     `cancelled` and a dead letter. `at` is when it was sent, released or replayed, and `position`
     its place in the inbox.
 
-    `letter` is the id of its latest dead letter, and `failed_at` the time of that letter's event.
-    That and `was_due_at` keep the task's place in a listing that it has left."""
+    `letter` is the id of its latest dead letter, and `letter_at` that letter's time. `failed_at`
+    is the time of the letter's event. That and `was_due_at` keep the task's place in a
+    listing that it has left."""
 
     handle: str
     position: int = 0
@@ -45,6 +59,32 @@ class TaskRow(Struct, frozen=True, omit_defaults=True):
     letter: str = ""
     failed_at: datetime | None = None
     was_due_at: datetime | None = None
+    letter_at: datetime | None = None
+
+    def knows(self, letter: DeadLetter) -> bool:
+        """Whether it was marked for this dead letter or a later one, and perhaps replayed since."""
+        if self.letter_at is None:
+            return self.letter == letter.id and bool(self.dead_letter or self.replayed)
+        return Place(int(self.letter), self.letter_at).covers(place_of(letter))
+
+
+class Retried(Struct, frozen=True):
+    """Lets a listing find a replayed task without a search of the inbox.
+
+    The fields are those of `TaskRow`. `position` is 0 until the copy is known to be stored."""
+
+    id: str
+    failed_at: datetime
+    position: int = 0
+
+
+RETRIED: Final = StoreTable(
+    Bucket("retried", age_s=7 * 24 * 3600.0, log=OWNERSHIP),
+    "{handle}.{event}",
+    Retried,
+    erasure="no_text",
+)
+"""A task that waits longer than these rows last is listed at its place in the inbox."""
 
 
 class TaskRows:
@@ -87,17 +127,39 @@ class TaskRows:
 
         return (await self._update(handle, event_id, cancel)).cancelled
 
-    async def mark_dead(self, handle: str, message: Event, summary: str, letter: str = "") -> None:
-        place = {"letter": letter, "failed_at": message.timestamp}
-        await self._change(handle, message, dead_letter=summary, replayed=False, **place)
+    async def mark_dead(
+        self, handle: str, message: Event, letter: DeadLetter, summary: str
+    ) -> None:
+        """A late or repeated call does not undo the letter's replay."""
 
-    async def mark_replayed(self, handle: str, message: Event) -> None:
-        times = {"at": self._clock.now(), "failed_at": message.timestamp}
-        await self._change(handle, message, dead_letter="", replayed=True, **times)
+        def fail(row: TaskRow) -> TaskRow | None:
+            if row.knows(letter):
+                return None
+            return structs.replace(_of(row, message, letter), dead_letter=summary, replayed=False)
+
+        await self._change(handle, message, fail)
+
+    async def mark_replayed(self, handle: str, message: Event, letter: DeadLetter) -> None:
+        """A late or repeated call does not undo a later failure."""
+        now = self._clock.now()
+
+        def put_back(row: TaskRow) -> TaskRow | None:
+            if row.knows(letter) and row.letter != letter.id:
+                return None
+            return structs.replace(_of(row, message, letter), dead_letter="", replayed=True, at=now)
+
+        await self._index(handle, await self._change(handle, message, put_back), 0)
 
     async def mark_stored(self, handle: str, message: Event, position: int) -> None:
         """The copy of a replay is in the inbox."""
-        await self._change(handle, message, position=position)
+        rows = await self._change(handle, message, partial(structs.replace, position=position))
+        await self._index(handle, rows, position)
+
+    async def _index(self, handle: str, rows: Mapping[str, TaskRow], position: int) -> None:
+        for event_id, row in rows.items():
+            if row.id and row.failed_at is not None:
+                retried = Retried(row.id, row.failed_at, position)
+                await RETRIED.put(self._store, f"{handle}.{event_id}", retried, check=False)
 
     async def waiting_on(self, handle: str, message: Event) -> tuple[str, ...]:
         """The ids of the tasks that this message is or resumes, or whose answer waits for it."""
@@ -106,12 +168,14 @@ class TaskRows:
         callers = (id for one in inquiries if one.result is None for id in one.callers)
         return tuple(dict.fromkeys((*triggers, *callers)))
 
-    async def _change(self, handle: str, message: Event, **fields: object) -> None:
-        def change(row: TaskRow) -> TaskRow | None:
-            return None if row.cancelled else structs.replace(row, **fields)
-
-        for id in filter(is_named, await self.waiting_on(handle, message)):
-            await self._update(handle, id, change)
+    async def _change(
+        self, handle: str, message: Event, change: Callable[[TaskRow], TaskRow | None]
+    ) -> dict[str, TaskRow]:
+        """Change the tasks that wait on the message, unless cancelled. Return all their rows."""
+        return {
+            id: await self._update(handle, id, lambda row: None if row.cancelled else change(row))
+            for id in filter(is_named, await self.waiting_on(handle, message))
+        }
 
     async def _update(
         self, handle: str, event_id: str, change: Callable[[TaskRow], TaskRow | None]
@@ -125,6 +189,17 @@ class TaskRows:
 
         what = f"the task {event_id}"
         return (await update_row(self._store, TASKS, event_id, apply, tries=TRIES, what=what)).value
+
+
+def _of(row: TaskRow, message: Event, letter: DeadLetter) -> TaskRow:
+    """A task can fail before its sender has written the row, which then lacks the id."""
+    return structs.replace(
+        row,
+        id=row.id or task_id_of(message),
+        letter=letter.id,
+        letter_at=letter.at,
+        failed_at=message.timestamp,
+    )
 
 
 def _not_delayed(row: TaskRow) -> TaskRow:

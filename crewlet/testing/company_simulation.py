@@ -21,6 +21,7 @@ from actors.system.virtual import VirtualLoop
 from crewlet import topics
 from crewlet.adapters.adapter import Adapter
 from crewlet.agents.models.scripted import ModelRequest, ScriptedModel, Step, standing_in
+from crewlet.broker.letter_reads import event_of
 from crewlet.broker.memory import MemoryBroker
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.common.user_code import is_async, load
@@ -29,7 +30,6 @@ from crewlet.errors import ConfigError, CrewletError
 from crewlet.events import Event, types
 from crewlet.framework.feature import Parts
 from crewlet.node import Node
-from crewlet.node.dead_letters import event_of
 from crewlet.testing.offline import FunctionTools, loaded, node_of, offline
 from crewlet.testing.simulated.quiet import quiet
 from crewlet.testing.simulation import TEXTS

@@ -7,6 +7,7 @@ import pytest
 
 from actors.delivery import Dead, Mailbox, Nak
 from crewlet import topics
+from crewlet.broker.letter_reads import count_letters
 from crewlet.events import encode
 from crewlet.node import dead_letters
 from crewlet.node.dead_letters import replay
@@ -90,7 +91,7 @@ async def test_a_repeated_replay_neither_loses_nor_doubles_the_message(is_worked
 async def test_any_dead_letter_is_listed_and_can_be_replayed(mailbox, body):
     bench, letter = await with_letter(mailbox, body)
     handle = "dev" if mailbox == INBOX else ""
-    assert await dead_letters.by_seat(bench.client) == {handle: [letter]}
+    assert (await count_letters(bench.client)).by_seat == {handle: 1}
     shown = dead_letters.shown(letter)
     expected = ("e1", "task_assigned", False) if body == TASK else ("", "", True)
     assert (shown["event_id"], shown["type"], isinstance(shown["event"], str)) == expected

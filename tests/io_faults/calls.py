@@ -27,7 +27,7 @@ LOCAL = {"stop", "recall", "release", "abandon", "begin", "is_only_mailbox"}
 WITHOUT_EFFECT = {
     *("get", "has", "ids", "list", "keys", "names", "following", "read", "load_attempts"),
     *("exists", "state", "last", "at", "first_since", "outstanding", "sweep", "recent"),
-    *("peek", "peek_after", "dead_letters"),
+    *("peek", "peek_after", "dead_letters", "last_letter", "letter_heads", "count_letters"),
     *("start", "attach", "watch", "follow", "subscribe", "serve"),
 }
 """Reads, and what a client undoes if it fails. To lose their reply is the same as to fail them.

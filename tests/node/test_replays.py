@@ -16,6 +16,7 @@ from actors.machines.signals import Hold, Lift
 from crewlet.broker.port import DeadLetter
 from crewlet.errors import StoreUnavailable
 from crewlet.events import decode
+from crewlet.node import dead_letter_alarm
 from crewlet.node.dead_letters import ReplayRow, replay
 from crewlet.turn import Abandon, Answered, Turn
 from crewlet.turns.ledger import ledger_key, message_key
@@ -187,6 +188,8 @@ def test_an_interrupted_replay_is_not_published_twice(
     """The copy was stored, the dead letter was not dropped, and the broker has forgotten the copy's
     id. The copy is found in the mailbox or in the ledger."""
 
+    monkeypatch.setattr(dead_letter_alarm, "REPLAYS_S", HOUR)
+
     async def test(scene: Talk) -> None:
         scene.work = broken
         await scene.node.send("dev", "hello")
@@ -219,6 +222,8 @@ def test_an_interrupted_replay_is_not_published_twice(
 def test_a_replay_that_never_reached_the_broker_can_be_repeated(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    monkeypatch.setattr(dead_letter_alarm, "REPLAYS_S", HOUR)
+
     async def test(scene: Talk) -> None:
         scene.work = broken
         await scene.node.send("dev", "hello")

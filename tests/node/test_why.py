@@ -14,6 +14,7 @@ from actors.consumer.actor import UNCONFIRMED
 from actors.messages import BoxState
 from actors.ports import MailboxState
 from crewlet import topics
+from crewlet.broker.letter_reads import head_of
 from crewlet.broker.port import DeadLetter, Waiting
 from crewlet.framework.todo import Todo
 from crewlet.node.pauses import PAUSED, Pause
@@ -96,7 +97,11 @@ SITUATIONS = (
     seen(box=HELD, pause=Pause(paused=True, by="ann", at=AT), outage=OUTAGE),
     seen(turn=STUCK),
     seen(reflecting=Reflecting(running=REFLECTION, running_s=2000, turns=3, oldest_s=2000)),
-    seen(dead=(DeadLetter("1", topics.inbox_of("dev"), "no", 25, AT, "m1", b""),), dead_shared=1),
+    seen(
+        dead=1,
+        last_dead=head_of(DeadLetter("1", topics.inbox_of("dev"), "no", 25, AT, "m1", b"")),
+        dead_shared=1,
+    ),
     seen(turn=TURN, waker=Waker("qa", 99, 100)),
     seen(mail=states(in_flight=1), oldest=Waiting(1, AT, "m1", b"", True), asked=(QUESTION,)),
 )

@@ -3,17 +3,31 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import AsyncGenerator, Sequence
-from datetime import UTC, datetime
-from typing import Final
+from datetime import timedelta
+from typing import Any, Final
+
+import msgspec
+from msgspec import structs
 
 from actors.delivery import Delivery, Mailbox
 from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.api import Api, ApiError, Stored
+from crewlet.broker.jetstream.api import Api, ApiError, Stored, timestamp
+from crewlet.broker.jetstream.header_reader import SIZE, HeaderReader
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.stream_reader import History
+from crewlet.broker.letter_reads import (
+    Counts,
+    EventHead,
+    LetterHead,
+    Place,
+    event_head,
+    head_of,
+    place_of,
+)
 from crewlet.broker.port import DeadLetter
 
 TOPIC: Final = "Crewlet-Topic"
@@ -21,8 +35,11 @@ GROUP: Final = "Crewlet-Group"
 REASON: Final = "Crewlet-Reason"
 DELIVERIES: Final = "Crewlet-Deliveries"
 MESSAGE_ID: Final = "Crewlet-Message-Id"
+EVENT: Final = "Crewlet-Event"
+"""The `EventHead` as JSON. A dead letter without this header is listed by reading its body."""
 
 REASON_BYTES: Final = 2048
+EVENT_BYTES: Final = 4096
 STORE_S: Final = 5.0
 
 _BREAKS: Final = re.compile(r"[\x00-\x1f\x7f]+")
@@ -34,6 +51,7 @@ class DeadLetters:
     def __init__(self, api: Api, history: History) -> None:
         self._api = api
         self._history = history
+        self._headers = HeaderReader(api)
 
     async def store(self, delivery: Delivery, reason: str) -> None:
         """Store the body unchanged. A repeated call uses the same id, so it stores nothing new."""
@@ -49,11 +67,62 @@ class DeadLetters:
         stored = await self._history.last(names.DLQ, topics.ALL_DEAD_LETTERS, limit)
         return [letter for one in reversed(stored) if (letter := _letter(one)) is not None]
 
-    async def oldest_first(self) -> AsyncGenerator[DeadLetter]:
-        start = datetime.fromtimestamp(0, UTC)
+    async def last(self) -> Place | None:
+        state = await self._state()
+        if not state["messages"]:
+            return None
+        return Place(state["last_seq"], timestamp(state["last_ts"]))
+
+    async def after(self, place: Place | None) -> AsyncGenerator[DeadLetter]:
+        """The dead letters that `place` does not cover, oldest first."""
+        start = 1 if place is None else await self._first_after(place)
         async for page in self._history.since(names.DLQ, topics.ALL_DEAD_LETTERS, start):
             for letter in filter(None, map(_letter, page)):
-                yield letter
+                if place is None or not place.covers(place_of(letter)):
+                    yield letter
+
+    async def _first_after(self, place: Place) -> int:
+        """A stream that was recreated, or has lost its end, gives out the same positions again."""
+        later = place.at + timedelta(microseconds=1)
+        by_time, _ = await self._history.page(names.DLQ, topics.ALL_DEAD_LETTERS, later, 1)
+        return min([place.position + 1, *(one.sequence for one in by_time)])
+
+    async def heads(self, limit: int, topic: str) -> Sequence[LetterHead]:
+        """The newest `limit`, newest first. It reads back in growing steps until it has enough."""
+        state = await self._state()
+        if limit <= 0 or not state["messages"]:
+            return []
+        pattern = topics.dead_letters_of(topic) if topic else topics.ALL_DEAD_LETTERS
+        span = limit
+        while True:
+            start = max(state["last_seq"] - span + 1, 1)
+            stored = await self._headers.read(names.DLQ, pattern, start)
+            if len(stored) >= limit or start <= state["first_seq"]:
+                break
+            span *= 8
+        heads = [await self._head(one) for one in reversed(stored[-limit:])]
+        return [head for head in heads if head is not None]
+
+    async def _head(self, stored: Stored) -> LetterHead | None:
+        letter = _letter(stored)
+        if letter is None:
+            return None
+        if EVENT not in stored.headers:
+            whole = await self.get(letter.id)
+            return None if whole is None else head_of(whole)
+        event = msgspec.json.decode(stored.headers[EVENT], type=EventHead)
+        return structs.replace(head_of(letter), size=int(stored.headers[SIZE]), event=event)
+
+    async def count(self) -> Counts:
+        state = await self._state(subjects_filter=topics.ALL_DEAD_LETTERS)
+        by_seat: Counter[str] = Counter()
+        for subject, count in state.get("subjects", {}).items():
+            by_seat[topics.seat_of_dead_letter(subject) or ""] += count
+        return Counts(dict(by_seat), timestamp(state["first_ts"]) if by_seat else None)
+
+    async def _state(self, **request: str) -> dict[str, Any]:
+        info = await self._api.call(f"STREAM.INFO.{names.DLQ}", request)
+        return dict(info["state"])
 
     async def get(self, id: str) -> DeadLetter | None:
         if not _is_id(id):
@@ -77,7 +146,7 @@ def _headers(delivery: Delivery, reason: str) -> dict[str, str]:
     mailbox = delivery.mailbox
     # A position is never reused, so with the mailbox it identifies the dead letter.
     death = f"dead-{topics.digest(mailbox)}-{delivery.position}"
-    return {
+    headers = {
         ID_HEADER: f"{death}-{_line(delivery.message_id)}",
         TOPIC: _line(mailbox.topic),
         GROUP: _line(mailbox.group),
@@ -85,6 +154,10 @@ def _headers(delivery: Delivery, reason: str) -> dict[str, str]:
         DELIVERIES: str(delivery.count or 0),
         MESSAGE_ID: _line(delivery.message_id),
     }
+    event = msgspec.json.encode(event_head(delivery.body))
+    if len(event) <= EVENT_BYTES:
+        headers[EVENT] = event.decode()
+    return headers
 
 
 def _line(text: str) -> str:

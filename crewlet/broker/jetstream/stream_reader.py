@@ -57,8 +57,10 @@ class History:
             found += page
         return list(found)
 
-    async def since(self, stream: str, pattern: str, at: datetime) -> AsyncIterator[list[Stored]]:
-        """Pages of the messages that match and were stored from `at` until now, oldest first."""
+    async def since(
+        self, stream: str, pattern: str, at: int | datetime
+    ) -> AsyncIterator[list[Stored]]:
+        """Pages of the matches from a sequence or a time until now, oldest first."""
         end = await self._end(stream, pattern)
         if end is None:
             return

@@ -24,6 +24,7 @@ from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.events import types
 from crewlet.events.bodies.tasks import expiry_of, task_id_of
 from crewlet.events.ids import is_derived, is_named, tasks_among
+from crewlet.node.letter_marks import LetterMarks
 from crewlet.node.task_rows import TaskRows
 from crewlet.node.tasks.cancels import KEPT, Cancel, SeatCancels
 from crewlet.node.tasks.ending import HOST, TaskEnder, messages_of, open_runs
@@ -59,6 +60,7 @@ class TaskOwner:
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host
+        self.marks = LetterMarks(host.broker, host.clock)
         self._ender = TaskEnder(host)
         self._rows = TaskRows(host.store, host.clock)
         self._inquiries = InquiryStore(host.store)
@@ -281,8 +283,23 @@ class TaskOwner:
                 await self._end_expired(seat, message.id, task_id_of(event_of(message)))
                 work.finish([message.id])
 
+    async def _is_dead_letter(self, message: ReceivedMessage) -> bool:
+        """A message comes again if its node was killed right after it had stored the dead letter.
+
+        If it ran, a task that reads `failed` would finish, and a replay would then repeat it."""
+        delivery = message.delivery
+        if not is_named(message.id) or delivery.count == 1:
+            return False
+        await self.marks.catch_up()
+        row = await self._rows.get(message.id)
+        if row is None or not row.dead_letter:
+            return False
+        letter = await self._host.broker.dead_letter(row.letter)
+        return letter is not None and letter.message_id == delivery.message_id
+
     async def _begin(self, seat: SeatCancels, work: PendingTurn) -> None:
         await self._drop(seat, work)
+        work.finish([one.id for one in work.messages if await self._is_dead_letter(one)])
         work.resumed_ids = await self._resumed_ids(work)
         if expiring := [one for one in work.messages if expiry_of(event_of(one)) is not None]:
             work.start = Expiry(self._host, seat, expiring)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from crewlet import topics
+from crewlet.broker.letter_reads import event_of, letter_heads
 from crewlet.broker.port import DeadLetter
 from crewlet.common.task_status import TaskStatus
-from crewlet.node.dead_letters import event_of, replay
-from crewlet.node.open_work import dead_events
+from crewlet.node.dead_letters import replay
 from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.host import TaskHost
 from crewlet.node.tasks.state import NO_SUCH_TASK
@@ -39,8 +39,9 @@ async def _letter_of(host: TaskHost, task: str, row: TaskRow) -> DeadLetter | No
     if known is not None and await _is_of(host, known, task, row.handle):
         return known
     if row.dead_letter:
-        async for letter, _ in dead_events(host.broker):
-            if await _is_of(host, letter, task, row.handle):
+        for head in await letter_heads(host.broker, topic=topics.inbox(row.handle)):
+            letter = await host.broker.dead_letter(head.id)
+            if letter is not None and await _is_of(host, letter, task, row.handle):
                 return letter
     return None
 

@@ -11,7 +11,8 @@ from actors.consumer.actor import UNCONFIRMED
 from actors.messages import BoxState
 from actors.ports import MailboxState
 from crewlet.broker.health import Trouble
-from crewlet.broker.port import DeadLetter, Waiting
+from crewlet.broker.letter_reads import LetterHead
+from crewlet.broker.port import Waiting
 from crewlet.common.wording import argument, counted
 from crewlet.company.sections.handler import TURN_TIMEOUT_S
 from crewlet.framework.removed_seat import RemovedSeat, way_out
@@ -56,8 +57,8 @@ class Facts(Struct, frozen=True, kw_only=True):
     on this node. `draining`: this node starts no turns. `mail` and `oldest` are None if the broker
     does not answer or has no such mailbox. `oldest_in_hand`: the oldest message is in flight on
     this node. `asked`: its open questions, with their age in seconds. `waker`: the agent that woke
-    it most often recently. `dead`: its dead letters, newest first. `dead_shared`: the number of
-    dead letters of shared mailboxes. `paced_by` is the result of `Pace.waits`."""
+    it most often recently. `dead` counts its dead letters, and `dead_shared` those
+    of shared mailboxes. `paced_by` is the result of `Pace.waits`."""
 
     handle: str
     node: str
@@ -86,7 +87,8 @@ class Facts(Struct, frozen=True, kw_only=True):
     in_hand: int = 0
     asked: tuple[OpenQuestion, ...] = ()
     waker: Waker | None = None
-    dead: tuple[DeadLetter, ...] = ()
+    dead: int = 0
+    last_dead: LetterHead | None = None
     dead_shared: int = 0
     last_outage: Outage | None = None
     later_turns: tuple[RunningTurn, ...] = ()
@@ -354,11 +356,10 @@ def _asked(facts: Facts) -> Iterator[Reason]:
 
 
 def _dead(facts: Facts) -> Iterator[Reason]:
-    if facts.dead:
-        last = facts.dead[0]
+    if (last := facts.last_dead) is not None:
         yield Reason(
             "dead_letters",
-            f"it has {counted(len(facts.dead), 'dead letter')}; the last failed at "
+            f"it has {counted(facts.dead, 'dead letter')}; the last failed at "
             f"{last.at:%Y-%m-%d %H:%M:%S} UTC: {last.reason}; `crewlet dlq show {last.id}`, "
             f"`crewlet dlq replay {last.id}`",
         )

@@ -19,6 +19,7 @@ from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.broker.coordination.store import CHANNELS, Entry, Watch
+from crewlet.broker.letter_reads import letter_heads
 from crewlet.broker.port import Subscription
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.events import types
@@ -44,10 +45,6 @@ from crewlet.turns.runs.store import RunStore
 SETTLE_S: Final = 1.0
 """The pause after a dead-letter broadcast. The broadcast arrives before the dead letter can be
 read, and more usually follow."""
-
-DEAD: Final = 200
-"""How many of the newest dead letters a sweep reads. The channel of an older one expires when it
-has been idle for long enough."""
 
 _QUESTION: Final = f'"{types.A2A_REQUEST}"'.encode()
 _REPLY: Final = f'"{types.A2A_MESSAGE}"'.encode()
@@ -231,9 +228,8 @@ class ChannelMaintenance:
     # -- dead letters -----------------------------------------------------------------
 
     async def _dead(self) -> dict[str, str]:
-        """The reason of each recent dead letter, by event id."""
-        dead_letters = await self._broker.dead_letters(DEAD)
-        return {dead.message_id: dead.reason for dead in dead_letters}
+        """The reason of each dead letter, by event id."""
+        return {dead.event.id: dead.reason for dead in reversed(await letter_heads(self._broker))}
 
     async def _listen(self, nudged: asyncio.Event) -> Subscription | None:
         """Subscribe to dead letters. Best effort: the next sweep finds any that are missed."""

@@ -16,7 +16,6 @@ from crewlet.agents.conversation.rows import Events
 from crewlet.agents.conversation.transcripts.listing import turns_back
 from crewlet.agents.conversation.transcripts.service import Transcripts
 from crewlet.broker.coordination.store import CONFIG
-from crewlet.broker.port import COUNTED
 from crewlet.features.landing.stalls import questions, rules, survey
 from crewlet.features.landing.stalls.rules import Chase
 from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
@@ -63,7 +62,7 @@ async def _sweep(host: Host, started: datetime, lease: SeatLease) -> None:
 
 async def _due(host: Host, items: Sequence[OpenItem]) -> list[Chase]:
     quiet = [one for one in items if rules.may_stall(one, host.company(), host.clock.now())]
-    return rules.chases(quiet, await survey.facts_about(host, quiet, COUNTED)) if quiet else []
+    return rules.chases(quiet, await survey.facts_about(host, quiet)) if quiet else []
 
 
 async def _comment(host: Host, chase: Chase) -> None:

@@ -14,6 +14,7 @@ from actors.admin import Refused
 from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.broker.coordination.store import CONFIG
+from crewlet.broker.letter_reads import letter_heads
 from crewlet.company import Company
 from crewlet.errors import CrewletError
 from crewlet.features.delegation.a2a.store import ChannelStore
@@ -25,7 +26,7 @@ from crewlet.features.landing.stalls.seats import states_of
 from crewlet.features.work.tracker.arguments import Arguments
 from crewlet.features.work.tracker.progress import OPEN, OpenItem, OpenItems
 from crewlet.framework.feature import Host
-from crewlet.framework.todo import FAILED_SHOWN, as_shown, failure_row
+from crewlet.framework.todo import as_shown, failure_row
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Question
@@ -61,8 +62,7 @@ async def open_items(host: Host) -> OpenItems:
     return await read_tracker(host, OPEN, Arguments()) if has_tracker(host) else OpenItems([])
 
 
-async def facts_about(host: Host, items: Sequence[OpenItem], letters: int = FAILED_SHOWN) -> Facts:
-    """`letters` limits the dead letters, because each is read with its body."""
+async def facts_about(host: Host, items: Sequence[OpenItem]) -> Facts:
     company = host.company()
     boxes = await host.broker.list(topics.INBOXES)
     filled = {box.mailbox for box in boxes if box.waiting + box.in_flight}
@@ -72,7 +72,7 @@ async def facts_about(host: Host, items: Sequence[OpenItem], letters: int = FAIL
     start = await host.store.get(CONFIG, CHASED_FROM)
     runs = await host.runs.all() if items else ()
     runs = [run for run in runs if company.seat(run.handle)]  # a removed seat moves no item
-    pending = await _pending(host, runs, letters) if items else {}
+    pending = await _pending(host, runs) if items else {}
     rows = await LandingStore(host.store).open() if items and company.workspaces else []
     landings = [row for row in rows if row.seat in company.workspaces and not row.in_turn]
     now = host.clock.now()
@@ -124,9 +124,9 @@ def _of_landings(rows: Sequence[Landing], with_mail: Set[str]) -> dict[str, Wait
     return found
 
 
-async def _pending(host: Host, runs: Sequence[Run], letters: int) -> dict[str, Wait]:
+async def _pending(host: Host, runs: Sequence[Run]) -> dict[str, Wait]:
     found = {}
-    for row in map(failure_row, await host.broker.dead_letters(letters)):
+    for row in map(failure_row, await letter_heads(host.broker)):
         found[row.conversation] = Wait("failed", f"its turn failed: `crewlet dlq show {row.id}`")
     for stored in await ChannelStore(host.store).all():
         if (channel := stored.channel).state != "closed":

@@ -41,15 +41,15 @@ class Refusal(Struct, frozen=True, kw_only=True):
 
 
 class DeadLetters(Struct, frozen=True, kw_only=True):
-    """The stored dead letters. `more`: there may be more than were counted. `id` and `reason` are
-    those of the newest, and `seats` has '' for shared mailboxes."""
+    """The stored dead letters. `id` and `reason` are those of the newest, and `seats` has '' for
+    shared mailboxes. `causes` tells the newest ones apart, as in `Alarm`."""
 
     count: int
     since: datetime
     seats: tuple[str, ...]
     id: str
     reason: str
-    more: bool = False
+    causes: tuple[str, ...] = ()
 
 
 class Absent(Struct, frozen=True, kw_only=True):

@@ -5,6 +5,8 @@ An alarm whose facts do not say when it began has `since == facts.now`; `dated` 
 
 from __future__ import annotations
 
+import re
+import zlib
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 from typing import Final
@@ -26,6 +28,9 @@ STALLED: Final = timedelta(minutes=5)
 REFUSED: Final = timedelta(minutes=15)
 DROPPED: Final = timedelta(minutes=5)
 """How long these alarms stay after the last refusal or dropped event."""
+
+COMPARED_CHARS: Final = 200
+_VARIABLE: Final = re.compile(r"""'[^']*'|"[^"]*"|\S*\d\S*""")
 
 UNPOSTED: Final = timedelta(hours=24)
 """How long the alarm stays after an answer was not posted."""
@@ -228,6 +233,7 @@ def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:
             since=of_seats[0][0],
             seat=_only(seats),
             count=len(seats),
+            causes=tuple(seats),
             text=f"no turn starts for {mail} to {_listed(seats)}",
             fix=str(why),
             remedies=(why,),
@@ -246,6 +252,7 @@ def _unposted(facts: NodeFacts) -> Iterator[Alarm]:
             since=rows[-1].at,
             seat=_only(list({row.seat for row in rows})),
             count=len(rows),
+            causes=tuple(sorted({cause_of_failure(one.seat, one.at, one.summary) for one in rows})),
             text=f"{counted(len(rows), 'answer')} did not arrive; the newest: {rows[0].summary}",
             fix="`crewlet events --type answer_not_posted -o json` has the text; pass it on",
         )
@@ -258,6 +265,7 @@ def _refused(facts: NodeFacts) -> Iterator[Alarm]:
                 code="webhooks_refused",
                 since=one.since,
                 count=one.count,
+                causes=(f"{one.source} {one.status}",),
                 text=f"{counted(one.count, 'webhook')} of {one.source} got status {one.status}, "
                 f"the last at {one.last:%H:%M:%S} UTC: {one.reason}",
                 fix=f"{_remedy(one, facts.node)}, then redeliver them at the sender",
@@ -364,21 +372,30 @@ def _unplaceable(facts: FleetFacts) -> Iterator[Alarm]:
             since=facts.now,
             seat=_only(seats),
             count=len(seats),
+            causes=tuple(seats),
             text=f"no node may work {_listed(seats)} ({facts.unplaceable[seats[0]]})",
             fix="`crewlet node undrain`, `crewlet node label`, or `placement` in the company file",
         )
 
 
+def cause_of_failure(seat: str, at: datetime, reason: str) -> str:
+    """Failures of a seat share a notice if they have the same hour and the same reason.
+
+    Words with a digit and quoted text are left out, because they differ with each message."""
+    words = _VARIABLE.sub("", reason[:COMPARED_CHARS])
+    return f"{seat} {at:%Y-%m-%dT%H} {zlib.crc32(words.encode(errors='replace')):08x}"
+
+
 def _dead(facts: FleetFacts) -> Iterator[Alarm]:
     if (dead := facts.dead) is not None:
         show, replay, drop = (remedy("dlq", verb, dead.id) for verb in ("show", "replay", "drop"))
-        letters = ("at least " if dead.more else "") + counted(dead.count, "dead letter")
+        letters = counted(dead.count, "dead letter")
         whose = _listed([seat or "shared mailboxes" for seat in dead.seats])
         yield Alarm(
             code="dead_letters",
             since=dead.since,
             seat=_only(dead.seats),
-            causes=dead.seats,
+            causes=(*dead.seats, *dead.causes),
             count=dead.count,
             text=f"{letters} of {whose}; the newest: {dead.reason}",
             fix=f"{show}; fix the cause and {replay}, or {drop}",

@@ -15,7 +15,14 @@ from actors.ports import BrokerError, MailboxState
 from crewlet import topics
 from crewlet.broker.coordination.unreadable import still_unreadable
 from crewlet.broker.health import trouble_of
-from crewlet.broker.port import COUNTED, DeadLetter
+from crewlet.broker.letter_reads import (
+    Counts,
+    LetterHead,
+    Place,
+    count_letters,
+    last_letter,
+    letter_heads,
+)
 from crewlet.common.redaction import redacted
 from crewlet.company import Seat
 from crewlet.errors import CrewletError
@@ -27,7 +34,7 @@ from crewlet.features.monitoring.alarms.facts import (
     NodeFacts,
     Refusal,
 )
-from crewlet.features.monitoring.alarms.rules import UNPOSTED, may_stall
+from crewlet.features.monitoring.alarms.rules import UNPOSTED, cause_of_failure, may_stall
 from crewlet.framework.feature import Host
 from crewlet.inbound.refusals import UNKNOWN_SOURCE
 from crewlet.storage.event_store.rows import EventRow, Filter
@@ -48,8 +55,8 @@ AT_A_TIME: Final = 20
 DESCRIBED: Final = 256
 """Mailboxes that are read, and seats that are described, in one step."""
 
-RECOUNT_S: Final = 30.0
-"""How long a count of the dead letters is reused while the newest one stays the same."""
+TOLD_APART: Final = 100
+"""The newest dead letters whose causes are compared with those that a person was told of."""
 
 COUNTED_ANSWERS: Final = 100
 MAX_REASON: Final = 300
@@ -62,7 +69,7 @@ class Survey:
         self._host = host
         self._vitals = host.vitals
         self._dead: DeadLetters | None = None
-        self._recount_at = 0.0
+        self._counted: tuple[Counts, Place | None] | None = None
 
     async def mail(self) -> Mail | None:
         """Return the counts of all inboxes; None if the broker does not answer."""
@@ -208,30 +215,26 @@ class Survey:
         return tuple(replace(one, oldest=oldest.get(one.seat)) for one in backlogs)
 
     async def _count_dead(self) -> None:
-        """Count sparingly, because each dead letter is read with its body."""
+        """The heads are read only after a change, because that takes a consumer."""
         broker = self._host.broker
-        now = self._host.clock.monotonic()
-        newest = await broker.dead_letters(1)
-        if not newest:
-            self._dead = None
-        elif self._dead is None or self._dead.id != newest[0].id or now >= self._recount_at:
-            if self._dead is None:  # raise the alarm even if the count takes too long
-                self._dead = _summary(newest, more=True)
-            letters = await broker.dead_letters(COUNTED)
-            self._dead = _summary(letters, more=len(letters) >= COUNTED)
-            self._recount_at = now + RECOUNT_S
+        counts = await count_letters(broker)
+        counted = counts, await last_letter(broker) if counts.by_seat else None
+        if counted != self._counted:
+            self._dead = _summary(counts, await letter_heads(broker, TOLD_APART))
+            self._counted = counted
 
 
-def _summary(letters: Sequence[DeadLetter], *, more: bool) -> DeadLetters | None:
-    if not letters:
+def _summary(counts: Counts, newest: Sequence[LetterHead]) -> DeadLetters | None:
+    if counts.since is None or not newest:
         return None
+    causes = {cause_of_failure(one.handle, one.at, one.reason) for one in newest}
     return DeadLetters(
-        count=len(letters),
-        since=letters[-1].at,
-        seats=tuple(dict.fromkeys(topics.handle_of(one.mailbox.topic) or "" for one in letters)),
-        id=letters[0].id,
-        reason=_short(letters[0].reason),
-        more=more,
+        count=sum(counts.by_seat.values()),
+        since=counts.since,
+        seats=tuple(dict.fromkeys([*(one.handle for one in newest), *counts.by_seat])),
+        id=newest[0].id,
+        reason=_short(newest[0].reason),
+        causes=tuple(sorted(causes)),
     )
 
 

@@ -1,0 +1,92 @@
+"""Reads the headers of a stream's messages without their bodies, which only a consumer can do."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+from typing import Any, Final
+
+import msgspec
+
+from actors.ports import Unavailable
+from crewlet.broker.jetstream import receipts
+from crewlet.broker.jetstream.api import WAIT_S, Api, ApiError, Stored
+from crewlet.broker.jetstream.subscription import NatsMessage
+
+SIZE: Final = "Nats-Msg-Size"
+"""The header in which the server gives the size of the body that it has left out."""
+
+PAGE: Final = 1_000
+
+UNUSED_NS: Final = 10 * 1_000_000_000
+"""After this long, the server deletes the consumer of a read that was cut."""
+
+
+class HeaderReader:
+    """One read runs at a time, because an account may limit the consumers of a stream."""
+
+    def __init__(self, api: Api) -> None:
+        self._api = api
+        self._reading = asyncio.Lock()
+
+    async def read(self, stream: str, pattern: str, start: int) -> list[Stored]:
+        """Return the matches from `start` on, oldest first. Raises as `Api` does."""
+        name = f"headers_{secrets.token_hex(8)}"
+        request = {"stream_name": stream, "config": _consumer(name, pattern, start)}
+        async with self._reading:
+            info = await self._api.call(f"CONSUMER.CREATE.{stream}.{name}.{pattern}", request)
+            found: list[Stored] = []
+            # Messages that are stored meanwhile must not keep the read going.
+            while len(found) < info["num_pending"]:
+                found += (page := await self._page(stream, name))
+                if len(page) < PAGE:
+                    break
+            with contextlib.suppress(ApiError):  # it is gone with its server
+                await self._api.call(f"CONSUMER.DELETE.{stream}.{name}")
+        return found
+
+    async def _page(self, stream: str, name: str) -> list[Stored]:
+        connection = self._api.connection
+        arrived: asyncio.Queue[NatsMessage] = asyncio.Queue()
+        inbox = connection.new_inbox()
+        route = connection.route(inbox, arrived.put_nowait)
+        request = msgspec.json.encode({"batch": PAGE, "no_wait": True})
+        try:
+            connection.send(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}", request, inbox)
+            return await _collect(arrived, stream)
+        finally:
+            connection.drop(route)
+
+
+async def _collect(arrived: asyncio.Queue[NatsMessage], stream: str) -> list[Stored]:
+    """Return one page. Raises Unavailable if a part of it is missing."""
+    page: list[Stored] = []
+    with contextlib.suppress(TimeoutError):
+        while len(page) < PAGE:
+            async with asyncio.timeout(WAIT_S):
+                message = await arrived.get()
+            if message.headers.get("Status") in ("404", "408"):  # no further message is stored
+                return page
+            receipt = receipts.read(message.reply)
+            if receipt is None or (receipt.turn - 1) % PAGE != len(page):
+                break
+            at = receipts.stored_at(message.reply)
+            page.append(Stored(message.subject, receipt.sequence, at, b"", message.headers))
+    if len(page) < PAGE:
+        raise Unavailable(f"a read of {stream} was interrupted or not answered in time")
+    return page
+
+
+def _consumer(name: str, pattern: str, start: int) -> dict[str, Any]:
+    return {
+        "name": name,
+        "deliver_policy": "by_start_sequence",
+        "opt_start_seq": start,
+        "filter_subject": pattern,
+        "headers_only": True,
+        "ack_policy": "none",
+        "inactive_threshold": UNUSED_NS,
+        "mem_storage": True,
+        "num_replicas": 1,
+    }

@@ -1,0 +1,164 @@
+"""Reads and counts dead letters, however many there are and however large.
+
+Each function raises as `CompanyBroker.dead_letters` does.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from datetime import datetime
+from typing import Protocol, runtime_checkable
+
+from msgspec import Struct
+
+from actors.delivery import Mailbox
+from crewlet import topics
+from crewlet.broker.port import CompanyBroker, DeadLetter
+from crewlet.broker.queue.decode import conversation_identity
+from crewlet.errors import CorruptEvent
+from crewlet.events import Event, decode
+from crewlet.events.bodies.tasks import task_id_of
+
+
+class Place(Struct, frozen=True):
+    """Where a dead letter stands among all that were ever stored."""
+
+    position: int
+    at: datetime
+
+    def covers(self, other: Place) -> bool:
+        """The time is compared too, because positions restart if the stream is recreated."""
+        return other.position <= self.position and other.at <= self.at
+
+
+class EventHead(Struct, frozen=True, omit_defaults=True):
+    """What listings show of a dead letter's event. All is empty if the body is no event."""
+
+    id: str = ""
+    type: str = ""
+    at: datetime | None = None
+    conversation: str = ""
+    task_id: str = ""
+
+
+class LetterHead(Struct, frozen=True):
+    """A `DeadLetter` without its body, which has `size` bytes."""
+
+    id: str
+    mailbox: Mailbox
+    reason: str
+    deliveries: int
+    at: datetime
+    message_id: str
+    size: int
+    event: EventHead
+
+    @property
+    def handle(self) -> str:
+        """Empty for a shared mailbox."""
+        return topics.handle_of(self.mailbox.topic) or ""
+
+
+class Counts(Struct, frozen=True):
+    """`by_seat` has '' for shared mailboxes. `since` is the time of the oldest dead letter."""
+
+    by_seat: Mapping[str, int] = {}
+    since: datetime | None = None
+
+
+@runtime_checkable
+class ReadsLetters(Protocol):
+    """An optional part of `CompanyBroker`, for one whose dead letters are not in memory.
+
+    The functions of this module say what each method returns."""
+
+    async def last_letter(self) -> Place | None: ...
+
+    def letters_after(self, place: Place | None) -> AsyncIterator[DeadLetter]: ...
+
+    async def letter_heads(self, limit: int, topic: str) -> Sequence[LetterHead]: ...
+
+    async def count_letters(self) -> Counts: ...
+
+
+async def last_letter(broker: CompanyBroker) -> Place | None:
+    """Return a place that covers each stored dead letter; None if there is none."""
+    if isinstance(broker, ReadsLetters):
+        return await broker.last_letter()
+    return next(map(place_of, await broker.dead_letters(1)), None)
+
+
+async def letters_after(
+    broker: CompanyBroker, place: Place | None = None
+) -> AsyncGenerator[DeadLetter]:
+    """Yield the dead letters that `place` does not cover, the oldest first."""
+    if isinstance(broker, ReadsLetters):
+        async for letter in broker.letters_after(place):
+            yield letter
+        return
+    for letter in reversed(await broker.dead_letters(sys.maxsize)):
+        if place is None or not place.covers(place_of(letter)):
+            yield letter
+
+
+async def letter_heads(
+    broker: CompanyBroker, limit: int = sys.maxsize, topic: str = ""
+) -> Sequence[LetterHead]:
+    """Return the newest `limit`, newest first. With a `topic`, only those of its mailboxes."""
+    if isinstance(broker, ReadsLetters):
+        return await broker.letter_heads(limit, topic)
+    letters = await broker.dead_letters(sys.maxsize if topic else limit)
+    wanted = [one for one in letters if topic in ("", one.mailbox.topic)]
+    return [head_of(one) for one in wanted[:limit]]
+
+
+async def count_letters(broker: CompanyBroker) -> Counts:
+    if isinstance(broker, ReadsLetters):
+        return await broker.count_letters()
+    letters = await broker.dead_letters(sys.maxsize)
+    by_seat = Counter(topics.handle_of(one.mailbox.topic) or "" for one in letters)
+    return Counts(dict(by_seat), letters[-1].at if letters else None)
+
+
+def place_of(letter: DeadLetter | LetterHead) -> Place:
+    return Place(int(letter.id), letter.at)
+
+
+def copy_id(letter: DeadLetter | LetterHead) -> str:
+    """Return the message id of the copy that a replay publishes.
+
+    It is derived from the dead letter, so a repeated replay is stored once. It differs from the
+    original id, which the broker would drop as a duplicate."""
+    return f"replay-{letter.id}-{letter.at.timestamp():.6f}"
+
+
+def event_of(letter: DeadLetter) -> Event | None:
+    """Return the event in a dead letter; None if its body is no event."""
+    try:
+        return decode(letter.body)
+    except CorruptEvent:
+        return None
+
+
+def event_head(body: bytes) -> EventHead:
+    try:
+        event = decode(body)
+    except CorruptEvent:
+        return EventHead()
+    conversation = conversation_identity(event)
+    return EventHead(event.id, event.type, event.timestamp, conversation, task_id_of(event))
+
+
+def head_of(letter: DeadLetter) -> LetterHead:
+    return LetterHead(
+        id=letter.id,
+        mailbox=letter.mailbox,
+        reason=letter.reason,
+        deliveries=letter.deliveries,
+        at=letter.at,
+        message_id=letter.message_id,
+        size=len(letter.body),
+        event=event_head(letter.body),
+    )

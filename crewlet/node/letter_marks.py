@@ -1,0 +1,80 @@
+"""Brings the rows of tasks up to date with the stored dead letters.
+
+A dead letter is stored first, and its task's row is marked later. So whoever is about to conclude
+from a row that its task has not failed first calls `catch_up`. Any node may, also several at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
+from typing import Final, TypeVar
+
+from actors.ports import BrokerError, Clock
+from crewlet import topics
+from crewlet.broker.coordination.store import CONFIG
+from crewlet.broker.coordination.table import StoreTable
+from crewlet.broker.coordination.unreadable import UnreadableRow
+from crewlet.broker.letter_reads import Place, event_of, last_letter, letters_after, place_of
+from crewlet.broker.port import CompanyBroker, DeadLetter
+from crewlet.errors import StoreUnavailable
+from crewlet.node.dead_letters import AT_ONCE, summary_of
+from crewlet.node.task_rows import TaskRows
+
+ANNOUNCED: Final = StoreTable(
+    CONFIG, "dead_letters.announced", Place, until="it is replaced", erasure="no_text"
+)
+"""The last dead letter that was announced. Its task and those of all before it are marked."""
+
+T = TypeVar("T")
+
+
+class LetterMarks:
+    def __init__(self, broker: CompanyBroker, clock: Clock) -> None:
+        self._broker = broker
+        self._rows = TaskRows(broker.store, clock)
+        self._marked: Place | None = None
+        self._marking = asyncio.Lock()
+
+    async def catch_up(self) -> Place | None:
+        """Mark the tasks of all dead letters that are stored by now, and return the last place.
+
+        It takes one request if none is new. Raises StoreUnavailable."""
+        try:
+            last = await last_letter(self._broker)
+            if last is not None and not self._has_marked(last):
+                async with self._marking:
+                    await self._mark_until(last)
+        except BrokerError as error:
+            raise StoreUnavailable(f"the dead letters cannot be read: {error}") from error
+        return last
+
+    async def mark(self, letter: DeadLetter) -> None:
+        handle = topics.handle_of(letter.mailbox.topic)
+        if handle and letter.mailbox == topics.inbox_of(handle) and (event := event_of(letter)):
+            await self._rows.mark_dead(handle, event, letter, summary_of(letter))
+
+    def _has_marked(self, place: Place) -> bool:
+        return self._marked is not None and self._marked.covers(place)
+
+    async def _mark_until(self, last: Place) -> None:
+        if self._has_marked(last):  # by the caller before
+            return
+        with suppress(UnreadableRow):  # the row only spares work
+            announced = await ANNOUNCED.get(self._broker.store)
+            if announced is not None and not self._has_marked(announced):
+                self._marked = announced
+        async with aclosing(letters_after(self._broker, self._marked)) as letters:
+            while batch := await take(letters, AT_ONCE):
+                await asyncio.gather(*map(self.mark, batch))
+                self._marked = place_of(batch[-1])
+        if not self._has_marked(last):  # the newest was dropped
+            self._marked = last
+
+
+async def take(items: AsyncGenerator[T], count: int) -> list[T]:
+    taken: list[T] = []
+    while len(taken) < count and (item := await anext(items, None)) is not None:
+        taken.append(item)
+    return taken
