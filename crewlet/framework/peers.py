@@ -9,8 +9,8 @@ import msgspec
 from msgspec import Raw, Struct
 
 from actors.admin import Caller, Failure
-from actors.ports import BrokerError
 from crewlet import topics
+from crewlet.broker.ask_node import NoReply, ask_node
 from crewlet.broker.port import CompanyBroker
 
 WAIT_S: Final = 2.0
@@ -54,9 +54,8 @@ async def ask_peer(
 ) -> list[T]:
     """Return the rows of a verb on `peer`; none if it is silent or does not know the verb."""
     body = msgspec.json.encode(NodeRequest(verb, Raw(msgspec.json.encode(args)), caller))
-    with contextlib.suppress(BrokerError, msgspec.MsgspecError):
-        subject = topics.node_control(peer)
-        for answer in await broker.ask(subject, body, wanted=1, within_s=within_s):
-            rows = msgspec.json.decode(answer, type=NodeReply).rows
-            return [msgspec.json.decode(row, type=kind) for row in rows]
+    with contextlib.suppress(NoReply, msgspec.MsgspecError):
+        answer = await ask_node(broker, topics.node_control(peer), body, within_s)
+        rows = msgspec.json.decode(answer, type=NodeReply).rows
+        return [msgspec.json.decode(row, type=kind) for row in rows]
     return []

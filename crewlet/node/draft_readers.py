@@ -15,8 +15,8 @@ from typing import Final, TypeVar
 import msgspec
 from msgspec import Struct
 
-from actors.ports import BrokerError
 from crewlet import topics
+from crewlet.broker.ask_node import NoReply, ask_node
 from crewlet.broker.port import Subscription
 from crewlet.broker.request_server import AT_A_TIME
 from crewlet.common.task_status import Piece
@@ -183,7 +183,7 @@ class DraftReaders:
         """An owner that is gone, or has MAX_WAITING, is asked only every ASK_EVERY_S."""
         clock = self._core.clock
         next_at = clock.monotonic() + ASK_EVERY_S
-        with suppress(BrokerError):  # the next round asks again
+        with suppress(NoReply):  # the next round asks again
             if await self._fetch(owner, handle, readers):
                 next_at = clock.monotonic() + min(self._count * PAUSE_A_READER_S, ASK_EVERY_S)
         await asyncio.sleep(max(0.0, next_at - clock.monotonic()))
@@ -193,11 +193,9 @@ class DraftReaders:
         ready = [reader for reader in readers if reader.fetched is None]
         if not ready:
             return False
-        question = _Question(handle, [(reader.id, reader.cursor) for reader in ready])
-        replies = await self._core.broker.ask(
-            topics.node_drafts(owner), msgspec.json.encode(question), wanted=1, within_s=ASK_S
-        )
-        pieces = msgspec.json.decode(replies[0], type=list[Piece | None]) if replies else []
+        body = msgspec.json.encode(_Question(handle, [(one.id, one.cursor) for one in ready]))
+        reply = await ask_node(self._core.broker, topics.node_drafts(owner), body, ASK_S)
+        pieces = msgspec.json.decode(reply, type=list[Piece | None])
         for reader, piece in zip(ready, pieces, strict=False):
             if piece is not None:
                 reader.fetched = piece

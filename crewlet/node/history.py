@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from typing import Final
 
 from actors.machines.lease_cache import LeaseCache
 from crewlet import topics
+from crewlet.broker.ask_node import ask_node
 from crewlet.node.core import NodeCore
 from crewlet.node.data_folder import DataFolder
 from crewlet.node.record import has_handed_over
@@ -49,8 +49,8 @@ async def start_history(
         present = (Member(lease.node) for lease in others if not lease.released)
         return [Member(core.node_id), *present, *departures.members(ended)]
 
-    async def send(peer: str, body: bytes, within_s: float) -> Sequence[bytes]:
-        return await core.broker.ask(subject_of(peer), body, wanted=1, within_s=within_s)
+    async def send(peer: str, body: bytes, within_s: float) -> bytes:
+        return await ask_node(core.broker, subject_of(peer), body, within_s)
 
     def unit_of(handle: str) -> str:
         seat = core.company.seat(handle)

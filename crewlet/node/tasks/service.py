@@ -13,8 +13,8 @@ import msgspec
 from msgspec import Struct, structs
 
 from actors.fleet.lease import SeatLease
-from actors.ports import BrokerError
 from crewlet import topics
+from crewlet.broker.ask_node import NoReply, ask_node
 from crewlet.broker.port import DeadLetter, Subscription
 from crewlet.common.task_arguments import check_delay, check_handle, check_id, check_page
 from crewlet.common.task_status import DelayedTask, TaskStatus
@@ -285,17 +285,14 @@ class Tasks:
             return answer if self._is_removed(question.handle) else Answer(may_have_acted=True)
         if node is None or node == host.node_id:
             return Answer()
-        began = host.clock.monotonic()
         body = msgspec.json.encode(question)
-        with suppress(BrokerError, msgspec.MsgspecError):
-            replies = await host.broker.ask(
-                topics.node_tasks(node), body, wanted=1, within_s=within_s
-            )
-            if replies:
-                return msgspec.json.decode(replies[0], type=Answer)
-            if host.clock.monotonic() - began < within_s / 2:
-                return Answer()  # no process listens there
-        return Answer(may_have_acted=True)
+        try:
+            reply = await ask_node(host.broker, topics.node_tasks(node), body, within_s)
+            return msgspec.json.decode(reply, type=Answer)
+        except NoReply as silence:
+            return Answer(may_have_acted=silence.may_have_run)
+        except msgspec.MsgspecError:
+            return Answer(may_have_acted=True)
 
     async def _answer_peer(self, body: bytes) -> bytes:
         try:

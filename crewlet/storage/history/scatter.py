@@ -12,7 +12,8 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from actors.ports import BrokerError, Clock
+from actors.ports import Clock
+from crewlet.broker.ask_node import NoReply
 from crewlet.storage.event_store import custody_handover, writer
 from crewlet.storage.event_store.rows import KEEP_DAYS, micros, moment
 from crewlet.storage.event_store.schema import DAY
@@ -38,7 +39,8 @@ FIRST_OF_TWO_S: Final = 1.2
 STILL_ASKED: Final = 600 * SECOND
 """A node that left is asked for this long: it may be stopping, or about to renew its session."""
 
-Send: TypeAlias = Callable[[str, bytes, float], Awaitable[Sequence[bytes]]]
+Send: TypeAlias = Callable[[str, bytes, float], Awaitable[bytes]]
+"""Asks a node within some seconds, as `ask_node` does."""
 """Sends a question to a node and waits so many seconds for its reply."""
 
 
@@ -113,25 +115,23 @@ class Scatter:
         return tuple(Missing(one.id, one.error, ends.get(one.id)) for one in nodes)
 
     async def _ask(self, node: str, question: Question, within_s: float) -> Reply:
-        began = self._clock.monotonic()
         late = f"within the budget of {BUDGET_S:.0f} s"
         try:
             if node == self._own:
                 async with asyncio.timeout(within_s):
                     return await self._local.answer(question)
             async with asyncio.timeout(within_s + 0.05):
-                answers = await self._send(node, msgspec.json.encode(question), within_s)
+                return _decoded(await self._send(node, msgspec.json.encode(question), within_s))
         except TimeoutError:
             if node == self._own:
                 return _missing("read_failed", f"its own read did not end {late}")
             return _missing("no_answer", f"no answer {late}")
-        except BrokerError as error:
-            return _missing("no_answer", f"no answer, because the broker failed: {error}")
-        if answers:
-            return _decoded(answers[0])
-        if self._clock.monotonic() - began < within_s / 2:
-            return _missing("no_answer", "no answer: it is down, or its version has no history")
-        return _missing("no_answer", f"no answer {late}")
+        except NoReply as silence:
+            if silence.reason == "timed_out":
+                return _missing("no_answer", f"no answer {late}")
+            if silence.reason == "nobody_listens":
+                return _missing("no_answer", "no answer: it is down, or its version has no history")
+            return _missing("no_answer", f"no answer, because the broker failed: {silence}")
 
 
 def _decoded(body: bytes) -> Reply:

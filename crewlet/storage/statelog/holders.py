@@ -10,13 +10,14 @@ import hashlib
 import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from typing import Any, Final, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from actors.ports import BrokerError, Clock
+from actors.ports import Clock
+from crewlet.broker.ask_node import Asking, NoReply, ask_node
 from crewlet.errors import StoreUnavailable
 from crewlet.storage.statelog import holder_wire as wire
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
@@ -79,17 +80,6 @@ _OF_ONE_HOLDER: Final = _OF_ONE_COPY | {
 
 Positions: TypeAlias = Callable[[str], Awaitable[Sequence[NodePosition]]]
 """Returns what the data nodes last reported about a domain. Raises StoreUnavailable."""
-
-
-class Asking(Protocol):
-    """The part of `CompanyBroker` that sends requests."""
-
-    @property
-    def connected(self) -> bool: ...
-
-    async def ask(
-        self, subject: str, body: bytes, *, wanted: int, within_s: float
-    ) -> Sequence[bytes]: ...
 
 
 class Holders:
@@ -212,21 +202,12 @@ class Holders:
                     self._failed_at[domain, node] = self._clock.monotonic()
 
     async def _ask(self, node: str, data: bytes, within_s: float) -> wire.Reply:
-        if not self._broker.connected:
-            return wire.NotRun("there is no connection to the broker")
-        began = self._clock.monotonic()
         try:
-            replies = await self._broker.ask(
-                wire.subject_of(node), data, wanted=1, within_s=within_s
+            return wire.read_reply(
+                await ask_node(self._broker, wire.subject_of(node), data, within_s)
             )
-        except BrokerError as error:
-            return wire.Failed(str(error))
-        if replies:
-            return wire.read_reply(replies[0])
-        # Only the broker's word that the subject has no server ends a request early.
-        if self._clock.monotonic() - began < within_s / 2:
-            return wire.NotRun("it is not running")
-        return wire.Failed(f"no answer within {within_s:.0f} s")
+        except NoReply as silence:
+            return wire.Failed(str(silence)) if silence.may_have_run else wire.NotRun(str(silence))
 
     async def _by_lag(self, domain: str, max_age_s: float, began: float) -> list[str]:
         """The holders in the order to ask. Without the store, the last known list serves."""

@@ -24,6 +24,9 @@ Servers = dict[str, tuple[SimulatedConnection, Answer]]
 class PeerBroker:
     """The calls of `CompanyBroker` that tasks need, for one process."""
 
+    connected = True
+    """A cut shows only in the calls that it delays or fails."""
+
     def __init__(
         self, host: Host, store: LinkedStore, client: MemoryClient, servers: Servers
     ) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 import msgspec
 
 from actors.system import LoopClock
+from crewlet.broker.ask_node import NoReply
 from crewlet.events import Event, Trace, types
 from crewlet.events.phases import Round, Spend
 from crewlet.storage.event_store.rows import micros, moment
@@ -41,15 +42,17 @@ class Fleet:
     def _begin(self) -> Scatter:
         return Scatter("n0", self.locals["n0"], self._send, self.clock, self.members)
 
-    async def _send(self, node: str, body: bytes, within_s: float) -> list[bytes]:
+    async def _send(self, node: str, body: bytes, within_s: float) -> bytes:
         if node not in self.scripted:
             reply = await self.locals[node].serve(body) if node in self.locals else b""
             self.largest_reply = max(self.largest_reply, len(reply))
-            return [reply] if reply else []
+            if not reply:
+                raise NoReply("nobody_listens", "it is not running")
+            return reply
         if (reply := self.scripted[node]) is None:
             await asyncio.sleep(within_s)
-            return []
-        return [reply]
+            raise NoReply("timed_out", "no answer")
+        return reply
 
     def event(self, id: str, ago_s: float, type: str = types.SEAT_PAUSED, **body: object) -> Event:
         at = moment(self.now - int(ago_s * SECOND))

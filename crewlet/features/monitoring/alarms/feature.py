@@ -146,8 +146,6 @@ async def alarms_of_fleet(alarms: NodeAlarms, caller: Caller) -> tuple[list[Alar
 
 
 async def _ask(host: Host, peer: str, caller: Caller) -> list[Report]:
-    if not host.broker.connected:
-        return []
     return await ask_peer(
         host.broker, peer, "alarms.local", Nothing(), caller, Report, within_s=PEER_S
     )

@@ -9,6 +9,7 @@ import asyncio
 import hashlib
 import itertools
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, Literal
 
@@ -16,6 +17,7 @@ import msgspec
 from msgspec import Struct
 
 from crewlet import topics
+from crewlet.broker.ask_node import NoReply, ask_node
 from crewlet.broker.port import CompanyBroker
 from crewlet.errors import CrewletError
 from crewlet.storage.statelog.fold import FAULTS
@@ -179,14 +181,16 @@ class SnapshotClient:
                 offset += len(chunk)
                 await progress(offset, head.size)
         release = msgspec.json.encode(Request("release", self._own, transfer))
-        await self._broker.ask(self._subject, release, wanted=1, within_s=PREPARE_S)
+        with suppress(NoReply):  # the other node discards an idle snapshot by itself
+            await ask_node(self._broker, self._subject, release, PREPARE_S)
         if digest.hexdigest() != head.sha256:
             raise TransferFailed("the digest of its snapshot does not match")
 
     async def _ask(self, request: Request, tries: int = TRIES) -> tuple[Reply, bytes]:
         body = msgspec.json.encode(request)
         for _ in range(tries):
-            for answer in await self._broker.ask(self._subject, body, wanted=1, within_s=ASK_S):
+            with suppress(NoReply):
+                answer = await ask_node(self._broker, self._subject, body, ASK_S)
                 head, _, chunk = answer.partition(b"\n")
                 try:
                     reply = msgspec.json.decode(head, type=Reply)

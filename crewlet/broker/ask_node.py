@@ -1,0 +1,53 @@
+"""One request to one other node, and what its sender knows if no reply arrives."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Literal, Protocol, TypeAlias
+
+from actors.ports import BrokerError
+
+Silence: TypeAlias = Literal["not_connected", "nobody_listens", "broker_failed", "timed_out"]
+
+
+class Asking(Protocol):
+    """What `ask_node` needs of a `CompanyBroker`."""
+
+    @property
+    def connected(self) -> bool: ...
+
+    async def ask(
+        self, subject: str, body: bytes, *, wanted: int, within_s: float
+    ) -> Sequence[bytes]: ...
+
+
+class NoReply(Exception):
+    """The message says why in a few words, such as `no answer within 5 s`."""
+
+    def __init__(self, reason: Silence, message: str) -> None:
+        super().__init__(message)
+        self.reason = reason
+
+    @property
+    def may_have_run(self) -> bool:
+        """False only if the request has certainly not reached the node."""
+        return self.reason not in ("not_connected", "nobody_listens")
+
+
+async def ask_node(broker: Asking, subject: str, body: bytes, within_s: float) -> bytes:
+    """Send the request once, and return the reply. Raises NoReply."""
+    if not broker.connected:
+        raise NoReply("not_connected", "there is no connection to the broker")
+    now = asyncio.get_running_loop().time
+    began = now()
+    try:
+        replies = await broker.ask(subject, body, wanted=1, within_s=within_s)
+    except BrokerError as error:
+        raise NoReply("broker_failed", str(error)) from error
+    if replies:
+        return replies[0]
+    # Only the broker's word that the subject has no server ends a request early.
+    if now() - began < within_s / 2:
+        raise NoReply("nobody_listens", "it is not running")
+    raise NoReply("timed_out", f"no answer within {within_s:.0f} s")
