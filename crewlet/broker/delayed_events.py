@@ -18,20 +18,26 @@ import structlog
 from actors.ports import BrokerError, Unavailable
 from actors.tasks import cancel_and_wait
 from crewlet.broker.coordination.store import CONFIG, Store
+from crewlet.broker.coordination.table import Codec, StoreTable
+from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.errors import CrewletError
 
 MAX_BYTES: Final = 16 * 2**20
 AGAIN_S: Final = 0.2
 
-LOST_UNTIL: Final = "events.lost"
-"""The row with the time up to which a node has last lost events."""
+_ISO: Final = Codec[datetime](
+    lambda at: at.isoformat().encode(), lambda text: datetime.fromisoformat(text.decode())
+)
+
+LOST_UNTIL: Final = StoreTable(CONFIG, "events.lost", _ISO, until="for good", erasure="no_text")
+"""The time up to which a node has last lost events."""
 
 log = structlog.get_logger(__name__)
 
 
 async def has_lost_since(store: Store, since: datetime) -> bool:
-    row = await store.get(CONFIG, LOST_UNTIL)
-    return row is not None and datetime.fromisoformat(row.value.decode()) >= since
+    until = await LOST_UNTIL.get(store)
+    return until is not None and until >= since
 
 
 class LossRecord:
@@ -51,9 +57,9 @@ class LossRecord:
     async def note_loss(self) -> bool:
         """False if it must be tried again."""
         try:
-            await self._store().put(CONFIG, LOST_UNTIL, datetime.now(UTC).isoformat().encode())
-        except (BrokerError, CrewletError):
-            return False
+            await LOST_UNTIL.put(self._store(), "", datetime.now(UTC))
+        except (BrokerError, CrewletError) as error:
+            return isinstance(error, UnreadableRow)  # its readers fail anyway
         return True
 
     def close(self) -> None:

@@ -18,8 +18,11 @@ from actors.ports import BrokerError, Clock
 from actors.tasks import cancel_and_wait
 from crewlet import topics
 from crewlet.broker.coordination.store import CLAIMS
+from crewlet.broker.coordination.table import TEXT, StoreTable
 from crewlet.broker.retained import Retaining
 from crewlet.events import types
+
+ROUTED: Final = StoreTable(CLAIMS, "{delivery}", TEXT, erasure="no_text", backup="first")
 
 KEPT_S: Final = CLAIMS.age_s or 0.0
 

@@ -10,6 +10,7 @@ from crewlet.broker.coordination.table import TABLES, StoreTable
 
 LAZY: Final = (
     "features.knowledge.skills.ageing",
+    "features.supervision.report.sender",
     "web.api.repeats",
     "web.api.sign_in",
     "web.artifacts.tickets",

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from actors.system import LoopClock
 from crewlet.broker.settings import StreamSettings
 from crewlet.broker.upgrade import Upgrade
-from crewlet.broker.upgrade.claim import FLEET, KEY
+from crewlet.broker.upgrade.claim import FLEET, MIGRATION
 from crewlet.broker.upgrade.migration import OLD_KEY
 
 
@@ -20,5 +20,5 @@ async def run_step(step, broker_or_store, clock=None):
 
 async def mark_as_old(store):
     """The next node that starts on this store runs every step."""
-    await store.delete(FLEET, KEY)
+    await store.delete(FLEET, MIGRATION.layout)
     await store.put(FLEET, OLD_KEY, b"3")

@@ -24,7 +24,7 @@ from crewlet.broker.jetstream.batch_write import TTL
 from crewlet.broker.jetstream.connection import NatsConnection
 from crewlet.broker.settings import StreamSettings
 from crewlet.broker.upgrade import Step
-from crewlet.broker.upgrade.claim import FLEET, KEY, row_of
+from crewlet.broker.upgrade.claim import FLEET, MIGRATION
 from crewlet.broker.upgrade.migration import Migration
 from crewlet.node.upgrade import STEPS
 from tests.end_to_end.commands import crewlet
@@ -36,7 +36,7 @@ pytestmark = [pytest.mark.real, pytest.mark.timeout(900), pytest.mark.certifies(
 
 SAMPLES = [one.name for one in pkgutil.iter_modules(samples.__path__)]
 CHANGES = ("UPDATE", "PURGE", "DELETE", "CREATE")
-ROW = names.keys_of(FLEET, KEY)
+ROW = names.keys_of(FLEET, MIGRATION.layout)
 MOST_CUTS = 80
 """Of a sample with more writes, evenly spaced ones are tried."""
 
@@ -127,7 +127,7 @@ async def contents(broker):
             if names.is_marker(one.headers) or (one.subject.startswith("$KV") and not one.body):
                 del found[one.subject]
     # A node that dies after the last step leaves its name there.
-    found[ROW] = row_of(await broker.store.get(FLEET, KEY)).done
+    found[ROW] = (await MIGRATION.get(broker.store)).done
     return found
 
 

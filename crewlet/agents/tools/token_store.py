@@ -12,7 +12,9 @@ import msgspec
 from mcp.client.oauth import InMemoryOAuthStore, StoreKey
 from msgspec import Struct
 
-from crewlet.broker.coordination.store import TOOL_LOGINS, Conflict, Entry, Store
+from crewlet.agents.tools.credentials import LOGINS
+from crewlet.broker.coordination.store import Store
+from crewlet.broker.coordination.table import Row
 from crewlet.common import redaction
 
 SHARED_KINDS: Final = ("tokens", "grant_tokens")
@@ -46,7 +48,7 @@ class TokenStore:
     async def get(self, key: StoreKey, /) -> str | None:
         if self._store is None or key.kind not in SHARED_KINDS:
             return await self._local.get(key)
-        value = _value(await self._store.get(TOOL_LOGINS, _row_key(key)))
+        value = _value(await LOGINS.read(self._store, _row_key(key)))
         _hide(key, value)
         return value
 
@@ -56,26 +58,20 @@ class TokenStore:
         _hide(key, value)
         if self._store is None or key.kind not in SHARED_KINDS:
             return await self._local.compare_and_set(key, expected, value, ttl)
-        entry = await self._store.get(TOOL_LOGINS, _row_key(key))
-        if _value(entry) != expected:
+        row = await LOGINS.read(self._store, _row_key(key))
+        if _value(row) != expected:
             return False
-        encoded = (value or "null").encode()  # the store has no conditional deletion
-        try:
-            if entry is None:
-                await self._store.create(TOOL_LOGINS, _row_key(key), encoded)
-            else:
-                await self._store.update(TOOL_LOGINS, entry.key, encoded, entry.revision)
-        except Conflict:
-            return False
-        return True
+        text = value or "null"  # the store has no conditional deletion
+        revision = 0 if row is None else row.revision
+        return bool(await LOGINS.try_write(self._store, _row_key(key), text, revision))
 
 
 def _row_key(key: StoreKey) -> str:
     return str(key).replace("/", ".")
 
 
-def _value(entry: Entry | None) -> str | None:
-    return None if entry is None or entry.value == b"null" else entry.value.decode()
+def _value(row: Row[str] | None) -> str | None:
+    return None if row is None or row.value == "null" else row.value
 
 
 def _hide(key: StoreKey, value: str | None) -> None:

@@ -166,6 +166,9 @@ class StoreTable(Generic[T]):
         entries = await self._entries(store, prefix)
         return [Row(key, self._value(store, one), one.revision) for key, one in entries.items()]
 
+    async def values(self, store: Store, prefix: str = "") -> list[T]:
+        return [row.value for row in await self.rows(store, prefix)]
+
     async def readable(self, store: Store, prefix: str = "") -> list[Row[T]]:
         """The readable rows, for a caller that concludes nothing from a row's absence."""
         entries = await store.list(self.bucket, self.stored_key(prefix))
@@ -212,7 +215,7 @@ class StoreTable(Generic[T]):
         """Write over any readable value. Return the revision.
 
         `check=False` saves a read, for a key that is new or that the caller has just read."""
-        if check:
+        if check and self.codec is not MARK:
             await self.get(store, key)
         return await store.put(self.bucket, self.stored_key(key), self.codec.encode(value))
 
@@ -242,6 +245,11 @@ class StoreTable(Generic[T]):
                 return Changed(before, after, revision, written=True)
         raise StoreUnavailable(f"{self._title(key)} has too many concurrent changes; try again")
 
+    async def renew(self, store: Store, key: str) -> None:
+        """Write the row's bytes again, which gives them this table's age."""
+        if (entry := await store.get(self.bucket, self.stored_key(key))) is not None:
+            await store.put(self.bucket, entry.key, entry.value)
+
     async def delete(self, store: Store, key: str = "") -> None:
         await store.delete(self.bucket, self.stored_key(key))
 
@@ -251,6 +259,12 @@ class StoreTable(Generic[T]):
             revision = row.revision
         if revision:
             await discard(store, self.bucket, self.stored_key(key), revision)
+
+    async def erase(self, store: Store, row: Row[T]) -> None:
+        """Delete the row and its earlier values. The tombstone outlasts a kill of the broker,
+        which may bring those back."""
+        await self.delete(store, row.key)
+        await self.discard(store, row.key, row.revision)
 
     def _title(self, key: str) -> str:
         return f"the row {self.bucket.name}/{self.stored_key(key)}"

@@ -7,15 +7,14 @@ import secrets
 from collections.abc import Collection, Iterable
 from typing import Final
 
-import msgspec
 import structlog
 from msgspec import Struct
 from msgspec.structs import replace
 
-from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Entry, Store
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Store
+from crewlet.broker.coordination.table import StoreTable
 
 FLEET: Final = Bucket("fleet", log=OWNERSHIP)
-KEY: Final = "migration"
 
 POLL_S: Final = 0.25
 LOG_EVERY_S: Final = 5.0
@@ -38,8 +37,7 @@ class Row(Struct, frozen=True, kw_only=True, omit_defaults=True):
     progress: str = ""
 
 
-def row_of(entry: Entry | None) -> Row:
-    return Row() if entry is None else msgspec.json.decode(entry.value, type=Row)
+MIGRATION: Final = StoreTable(FLEET, "migration", Row, until="for good", erasure="no_text")
 
 
 class Claim:
@@ -65,11 +63,11 @@ class Claim:
         seen = 0
         seen_at = log_at = loop.time()
         while True:
-            entry = await self._store.get(FLEET, KEY)
-            row = row_of(entry)
+            stored = await MIGRATION.read(self._store)
+            row = Row() if stored is None else stored.value
             if seen and not row.holder and set(steps) <= set(row.done):
                 return False
-            self._revision = 0 if entry is None else entry.revision
+            self._revision = 0 if stored is None else stored.revision
             if self._revision != seen:
                 seen = self._revision
                 seen_at = loop.time()
@@ -112,11 +110,7 @@ class Claim:
         self._valid_until = began + row.ttl_s
 
     async def _store_row(self, row: Row) -> None:
-        value = msgspec.json.encode(row)
         try:
-            if self._revision:
-                self._revision = await self._store.update(FLEET, KEY, value, self._revision)
-            else:
-                self._revision = await self._store.create(FLEET, KEY, value)
+            self._revision = await MIGRATION.write(self._store, "", row, self._revision)
         except Conflict:
             raise ClaimLost from None

@@ -16,7 +16,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, Protocol, runtime_checkable
 
-import msgspec
 import structlog
 
 from actors.failpoints import reached
@@ -24,10 +23,9 @@ from actors.ports import Clock, Unavailable
 from actors.retry import retry_until_answered
 from actors.tasks import cancel_and_wait
 from crewlet.broker.coordination.protocol import refuse_older_nodes
-from crewlet.broker.coordination.store import Conflict
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.settings import StreamSettings
-from crewlet.broker.upgrade.claim import FLEET, KEY, Claim, ClaimLost, Row, row_of
+from crewlet.broker.upgrade.claim import FLEET, MIGRATION, Claim, ClaimLost, Row
 from crewlet.broker.upgrade.step import Step, Upgrade
 from crewlet.errors import StoreUnavailable
 
@@ -93,13 +91,12 @@ class Migration:
         store = self.broker.store
         if isinstance(self.broker, Versioned) and await self.broker.has_older_format():
             return True
-        if (entry := await store.get(FLEET, KEY)) is not None:
-            return not set(self._names) <= set(row_of(entry).done)
+        if (row := await MIGRATION.get(store)) is not None:
+            return not set(self._names) <= set(row.done)
         if await store.get(FLEET, OLD_KEY) is not None:
             return True
         await self._upgrade_format()
-        with suppress(Conflict):  # another node of this new fleet was first
-            await store.create(FLEET, KEY, msgspec.json.encode(Row(done=self._names)))
+        await MIGRATION.try_write(store, "", Row(done=self._names))  # another node may be first
         return False
 
     async def _try(self, claim: Claim) -> None:

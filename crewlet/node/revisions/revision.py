@@ -57,12 +57,9 @@ def encoded(revision: Revision) -> bytes:
     return msgspec.json.encode(revision)
 
 
-def decoded(value: bytes) -> Revision | None:
-    """Decode a revision. None if this version cannot read it."""
-    try:
-        stored = msgspec.json.decode(value, type=Revision)
-    except (msgspec.MsgspecError, RecursionError):
-        return None
+def decoded(value: bytes) -> Revision:
+    """Raises MsgspecError."""
+    stored = msgspec.json.decode(value, type=Revision)
     if (text := upgraded(stored.source_text)) == stored.source_text:
         return stored
     return structs.replace(stored, source_text=text, digest=digest_of(text))

@@ -8,14 +8,17 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from typing import Final
 
 from msgspec import Struct
 
 from actors.ports import Clock
 from crewlet.broker.coordination.archive import Archive
-from crewlet.broker.coordination.store import SEATS, Conflict, Entry, Store
-from crewlet.node.revisions.retirement import SeatRecord, decoded, encoded, present
+from crewlet.broker.coordination.store import SEATS, Store
+from crewlet.broker.coordination.table import Row, StoreTable
+from crewlet.broker.coordination.unreadable import UnreadableRow
+from crewlet.node.revisions.retirement import SeatRecord, present
 
 WORK_S: Final = 30.0
 """The time limit for retiring one seat."""
@@ -27,6 +30,9 @@ for this long was left by a node that died."""
 LOOK_S: Final = 0.25
 
 AT_A_TIME: Final = 64
+
+RECORDS: Final = StoreTable(SEATS, "{handle}", SeatRecord, until="for good", erasure="no_text")
+"""A seat whose record is unreadable runs, and is never retired."""
 
 
 class Known(Struct, frozen=True):
@@ -45,7 +51,7 @@ class Roster:
 
     async def all(self) -> Mapping[str, Known | None]:
         """All records by handle; None for one that this version cannot read."""
-        return {entry.key: _known(entry) for entry in await self._store.list(SEATS)}
+        return {key: _known(row) for key, row in (await RECORDS.by_key(self._store)).items()}
 
     async def others(self, handles: Collection[str]) -> dict[str, SeatRecord]:
         """The readable records of all other seats that are not retired. It reads only those."""
@@ -60,15 +66,14 @@ class Roster:
 
     async def of(self, handle: str) -> Known | None:
         """The seat's record, or None if it is absent or unreadable."""
-        entry = await self._store.get(SEATS, handle)
-        return None if entry is None else _known(entry)
+        with suppress(UnreadableRow):
+            return _known(await RECORDS.read(self._store, handle))
+        return None
 
     async def write(self, handle: str, record: SeatRecord, after: Known | None) -> Known:
         """Replace `after`. Raises Conflict if the record has changed since."""
-        value = encoded(record)
-        if after is None:
-            return Known(record, await self._store.create(SEATS, handle, value))
-        return Known(record, await self._store.update(SEATS, handle, value, after.stored))
+        revision = 0 if after is None else after.stored
+        return Known(record, await RECORDS.write(self._store, handle, record, revision))
 
     async def register(self, handles: Iterable[str]) -> bool:
         """Mark these seats as present. Call this before creating their mailboxes.
@@ -77,53 +82,32 @@ class Roster:
         roster has any other seat that is not retired.
         """
         handles = dict.fromkeys(handles)
-        entries = {entry.key: entry for entry in await self._store.list(SEATS)}
-        missing = [handle for handle in handles if not _is_present(entries.get(handle))]
+        rows = await RECORDS.by_key(self._store)
         limit = asyncio.Semaphore(AT_A_TIME)
 
         async def one(handle: str) -> None:
             async with limit:
-                await self._present(handle, entries.get(handle))
+                await self._present(handle, rows.get(handle))
 
-        await asyncio.gather(*map(one, missing))
-        others = (_known(entry) for handle, entry in entries.items() if handle not in handles)
-        return any(known is not None and known.record.state != "retired" for known in others)
+        settled = {key for key, row in rows.items() if not row or row.value.state == "present"}
+        await asyncio.gather(*(one(handle) for handle in handles if handle not in settled))
+        others = (row for handle, row in rows.items() if row and handle not in handles)
+        return any(row.value.state != "retired" for row in others)
 
-    async def _present(self, handle: str, entry: Entry | None) -> None:
-        marked = -1
+    async def _present(self, handle: str, row: Row[SeatRecord] | None) -> None:
+        marked = 0
         until = 0.0
-        while not _is_present(entry):
-            known = None if entry is None else _known(entry)
-            if known is not None and known.stored != marked:
-                marked = known.stored
+        while row is None or row.value.state != "present":
+            if row is not None and row.revision != marked:
+                marked = row.revision
                 until = self._clock.monotonic() + WAIT_S
-            if _is_retiring(known) and self._clock.monotonic() < until:
+            record = present(self._clock.now())
+            if row and row.value.state == "retiring" and self._clock.monotonic() < until:
                 await asyncio.sleep(LOOK_S)
-            elif await self._is_written(handle, entry):
+            elif await RECORDS.try_write(self._store, handle, record, row.revision if row else 0):
                 return
-            entry = await self._store.get(SEATS, handle)
-
-    async def _is_written(self, handle: str, entry: Entry | None) -> bool:
-        value = encoded(present(self._clock.now()))
-        try:
-            if entry is None:
-                await self._store.create(SEATS, handle, value)
-            else:
-                await self._store.update(SEATS, handle, value, entry.revision)
-        except Conflict:
-            return False
-        return True
+            row = await RECORDS.read(self._store, handle)
 
 
-def _known(entry: Entry) -> Known | None:
-    record = decoded(entry.value)
-    return None if record is None else Known(record, entry.revision)
-
-
-def _is_present(entry: Entry | None) -> bool:
-    known = None if entry is None else _known(entry)
-    return known is not None and known.record.state == "present"
-
-
-def _is_retiring(known: Known | None) -> bool:
-    return known is not None and known.record.state == "retiring"
+def _known(row: Row[SeatRecord] | None) -> Known | None:
+    return None if row is None else Known(row.value, row.revision)

@@ -13,12 +13,17 @@ from typing import Final
 from msgspec import Struct
 
 from actors.failpoints import reached
-from crewlet.broker.coordination.store import CONFIG, Conflict, Entry, Store
+from crewlet.broker.coordination.store import CONFIG, Store
+from crewlet.broker.coordination.table import Codec, StoreTable
 from crewlet.errors import StoreUnavailable
 from crewlet.node.revisions.revision import Revision, decoded, encoded
 
-ACTIVE: Final = "active"
-PAST: Final = "past."
+_FORM: Final = Codec(encoded, decoded)
+
+ACTIVE: Final = StoreTable(
+    CONFIG, "active", _FORM, until="for good", erasure="no_text", backup="first"
+)
+PAST: Final = StoreTable(CONFIG, "past.{number}", _FORM, until="100 later ones", erasure="no_text")
 
 KEPT: Final = 100
 """The number of revisions that are kept."""
@@ -43,8 +48,8 @@ class Revisions:
 
     async def active(self) -> Active | None:
         """The active revision, or None if none was ever applied."""
-        entry = await self._store.get(CONFIG, ACTIVE)
-        return None if entry is None else Active(_read(entry), entry.revision)
+        row = await ACTIVE.read(self._store)
+        return None if row is None else Active(row.value, row.revision)
 
     async def activate(self, revision: Revision, after: Active | None) -> None:
         """Activate `revision` in place of `after`.
@@ -53,12 +58,12 @@ class Revisions:
         the result is unknown: read the active revision before retrying.
         """
         if after is None:
-            await self._store.create(CONFIG, ACTIVE, encoded(revision))
+            await ACTIVE.write(self._store, "", revision)
             return
-        with suppress(Conflict):  # an earlier attempt has copied it
-            await self._store.create(CONFIG, _key(after.revision), encoded(after.revision))
+        # An earlier attempt may have copied it.
+        await PAST.try_write(self._store, _key(after.revision.number), after.revision)
         reached("mid_config_apply")
-        await self._store.update(CONFIG, ACTIVE, encoded(revision), after.stored)
+        await ACTIVE.write(self._store, "", revision, after.stored)
         await self._forget(revision.number - KEPT)
 
     async def get(self, number: int | None) -> Revision | None:
@@ -66,8 +71,7 @@ class Revisions:
         if (active := await self.active()) is None or number in (None, active.revision.number):
             return None if active is None else active.revision
         is_past = number is not None and 0 < number < active.revision.number
-        entry = await self._store.get(CONFIG, f"{PAST}{number:09d}") if is_past else None
-        return None if entry is None else _read(entry)
+        return await PAST.get(self._store, _key(number)) if number and is_past else None
 
     async def all(self) -> list[Revision]:
         """The stored revisions, oldest first. The last one is active."""
@@ -76,26 +80,16 @@ class Revisions:
             return []
         # One at a time: a hundred revisions of 7 MiB at once would overrun the connection.
         last = active.revision.number
-        keys = (f"{PAST}{number:09d}" for number in range(max(1, last - KEPT + 1), last))
-        entries = [await self._store.get(CONFIG, key) for key in keys]
-        return [*(_read(entry) for entry in entries if entry is not None), active.revision]
+        numbers = range(max(1, last - KEPT + 1), last)
+        past = [await PAST.get(self._store, _key(number)) for number in numbers]
+        return [*filter(None, past), active.revision]
 
     async def _forget(self, number: int) -> None:
         """Delete an old revision. Best effort: a leftover row is small and harmless."""
         if number > 0:
             with suppress(StoreUnavailable):
-                await self._store.delete(CONFIG, f"{PAST}{number:09d}")
+                await PAST.delete(self._store, _key(number))
 
 
-def _key(revision: Revision) -> str:
-    return f"{PAST}{revision.number:09d}"
-
-
-def _read(entry: Entry) -> Revision:
-    revision = decoded(entry.value)
-    if revision is None:
-        raise StoreUnavailable(
-            f"{CONFIG.name}/{entry.key} is a revision that this version cannot read; "
-            "a later version may have written it: upgrade every node"
-        )
-    return revision
+def _key(number: int) -> str:
+    return f"{number:09d}"

@@ -20,9 +20,10 @@ import structlog
 from actors.delivery import Dead, Delivery, Done
 from actors.ports import Attachment, BrokerError, Clock
 from crewlet import topics
-from crewlet.broker.coordination.store import CUSTODY, Conflict, Store
+from crewlet.broker.coordination.store import CUSTODY, Store
+from crewlet.broker.coordination.table import TEXT, StoreTable
 from crewlet.broker.port import CompanyBroker
-from crewlet.errors import CrewletError, StoreUnavailable
+from crewlet.errors import CrewletError
 from crewlet.storage.event_store.custody_handover import Batch
 from crewlet.storage.event_store.custody_staging import Staging
 from crewlet.storage.event_store.store import EventStore
@@ -38,6 +39,8 @@ OVERDUE_S: Final = 30.0
 _ID: Final = re.compile(r"[0-9a-f-]{36}")
 _FAILURES: Final = (BrokerError, CrewletError, OSError)
 
+OWNERS: Final = StoreTable(CUSTODY, "{batch}", TEXT, erasure="no_text")
+
 log = structlog.get_logger(__name__)
 
 
@@ -45,7 +48,7 @@ class Custody:
     """The steps for one batch. Each may fail or be interrupted anywhere, and be repeated."""
 
     def __init__(self, node_id: str, staging: Staging, claims: Store, record: EventStore) -> None:
-        self._node = node_id.encode()
+        self._node = node_id
         self._staging = staging
         self._claims = claims
         self._record = record
@@ -65,18 +68,9 @@ class Custody:
                 await self._resolve(batch)
 
     async def _resolve(self, batch: Batch) -> None:
-        if await self._owns(batch.id):
+        if (await OWNERS.claim(self._claims, batch.id, self._node)).value == self._node:
             await self._record.insert([bytes(event) for event in batch.events])
         await self._staging.remove(batch.id)
-
-    async def _owns(self, id: str) -> bool:
-        try:
-            await self._claims.create(CUSTODY, id, self._node)
-        except Conflict:
-            if (claim := await self._claims.get(CUSTODY, id)) is None:
-                raise StoreUnavailable(f"the claim of batch {id} is not readable yet") from None
-            return claim.value == self._node
-        return True
 
 
 class CustodyReader:

@@ -9,11 +9,9 @@ from typing import Any
 from actors.fleet.lease import SEAT, SeatLease
 from actors.fleet.local_seat import claimed_lease
 from actors.ports import BrokerError
-from crewlet.broker.coordination.store import CONFIG
 from crewlet.node import reconcile, retire
 from crewlet.node.retire import OWNER, Retirement
 from crewlet.node.revisions.retirement import Retire, SeatRecord
-from crewlet.node.revisions.revision import encoded
 from crewlet.node.revisions.roster import Roster
 from crewlet.node.revisions.store import ACTIVE, Active, Revisions
 from tests.mutants.catalogue.cases import node
@@ -52,7 +50,7 @@ def last_writer_wins(patch: Patches) -> None:
     """A revision is activated without compare-and-set and overwrites one applied concurrently."""
 
     async def put(revisions: Revisions, revision: Any, after: Active | None) -> None:
-        await revisions._store.put(CONFIG, ACTIVE, encoded(revision))
+        await ACTIVE.put(revisions._store, "", revision)
 
     patch.set(Revisions, "activate", put)
 

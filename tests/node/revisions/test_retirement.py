@@ -13,9 +13,7 @@ from crewlet.node.revisions.retirement import (
     Retire,
     SeatRecord,
     absent,
-    decoded,
     due_at,
-    encoded,
     is_due,
     next_step,
     present,
@@ -23,6 +21,7 @@ from crewlet.node.revisions.retirement import (
     retiring,
     spared,
 )
+from crewlet.node.revisions.roster import RECORDS
 
 NOW = datetime(2026, 3, 1, 12, tzinfo=UTC)
 HOUR = timedelta(hours=1)
@@ -61,11 +60,12 @@ def test_a_started_retirement_continues_and_a_finished_one_stays():
     assert spared(MARKED) == absent(NOW - GRACE), "the grace period does not restart"
 
 
-def test_a_seat_record_round_trips_and_an_invalid_one_is_none():
+def test_a_seat_record_round_trips_and_an_invalid_one_is_refused():
     for record in (present(NOW), absent(NOW), MARKED, GONE):
-        assert decoded(encoded(record)) == record
+        assert RECORDS.codec.decode(RECORDS.codec.encode(record)) == record
     for bad in (b"", b"{}", b'{"state": "asleep", "since": "2026-03-01T00:00:00Z"}'):
-        assert decoded(bad) is None
+        with pytest.raises(ValueError):
+            RECORDS.codec.decode(bad)
 
 
 @pytest.mark.certifies(149, 151)

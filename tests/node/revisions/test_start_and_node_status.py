@@ -24,11 +24,12 @@ def revision(number: int = 3, goal: str = "one", name: str = "T") -> Revision:
     return Revision(**{**{n: getattr(made, n) for n in made.__struct_fields__}, "number": number})
 
 
-def test_a_revision_round_trips_and_an_invalid_one_is_none():
+def test_a_revision_round_trips_and_an_invalid_one_is_refused():
     assert decoded(encoded(revision())) == revision()
     assert revision_of(company("two"), after=revision(), by="ann", at=NOW).number == 4
     for bad in (b"", b"{}", b"[" * 10_000, b'{"number": "x"}'):
-        assert decoded(bad) is None
+        with pytest.raises(ValueError):
+            decoded(bad)
 
 
 def test_an_upgrade_keeps_the_revision_that_the_release_ran():

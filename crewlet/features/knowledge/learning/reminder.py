@@ -7,7 +7,8 @@ from typing import Final
 
 import structlog
 
-from crewlet.broker.coordination.store import MEMORY, Conflict
+from crewlet.broker.coordination.store import MEMORY
+from crewlet.broker.coordination.table import TEXT, StoreTable
 from crewlet.common.chores import Chore
 from crewlet.common.wording import counted
 from crewlet.features.approvals.notify import Notifier
@@ -16,6 +17,10 @@ from crewlet.features.spending.budgets.windows import windows_at
 from crewlet.framework.feature import Host
 
 LOOK_S: Final = 900.0
+
+REMINDED: Final = StoreTable(
+    MEMORY, "{handle}.reminded", TEXT, until="the seat is retired", erasure="no_text"
+)
 
 log = structlog.get_logger(__name__)
 
@@ -39,13 +44,5 @@ async def _remind(host: Host, lessons: Lessons, notifier: Notifier) -> None:
 
 
 async def _is_first_today(host: Host, handle: str) -> bool:
-    day = windows_at(host.clock.now(), host.company().timezone)["day"].label.encode()
-    entry = await host.store.get(MEMORY, key := f"{handle}.reminded")
-    try:
-        if entry is None:
-            await host.store.create(MEMORY, key, day)
-        elif entry.value != day:
-            await host.store.update(MEMORY, key, day, entry.revision)
-    except Conflict:
-        return False
-    return entry is None or entry.value != day
+    day = windows_at(host.clock.now(), host.company().timezone)["day"].label
+    return (await REMINDED.change(host.store, handle, lambda _: day, None)).written

@@ -23,7 +23,7 @@ from crewlet.features.landing.checks.machine.leftover_rules import was_overlooke
 from crewlet.features.landing.checks.machine.row import NEVER, Item, Landing, Source, State
 from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.features.landing.checks.people.holds import Holds
-from crewlet.features.landing.checks.store import KEPT
+from crewlet.features.landing.checks.store import KEPT, SEARCHED
 from crewlet.features.landing.checks.upgrade_work import forget_work, is_newer, read_work
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.sources.native import TRACKER
@@ -42,7 +42,7 @@ async def catch_up(keeper: Keeper) -> None:
 
 async def note_overlooked(keeper: Keeper) -> None:
     """Find, once, the passed work that releases up to 0.7.0 have put aside without a note."""
-    if await keeper.store.first_search(keeper.seat) is not None:
+    if await SEARCHED.get(keeper.host.store, keeper.seat) is not None:
         return
     now = keeper.host.clock.now()
     for row in await keeper.store.search(keeper.seat):
@@ -50,7 +50,7 @@ async def note_overlooked(keeper: Keeper) -> None:
             with suppress(Stale):
                 await keeper.apply(row, Overlooked())
             await keeper.load_unmerged(row.id)
-    await keeper.store.note_search(keeper.seat, now)
+    await SEARCHED.put(keeper.host.store, keeper.seat, now)
 
 
 async def row_of_branch(keeper: Keeper, branch: str, key: str, repo: str) -> Landing:

@@ -4,30 +4,20 @@ from __future__ import annotations
 
 from typing import Final
 
-import msgspec
-import structlog
-
-from crewlet.broker.coordination.store import LANDINGS, Entry
+from crewlet.broker.coordination.table import Row
 from crewlet.broker.upgrade import Step, Upgrade
-from crewlet.features.landing.checks.machine import stored
-from crewlet.features.landing.checks.store import is_held_in_chat
-
-log = structlog.get_logger(__name__)
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.store import ROWS, is_held_in_chat
 
 
 async def _keep_holds(upgrade: Upgrade) -> None:
     """Write each such row again, without its age."""
 
-    async def write(entry: Entry) -> None:
-        try:
-            row = stored.decode(entry.value)
-        except msgspec.MsgspecError:
-            log.warning("landing_unreadable", key=entry.key)
-            return
-        if is_held_in_chat(row) and not row.items:
-            await upgrade.store.put(LANDINGS, entry.key, entry.value)
+    async def write(row: Row[Landing]) -> None:
+        if is_held_in_chat(row.value) and not row.value.items:
+            await ROWS.renew(upgrade.store, row.key)
 
-    await upgrade.each(await upgrade.store.list(LANDINGS, "branch."), write)
+    await upgrade.each(await ROWS.readable(upgrade.store), write)
 
 
 KEEP_HOLDS: Final = Step("holds in chats", _keep_holds)

@@ -5,27 +5,29 @@ Releases 0.4.0 to 0.9.1 copied their landings there, each with a `state`. The ro
 
 from __future__ import annotations
 
-import msgspec
+from typing import Final
 
 from crewlet.agents.conversation.log_store import digest_of
-from crewlet.broker.coordination.store import CONVERSATIONS, Entry, Store, update_row
+from crewlet.broker.coordination.store import CONVERSATIONS, Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.features.landing.checks.machine.evidence import Work
+
+WORK: Final = StoreTable(CONVERSATIONS, "=work.{item}", list[Work], erasure="published")
+"""The other keys of this bucket start with a handle, which has no `=`."""
 
 
 async def read_work(store: Store, key: str) -> list[Work]:
     """Raises StoreUnavailable."""
-    return _decoded(await store.get(CONVERSATIONS, _row_of(key)))
+    return await WORK.get(store, digest_of(key.encode())) or []
 
 
 async def forget_work(store: Store, key: str, branch: str) -> None:
     """Remove the record of a branch that has a landing. Raises StoreUnavailable."""
 
-    def change(entry: Entry | None) -> tuple[list[Work], bool]:
-        known = _decoded(entry)
-        others = [one for one in known if one.branch != branch]
-        return others, others != known
+    def others(known: list[Work]) -> list[Work]:
+        return [one for one in known if one.branch != branch]
 
-    await update_row(store, CONVERSATIONS, _row_of(key), change, tries=5, what=f"the work on {key}")
+    await WORK.change(store, digest_of(key.encode()), others, [])
 
 
 def is_newer(recorded: Work, known: Work | None) -> bool:
@@ -33,12 +35,3 @@ def is_newer(recorded: Work, known: Work | None) -> bool:
     if recorded.state:
         return False
     return known is None or (known.head, known.verdict) != (recorded.head, recorded.verdict)
-
-
-def _decoded(entry: Entry | None) -> list[Work]:
-    return [] if entry is None else msgspec.json.decode(entry.value, type=list[Work])
-
-
-def _row_of(key: str) -> str:
-    """The other keys of this bucket start with a handle, which has no `=`."""
-    return f"=work.{digest_of(key.encode())}"

@@ -22,6 +22,7 @@ from crewlet.agents.workspaces.merged import MergedWork
 from crewlet.agents.workspaces.repository import Repository, is_checkout
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.coordination.store import LANDINGS
+from crewlet.broker.coordination.table import Codec, StoreTable
 from crewlet.common.chores import Chore
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import CrewletError
@@ -34,6 +35,14 @@ from crewlet.framework.feature import Host
 MERGED_STAYS: Final = timedelta(days=7)
 FIRST_S: Final = 120.0
 AGAIN_S: Final = 6 * 3600.0
+
+BASES: Final = StoreTable(
+    LANDINGS,
+    "base.{clone}",
+    Codec[str](os.fsencode, os.fsdecode),
+    until="for good",
+    erasure="no_text",
+)
 
 log = structlog.get_logger(__name__)
 
@@ -73,11 +82,10 @@ async def _keep_bases(host: Host, workspaces: Workspaces) -> None:
     for spec in specs.values():
         with _logging(spec.repo):
             repository = await workspaces.repository(spec)
-            key = f"base.{repository.clone.path.stem}"
-            stored = await host.store.get(LANDINGS, key)
-            known = "" if stored is None else os.fsdecode(stored.value)
+            key = repository.clone.path.stem
+            known = await BASES.get(host.store, key) or ""
             if (base := await keep_base(repository.url, repository.clone, known)) and not known:
-                await host.store.put(LANDINGS, key, os.fsencode(base))
+                await BASES.put(host.store, key, base)
 
 
 async def delete_merged_branches(host: Host, workspaces: Workspaces, now: datetime) -> None:

@@ -9,26 +9,22 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Final
 
-import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
-from crewlet.broker.coordination.archive import discard
-from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Entry, Store, update_row
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.company.sections.forge import Address
 from crewlet.features.landing.checks.machine.thread import Post
 from crewlet.features.landing.forge.posts import Wordings, merged
+from crewlet.features.landing.polling.cursors import Cursor
 from crewlet.features.work.tracker import results
 
 LINKS: Final = Bucket("forge", log=OWNERSHIP)
 """The rows have no age. sweep.py erases those of ended items."""
 
-WITHHELD: Final = "withheld."
 _FOR_A_YEAR: Final = Bucket(LINKS.name, age_s=365 * 86_400.0, log=OWNERSHIP)
-"""For the rows of withheld issues, which have no item that could end."""
-
-TRIES: Final = 5
 
 
 class Copy(Struct, frozen=True, array_like=True):
@@ -89,6 +85,30 @@ class Shown(Struct, frozen=True, array_like=True):
     state: str = ""
 
 
+_ENDED: Final = "its item has ended"
+
+ITEMS: Final = StoreTable(LINKS, "item.{item}", Link, until=_ENDED, erasure="published")
+
+THREADS: Final = StoreTable(LINKS, "thread.{place}.{number}", str, until=_ENDED, erasure="no_text")
+"""The key of the item of an issue or a pull request."""
+
+WORDINGS: Final = StoreTable(
+    LINKS, "wordings.{place}.{number}", Wordings, until=_ENDED, erasure="no_text"
+)
+
+WITHHELD: Final = StoreTable(_FOR_A_YEAR, "withheld.{place}.{number}", str, erasure="no_text")
+"""Such an issue has no item that could end."""
+
+CURSORS: Final = StoreTable(LINKS, "cursor.{place}", Cursor, until="for good", erasure="no_text")
+POSTED: Final = StoreTable(LINKS, "posted.{place}", str, until="for good", erasure="no_text")
+UNPOSTED: Final = StoreTable(
+    LINKS, "unposted.{place}", list[results.Entry], until="for good", erasure="published"
+)
+SHOWN: Final = StoreTable(
+    LINKS, "shown.{place}", dict[str, Shown], until="for good", erasure="no_text"
+)
+
+
 def place_of(address: Address) -> str:
     return digest_of(f"{address.api} {address.name}".casefold().encode())
 
@@ -100,44 +120,30 @@ class Links:
         self._store = store
 
     async def of_item(self, item_id: str) -> Link:
-        return _decoded(await self._store.get(LINKS, f"item.{item_id}"))
+        return await ITEMS.get(self._store, item_id) or Link()
 
     async def change(self, item_id: str, change: Callable[[Link], Link]) -> None:
-        def changed(entry: Entry | None) -> tuple[Link, bool]:
-            old = _decoded(entry)
-            new = change(old)
-            return new, new != old
-
-        await update_row(self._store, LINKS, f"item.{item_id}", changed, tries=TRIES, what="a link")
+        await ITEMS.change(self._store, item_id, change, Link())
 
     async def key_of(self, address: Address, number: int) -> str:
         """Return the key of the item of an issue or a pull request, or ''."""
-        return await self._text(f"thread.{place_of(address)}.{number}")
+        return await THREADS.get(self._store, _thread(address, number)) or ""
 
     async def keys(self, address: Address) -> dict[int, str]:
         """Return the key of each issue and pull request that has an item, by its number."""
-        prefix = f"thread.{place_of(address)}."
-        return {
-            int(one.key.removeprefix(prefix)): msgspec.json.decode(one.value, type=str)
-            for one in await self._store.list(LINKS, prefix)
-        }
+        rows = await THREADS.rows(self._store, f"{place_of(address)}.")
+        return {int(row.key.partition(".")[2]): row.value for row in rows}
 
     async def attach(self, address: Address, number: int, key: str) -> None:
-        await self._put(f"thread.{place_of(address)}.{number}", key)
+        await THREADS.put(self._store, _thread(address, number), key)
 
     async def wordings(self, address: Address, number: int) -> Wordings | None:
         """Return the posts of a thread that its item has got, or None if there is no such row."""
-        entry = await self._store.get(LINKS, f"wordings.{place_of(address)}.{number}")
-        return None if entry is None else _wordings(entry)
+        return await WORDINGS.get(self._store, _thread(address, number))
 
     async def add_wordings(self, address: Address, number: int, added: Wordings) -> None:
-        def changed(entry: Entry | None) -> tuple[Wordings, bool]:
-            old = {} if entry is None else _wordings(entry)
-            new = merged(old, added)
-            return new, entry is None or new != old
-
-        key = f"wordings.{place_of(address)}.{number}"
-        await update_row(self._store, LINKS, key, changed, tries=TRIES, what="a link")
+        key = _thread(address, number)
+        await WORDINGS.change(self._store, key, lambda old: merged(old or {}, added), None)
 
     async def settle_quoted(self, address: Address, item_id: str, quoted: Quoted) -> None:
         """Note that the item has got these posts."""
@@ -149,70 +155,51 @@ class Links:
 
     async def withhold(self, address: Address, number: int) -> None:
         """Note that an issue was handed over, and got no item because of an edit."""
-        key = f"{WITHHELD}{place_of(address)}.{number}"
-        await self._store.put(_FOR_A_YEAR, key, msgspec.json.encode("edited"))
+        await WITHHELD.put(self._store, _thread(address, number), "edited")
 
     async def was_withheld(self, address: Address, number: int) -> bool:
-        return bool(await self._text(f"{WITHHELD}{place_of(address)}.{number}"))
+        return bool(await WITHHELD.get(self._store, _thread(address, number)))
 
     async def posted(self, address: Address) -> str:
         """Return the position of the tracker up to which agents' comments are posted."""
-        return await self._text(f"posted.{place_of(address)}")
+        return await POSTED.get(self._store, place_of(address)) or ""
 
     async def set_posted(self, address: Address, position: str) -> None:
-        await self._put(f"posted.{place_of(address)}", position)
+        await POSTED.put(self._store, place_of(address), position)
 
     async def unposted(self, address: Address) -> list[results.Entry]:
         """Return the agents' comments before that position whose threads have failed."""
-        entry = await self._store.get(LINKS, f"unposted.{place_of(address)}")
-        return [] if entry is None else msgspec.json.decode(entry.value, type=list[results.Entry])
+        return await UNPOSTED.get(self._store, place_of(address)) or []
 
     async def set_unposted(self, address: Address, comments: list[results.Entry]) -> None:
-        await self._store.put(LINKS, f"unposted.{place_of(address)}", msgspec.json.encode(comments))
+        await UNPOSTED.put(self._store, place_of(address), comments)
 
     async def shown(self, address: Address) -> dict[str, Shown]:
         """Return the status comments that may still change, by the id of their item."""
-        entry = await self._store.get(LINKS, f"shown.{place_of(address)}")
-        return {} if entry is None else msgspec.json.decode(entry.value, type=dict[str, Shown])
+        return await SHOWN.get(self._store, place_of(address)) or {}
 
     async def set_shown(self, address: Address, shown: dict[str, Shown]) -> None:
-        await self._store.put(LINKS, f"shown.{place_of(address)}", msgspec.json.encode(shown))
+        await SHOWN.put(self._store, place_of(address), shown)
 
     async def of_all_items(self) -> dict[str, Link]:
         """By the id of the item."""
-        entries = await self._store.list(LINKS, "item.")
-        return {one.key.removeprefix("item."): _decoded(one) for one in entries}
+        return {row.key: row.value for row in await ITEMS.rows(self._store)}
 
     async def of_all_threads(self) -> dict[tuple[str, int], str]:
         """Return the key of each thread's item, by the thread's place and number."""
         found = {}
-        for one in await self._store.list(LINKS, "thread."):
-            _, place, number = one.key.split(".")
-            found[place, int(number)] = msgspec.json.decode(one.value, type=str)
+        for row in await THREADS.rows(self._store):
+            place, number = row.key.split(".")
+            found[place, int(number)] = row.value
         return found
 
     async def erase_item(self, item_id: str) -> None:
-        await self._erase(f"item.{item_id}")
+        await ITEMS.discard(self._store, item_id)
 
     async def erase_thread(self, place: str, number: int) -> None:
-        await self._erase(f"wordings.{place}.{number}")
-        await self._erase(f"thread.{place}.{number}")
-
-    async def _erase(self, key: str) -> None:
-        if (entry := await self._store.get(LINKS, key)) is not None:
-            await discard(self._store, LINKS, key, entry.revision)
-
-    async def _text(self, key: str) -> str:
-        entry = await self._store.get(LINKS, key)
-        return "" if entry is None else msgspec.json.decode(entry.value, type=str)
-
-    async def _put(self, key: str, text: str) -> None:
-        await self._store.put(LINKS, key, msgspec.json.encode(text))
+        await WORDINGS.discard(self._store, f"{place}.{number}")
+        await THREADS.discard(self._store, f"{place}.{number}")
 
 
-def _wordings(entry: Entry) -> Wordings:
-    return msgspec.json.decode(entry.value, type=Wordings)
-
-
-def _decoded(entry: Entry | None) -> Link:
-    return Link() if entry is None else msgspec.json.decode(entry.value, type=Link)
+def _thread(address: Address, number: int) -> str:
+    return f"{place_of(address)}.{number}"

@@ -11,7 +11,7 @@ from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.client import Forge
 from crewlet.features.landing.forge.copying import sender_of
 from crewlet.features.landing.forge.forges import Forges, seats_by_place
-from crewlet.features.landing.forge.links import LINKS, place_of
+from crewlet.features.landing.forge.links import CURSORS, place_of
 from crewlet.features.landing.forge.people import People
 from crewlet.features.landing.forge.posts import post_of
 from crewlet.features.landing.polling.deliveries import Delivery
@@ -37,7 +37,7 @@ class Round:
             host.store,
             host.clock,
             name="items",
-            bucket=LINKS,
+            cursors=CURSORS,
             all_words=True,
         )
 

@@ -22,7 +22,7 @@ async def _keep_links(upgrade: Upgrade) -> None:
     entries = await store.list(LINKS)
     if not entries:
         return
-    rows = {one.key: one.value for one in entries if not one.key.startswith(WITHHELD)}
+    rows = {one.key: one.value for one in entries if not WITHHELD.key_in(one.key)}
     # The key does not tell the forge's cursors from those of `integrations`, so all are copied.
     rows |= {f"cursor.{one.key}": one.value for one in await store.list(POLLS)}
 

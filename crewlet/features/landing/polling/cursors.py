@@ -6,13 +6,30 @@ import hashlib
 from contextlib import suppress
 from typing import Final
 
-from crewlet.broker.coordination.archive import discard
+from msgspec import Struct
+
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.company import Company
 from crewlet.company.sections.integrations import POLLED, PolledIntegration
 from crewlet.errors import StoreUnavailable
 
 CURSORS: Final = Bucket("cursors", log=OWNERSHIP)
+
+
+class Cursor(Struct, omit_defaults=True):
+    """All before `since` is done, and so is what `done` names. Times are the vendor's.
+
+    A thread that is `behind` has a cursor of its own, and is read at each poll."""
+
+    since: float
+    done: dict[str, float] = {}
+    behind: dict[int, Cursor] = {}
+
+
+POLLS: Final = StoreTable(
+    CURSORS, "{repository}", Cursor, until="its polling ends", erasure="no_text"
+)
 
 
 def cursor_key(url: str, repo: str, name: str = "") -> str:
@@ -29,6 +46,6 @@ async def forget_unpolled(store: Store, company: Company) -> None:
         for repo in settings.poll
     }
     with suppress(StoreUnavailable):  # the next start or revision tries again
-        for entry in await store.list(CURSORS):
-            if entry.key not in polled:
-                await discard(store, CURSORS, entry.key, entry.revision)
+        for row in await POLLS.readable(store):
+            if row.key not in polled:
+                await POLLS.discard(store, row.key, row.revision)

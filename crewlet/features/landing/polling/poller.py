@@ -11,13 +11,14 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
 
-import msgspec
 import structlog
 from msgspec import Struct
 
 from actors.ports import Clock
-from crewlet.broker.coordination.store import Bucket, Conflict, Store
-from crewlet.features.landing.polling.cursors import CURSORS, cursor_key
+from crewlet.broker.coordination.store import Store
+from crewlet.broker.coordination.table import StoreTable
+from crewlet.features.landing.polling.cursors import POLLS, cursor_key
+from crewlet.features.landing.polling.cursors import Cursor as Cursor
 from crewlet.features.landing.polling.deliveries import Delivery, seconds
 from crewlet.features.landing.polling.failures import ThreadFailures
 from crewlet.features.landing.polling.history import Histories, read_issue
@@ -36,16 +37,6 @@ ENTRIES_PER_SAVE: Final = 100
 """A cursor of n entries is written after each n/100 threads, so that the bytes grow with n."""
 
 log = structlog.get_logger(__name__)
-
-
-class Cursor(Struct, omit_defaults=True):
-    """All before `since` is done, and so is what `done` names. Times are the vendor's.
-
-    A thread that is `behind` has a cursor of its own, and is read at each poll."""
-
-    since: float
-    done: dict[str, float] = {}
-    behind: dict[int, Cursor] = {}
 
 
 class Thread(Struct, frozen=True):
@@ -74,7 +65,7 @@ Reader = Callable[[Thread], Awaitable[None]]
 class RepositoryPoller:
     """Methods raise PostFailed, StoreUnavailable, and what the reader raises.
 
-    The cursor is in `bucket`. Each `name` has its own."""
+    The cursor is in `cursors`. Each `name` has its own."""
 
     def __init__(
         self,
@@ -84,7 +75,7 @@ class RepositoryPoller:
         clock: Clock,
         *,
         name: str = "",
-        bucket: Bucket | None = None,
+        cursors: StoreTable[Cursor] = POLLS,
         all_words: bool = False,
     ) -> None:
         self._api = api
@@ -93,20 +84,18 @@ class RepositoryPoller:
         self._clock = clock
         self._histories = Histories(api, repo, all_words=all_words)
         self._key = cursor_key(api.url, repo, name)
-        self._row = (bucket, f"cursor.{self._key}") if bucket else (CURSORS, self._key)
+        self._cursors = cursors
         self._repository: Payload = {}
 
     async def cursor(self) -> Cursor | None:
-        entry = await self._store.get(*self._row)
-        return None if entry is None else msgspec.json.decode(entry.value, type=Cursor)
+        return await self._cursors.get(self._store, self._key)
 
     async def begin(self, start: datetime, behind: Mapping[int, float] | None = None) -> None:
         """Note from when changes count, unless the repository has a cursor."""
         await self._read_repository()  # which tells the vendor's time
         cursor = Cursor(int((start + self._api.skew).timestamp()) - 1)
         cursor.behind = {number: Cursor(since) for number, since in (behind or {}).items()}
-        with suppress(Conflict):
-            await self._store.create(*self._row, msgspec.json.encode(cursor))
+        await self._cursors.try_write(self._store, self._key, cursor)
 
     async def poll(
         self,
@@ -208,7 +197,7 @@ class RepositoryPoller:
         await self._save(Cursor(since, done, cursor.behind))
 
     async def _save(self, cursor: Cursor) -> None:
-        await self._store.put(*self._row, msgspec.json.encode(cursor))
+        await self._cursors.put(self._store, self._key, cursor, check=False)
 
 
 def _finish(thread: Thread, cursor: Cursor, began: float) -> None:

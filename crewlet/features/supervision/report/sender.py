@@ -7,12 +7,12 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Final
 
-import msgspec
 import structlog
 from msgspec import Struct
 
 from actors.fleet.lease import SeatLease
 from crewlet.broker.coordination.store import CONFIG
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.common.chores import try_each
 from crewlet.company import cron
 from crewlet.features.approvals.notify import Notifier
@@ -24,7 +24,6 @@ from crewlet.features.supervision.report.troubles import Told, Trouble
 from crewlet.framework.feature import Host
 
 SWEEP_S: Final = 60.0
-KEY: Final = "report.sent"
 
 INCOMPLETE_WAIT: Final = timedelta(minutes=5)
 """How long a report waits for a part that cannot be read, because the next does not repeat it."""
@@ -43,6 +42,9 @@ class Sent(Struct):
     reminded: Reminded = {}
 
 
+SENT: Final = StoreTable(CONFIG, "report.sent", Sent, until="for good", erasure="no_text")
+
+
 class Sender:
     """Does the rounds of one of two chores: that of the fleet, or that of a node."""
 
@@ -56,18 +58,16 @@ class Sender:
     async def for_fleet(self, lease: SeatLease) -> None:
         """The row is written after sending, so a crash may repeat a notice but loses none."""
         if not self._stored:
-            entry = await self._host.store.get(CONFIG, KEY)
-            stored = msgspec.json.encode(Sent()) if entry is None else entry.value
-            self._sent = msgspec.json.decode(stored, type=Sent)
-            self._stored = stored
+            self._sent = await SENT.get(self._host.store) or Sent()
+            self._stored = SENT.codec.encode(self._sent)
         steps = (self._report, self._alarms, self._remind)
         await try_each(partial(self._take, step, lease) for step in steps)
 
     async def _take(self, step: Callable[[], Awaitable[None]], lease: SeatLease) -> None:
         if lease.may_start(self._host.clock.monotonic()):
             await step()
-        if (row := msgspec.json.encode(self._sent)) != self._stored:
-            await self._host.store.put(CONFIG, KEY, row)
+        if (row := SENT.codec.encode(self._sent)) != self._stored:
+            await SENT.put(self._host.store, "", self._sent)
             self._stored = row
 
     async def for_node(self) -> None:

@@ -11,12 +11,11 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final
 
-import msgspec
-
 from actors.fleet.lease import SeatLease
 from actors.ports import Clock
 from crewlet import topics
 from crewlet.broker.coordination.store import CONFIG
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.retained import Retaining
 from crewlet.errors import CorruptEvent, StoreUnavailable
@@ -35,8 +34,8 @@ SWEEP_S: Final = 60.0
 GRACE: Final = timedelta(seconds=30)
 """A younger turn is left to its own node. It also covers an event that reaches the broker late."""
 FIRST_WINDOW: Final = timedelta(days=1)
-KEY: Final = "wakes.costs"
-"""The row with the time up to which all turns are swept. An earlier time only repeats work."""
+SWEPT: Final = StoreTable(CONFIG, "wakes.costs", datetime, until="for good", erasure="no_text")
+"""The time up to which all turns are swept. An earlier time only repeats work."""
 
 
 class LostCosts:
@@ -52,7 +51,7 @@ class LostCosts:
     async def _sweep(self, broker: Retaining) -> None:
         until = self._clock.now() - GRACE
         found = False
-        since = await self._swept() or until - FIRST_WINDOW
+        since = await SWEPT.get(self._broker.store) or until - FIRST_WINDOW
         ended: set[str] = set()
         async for event in _events(broker, since, types.AGENT_TURN_COMPLETED):
             ended.add(event.value("turn_id", str, ""))
@@ -69,14 +68,7 @@ class LostCosts:
                 if error := await self._costs.charge(key, event, INTERRUPTED):
                     raise StoreUnavailable(error)
         if found:  # an idle company writes nothing
-            await self._broker.store.put(CONFIG, KEY, msgspec.json.encode(until))
-
-    async def _swept(self) -> datetime | None:
-        entry = await self._broker.store.get(CONFIG, KEY)
-        try:
-            return None if entry is None else msgspec.json.decode(entry.value, type=datetime)
-        except msgspec.MsgspecError:
-            return None
+            await SWEPT.put(self._broker.store, "", until, check=False)
 
 
 async def _events(broker: Retaining, since: datetime, *kinds: str) -> AsyncIterator[Event]:

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Final, TypeVar
+from typing import Final
 
-import msgspec
 from msgspec import Struct
 
 from actors.ports import Clock
-from crewlet.broker.coordination.store import Bucket, Entry, Store
-from crewlet.errors import StoreUnavailable
+from crewlet.broker.coordination.store import Bucket, Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.trim import Floor, NodePosition
-
-T = TypeVar("T")
 
 RETENTION: Final = Bucket("retention")
 """Created on first use. Rows never expire: a node that is switched off still holds the trim."""
@@ -39,6 +36,30 @@ class LastBackup(Struct, frozen=True, kw_only=True):
     at_us: int
 
 
+POSITIONS: Final = StoreTable(
+    RETENTION,
+    "position.{log}.{node}",
+    NodePosition,
+    until="for good",
+    erasure="no_text",
+    backup="not_restored",
+)
+HOLDS: Final = StoreTable(
+    RETENTION,
+    "hold.{log}.{node}",
+    Hold,
+    until="the copy is adopted",
+    erasure="no_text",
+    backup="not_restored",
+)
+"""These two describe the nodes' copies, which are gone after a restore."""
+
+FLOORS: Final = StoreTable(RETENTION, "floor.{log}", Floor, until="for good", erasure="no_text")
+BACKUPS: Final = StoreTable(
+    RETENTION, "backup.{log}", LastBackup, until="for good", erasure="no_text"
+)
+
+
 class RetentionRows:
     """Each method raises StoreUnavailable if the store does not answer or a row is unreadable."""
 
@@ -47,59 +68,40 @@ class RetentionRows:
 
     async def positions(self, domain: str) -> list[NodePosition]:
         """The last report of each data node that has ever followed the log, by node id."""
-        entries = await self._store.list(RETENTION, f"position.{domain}.")
-        return [_decoded(entry, NodePosition) for entry in entries]
+        return await POSITIONS.values(self._store, f"{domain}.")
 
     async def report(self, domain: str, position: NodePosition) -> None:
-        await self._put(f"position.{domain}.{position.node}", position)
+        await POSITIONS.put(self._store, f"{domain}.{position.node}", position)
 
     async def floor(self, domain: str) -> tuple[Floor | None, int]:
         """The published floor, and the revision for `publish`."""
-        entry = await self._store.get(RETENTION, f"floor.{domain}")
-        return (None, 0) if entry is None else (_decoded(entry, Floor), entry.revision)
+        row = await FLOORS.read(self._store, domain)
+        return (None, 0) if row is None else (row.value, row.revision)
 
     async def publish(self, domain: str, floor: Floor, revision: int) -> None:
         """Replace the floor that was read at `revision`. Raises Conflict if it has changed."""
-        key = f"floor.{domain}"
-        value = msgspec.json.encode(floor)
-        if revision:
-            await self._store.update(RETENTION, key, value, revision)
-        else:
-            await self._store.create(RETENTION, key, value)
+        await FLOORS.write(self._store, domain, floor, revision)
 
     async def holds(self, domain: str) -> list[Hold]:
-        entries = await self._store.list(RETENTION, f"hold.{domain}.")
-        return [_decoded(entry, Hold) for entry in entries]
+        return await HOLDS.values(self._store, f"{domain}.")
 
     async def hold(self, domain: str, hold: Hold) -> None:
-        await self._put(f"hold.{domain}.{hold.node}", hold)
+        await HOLDS.put(self._store, f"{domain}.{hold.node}", hold)
 
     async def release(self, domain: str, node: str) -> None:
-        await self._store.delete(RETENTION, f"hold.{domain}.{node}")
+        await HOLDS.delete(self._store, f"{domain}.{node}")
 
     async def last_backup(self, domain: str) -> LastBackup | None:
-        entry = await self._store.get(RETENTION, f"backup.{domain}")
-        return None if entry is None else _decoded(entry, LastBackup)
+        return await BACKUPS.get(self._store, domain)
 
     async def backed_up_at(self) -> datetime | None:
         """When the newest backup of any log was made."""
-        entries = await self._store.list(RETENTION, "backup.")
-        return max((moment(_decoded(one, LastBackup).at_us) for one in entries), default=None)
+        return max((moment(one.at_us) for one in await BACKUPS.values(self._store)), default=None)
 
     async def note_backup(self, domain: str, backup: LastBackup) -> None:
-        await self._put(f"backup.{domain}", backup)
-
-    async def _put(self, key: str, row: Struct) -> None:
-        await self._store.put(RETENTION, key, msgspec.json.encode(row))
+        await BACKUPS.put(self._store, domain, backup)
 
 
 def now_us(clock: Clock) -> int:
     """The wall clock in microseconds since 1970, as the rows and the broker count time."""
     return int(clock.now().timestamp() * 1e6)
-
-
-def _decoded(entry: Entry, kind: type[T]) -> T:
-    try:
-        return msgspec.json.decode(entry.value, type=kind)
-    except (msgspec.MsgspecError, UnicodeDecodeError):
-        raise StoreUnavailable(f"the retention row {entry.key} is unreadable") from None
