@@ -102,6 +102,7 @@ WORDS: Final[Mapping[str, Mapping[str, str]]] = {
         "log_evicted": "node evicted",
         "log_stalled": "copy stalled",
         "log_retained": "records not applied",
+        "chore_failing": "background work fails",
         "dead_letters": "failed work",
         "record_full": "history full",
         "record_broken": "history damaged",

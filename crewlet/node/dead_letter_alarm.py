@@ -16,14 +16,14 @@ import msgspec
 import structlog
 
 from actors.fleet.lease import SeatLease
-from actors.ports import BrokerError, Clock, NoMailbox
+from actors.ports import Clock, NoMailbox
 from crewlet import topics
 from crewlet.agents.insiders import from_insiders
 from crewlet.broker.letter_reads import event_of, head_of, letters_after, place_of
 from crewlet.broker.port import CompanyBroker, DeadLetter, Subscription
 from crewlet.broker.queue import Publisher
+from crewlet.common.chores import Chore, Chores
 from crewlet.company import Company
-from crewlet.errors import CrewletError
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import DeadLetterStored, TaskAssigned
 from crewlet.events.ids import derived_id, new_span
@@ -64,25 +64,21 @@ class DeadLetterAlarm:
         self._marks = LetterMarks(broker, clock)
         self._replays_at = 0.0
 
-    async def run(self, lease: SeatLease) -> None:
+    async def run(self, chores: Chores, lease: SeatLease) -> None:
         stored = asyncio.Event()
         subscription: Subscription | None = None
-        self._replays_at = 0.0
+
+        async def announce() -> None:
+            nonlocal subscription
+            subscription = subscription or await self._broker.subscribe(
+                topics.DEAD_LETTERS, lambda topic, body: stored.set()
+            )
+            await self.announce_new(lease)
+
         try:
-            while True:
-                stored.clear()
-                try:
-                    subscription = subscription or await self._broker.subscribe(
-                        topics.DEAD_LETTERS, lambda topic, body: stored.set()
-                    )
-                    await self._finish_replays()
-                    await self.announce_new(lease)
-                except (BrokerError, CrewletError) as error:
-                    log.info("dead_letter_check_postponed", error=str(error))
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(POLL_S):
-                        await stored.wait()
-                    await asyncio.sleep(SETTLE_S)
+            await chores.run(
+                Chore("dead-letters", announce, POLL_S, wake=stored, linger_s=SETTLE_S)
+            )
         finally:
             if subscription is not None:
                 await subscription.close()

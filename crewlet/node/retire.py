@@ -79,14 +79,10 @@ class Retirement:
         self._one_at_a_time = asyncio.Lock()
 
     async def run(self, own_lease: SeatLease) -> None:
+        """One round of the singleton."""
         self._own_lease = own_lease
-        while True:
-            try:
-                async with self._one_at_a_time:
-                    await self.sweep(own_lease)
-            except (CrewletError, BrokerError) as error:
-                log.warning("retirement_postponed", error=str(error))
-            await asyncio.sleep(SWEEP_S)
+        async with self._one_at_a_time:
+            await self.sweep(own_lease)
 
     async def retire(self, handle: str) -> SeatRecord | None:
         """Retire a removed seat with all that it holds, and return its record after the try.

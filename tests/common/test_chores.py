@@ -38,6 +38,7 @@ async def running(chore):
     assert chores.running() == []
 
 
+@pytest.mark.certifies(3250)
 @pytest.mark.parametrize(
     ("error", "every_s", "waits"),
     [
@@ -59,6 +60,7 @@ def test_the_next_round_follows_any_error(error, every_s, waits):
     run_virtual(main)
 
 
+@pytest.mark.certifies(3251)
 @pytest.mark.parametrize(("error", "after_s"), [(KeyError("x"), 30), (OSError("x"), 300)])
 def test_a_chore_counts_as_failing_until_its_next_success(error, after_s):
     async def main():

@@ -68,14 +68,9 @@ class Unflushed:
         self._marked.add(checkout)
         await asyncio.to_thread(disk.flush, [self._marks])
 
-    async def flush_periodically(self) -> None:
-        while True:
-            await asyncio.sleep(FLUSH_S)
-            try:
-                if not all(map(self._is_busy, self._marked)):
-                    await self.flush()
-            except OSError as error:
-                log.warning("workspaces_not_flushed", error=str(error))
+    async def flush_if_idle(self) -> None:
+        if not all(map(self._is_busy, self._marked)):
+            await self.flush()
 
     async def flush(self) -> None:
         """Put the idle checkouts on the disk, so that they keep their edits through a cut."""

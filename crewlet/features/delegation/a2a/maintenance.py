@@ -7,9 +7,10 @@ each answer that has not been delivered within 20 s.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import Any, Final
+from functools import partial
+from typing import Final
 
 import msgspec
 import structlog
@@ -21,6 +22,7 @@ from crewlet import topics
 from crewlet.broker.coordination.store import CHANNELS, Entry, Watch
 from crewlet.broker.letter_reads import letter_heads
 from crewlet.broker.port import Subscription
+from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.events import types
 from crewlet.features.delegation.a2a.backlog import Backlog, backlog_of
@@ -103,35 +105,28 @@ class ChannelMaintenance:
         self._channels = channels
         self._answering = answering
         self._late = UndeliveredReplies()
+        self._all_due_at = 0.0
 
     async def run(self, lease: SeatLease) -> None:
-        """Sweep until cancelled. The next sweep retries a failed one."""
-        nudged = asyncio.Event()
+        """Sweep until cancelled."""
+        chore = Chore("channels", partial(self._sweep, lease), LATE_S, linger_s=SETTLE_S)
         self._late = UndeliveredReplies()
-        listening = [await self._listen(nudged), await self._follow()]
+        self._all_due_at = 0.0
+        listening = [await self._listen(chore.wake), await self._follow()]
         try:
-            while True:
-                await self._try(self.look(lease))
-                await self._wait(nudged, lease)
+            await self._host.chores.run(chore)
         finally:
-            for each in listening:
-                if each is not None:
-                    await each.close()
+            for each in filter(None, listening):
+                await each.close()
 
-    async def _wait(self, nudged: asyncio.Event, lease: SeatLease) -> None:
-        """Wait for the next full sweep, and check late answers meanwhile."""
-        until = self._clock.monotonic() + SWEEP_S
-        while (left_s := until - self._clock.monotonic()) > 0:
-            if await _nudged(nudged, min(left_s, LATE_S)):
-                return
-            if late := self._late.due(self._clock.monotonic()):
-                await self._try(self.look(lease, late))
-
-    async def _try(self, sweep: Coroutine[Any, Any, None]) -> None:
-        try:
-            await sweep
-        except (BrokerError, CrewletError) as error:
-            log.warning("channels_not_swept", error=format_error(error))
+    async def _sweep(self, lease: SeatLease) -> None:
+        """Between two sweeps of all channels, check only those with late answers."""
+        now = self._clock.monotonic()
+        if now >= self._all_due_at:
+            self._all_due_at = now + SWEEP_S
+            await self.look(lease)
+        elif late := self._late.due(now):
+            await self.look(lease, late)
 
     async def look(self, lease: SeatLease, only: Sequence[str] | None = None) -> None:
         """Sweep all channels, or `only` these. A failure on one does not block the others."""
@@ -236,6 +231,7 @@ class ChannelMaintenance:
 
         def on_dead_letter(_: str, body: bytes) -> None:
             if _QUESTION in body or _REPLY in body:
+                self._all_due_at = 0.0
                 nudged.set()
 
         try:
@@ -243,15 +239,3 @@ class ChannelMaintenance:
         except BrokerError as error:
             log.warning("dead_letters_not_subscribed", error=format_error(error))
             return None
-
-
-async def _nudged(nudged: asyncio.Event, within_s: float) -> bool:
-    """Whether a sweep was requested within `within_s` seconds."""
-    try:
-        async with asyncio.timeout(within_s):
-            await nudged.wait()
-    except TimeoutError:
-        return False
-    await asyncio.sleep(SETTLE_S)
-    nudged.clear()
-    return True

@@ -27,27 +27,13 @@ from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.operation_id import derived_op_id
 
-SWEEP_S: Final = 60.0
-
 CONFIRM_S: Final = 1.0
 """The wait before a second look. A turn that has just ended is not on its item yet."""
 
 log = structlog.get_logger(__name__)
 
 
-async def run(host: Host, started: datetime, lease: SeatLease) -> None:
-    """Sweep until cancelled. A sweep that cannot read a fact does nothing."""
-    while True:
-        try:
-            if survey.has_tracker(host):
-                await _sweep(host, started, lease)
-        except survey.UNREADABLE as error:
-            log.warning("chase_postponed", error=str(error))
-        after_s = host.company().approvals.stalled_after_s
-        await asyncio.sleep(min(SWEEP_S, after_s or SWEEP_S))
-
-
-async def _sweep(host: Host, started: datetime, lease: SeatLease) -> None:
+async def sweep(host: Host, started: datetime, lease: SeatLease) -> None:
     items = (await survey.open_items(host)).items
     for progress in items:
         await _withdraw_moot(host, progress)

@@ -20,7 +20,7 @@ async def setup(host: Host) -> Parts:
         from crewlet.features.landing.stalls import chaser, survey  # they import the tracker
 
         if survey.has_tracker(host):
-            await chaser._sweep(host, started, lease)
+            await chaser.sweep(host, started, lease)
 
     def every_s() -> float:
         return min(SWEEP_S, host.company().approvals.stalled_after_s or SWEEP_S)

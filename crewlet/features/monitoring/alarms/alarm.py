@@ -30,6 +30,7 @@ CODES: Final = (
     "log_retained",
     "log_nearly_full",
     "log_not_backed_up",
+    "chore_failing",
     "dead_letters",
     "answers_not_posted",
     "webhooks_refused",

@@ -8,6 +8,7 @@ from datetime import datetime
 from msgspec import Struct, field
 
 from crewlet.broker.health import Trouble
+from crewlet.common.chores import Failure
 from crewlet.storage.event_store.rows import EventRow, RecordHealth
 from crewlet.storage.history.coverage import Missing
 from crewlet.storage.statelog.status import CopyStatus
@@ -88,6 +89,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     partial_reads: int = 0
     missing: tuple[Missing, ...] = ()
     copies: tuple[CopyStatus, ...] = ()
+    failing_chores: tuple[Failure, ...] = ()
     unreadable_rows: tuple[str, ...] = ()
 
 

@@ -64,7 +64,7 @@ _RECORD: Final = {
 def node_alarms(facts: NodeFacts) -> list[Alarm]:
     """Return the alarms of one node and its seats."""
     rules = (_broker, _behind, _stuck, _idle, _held, _unposted, _refused, _record, _history)
-    found = [alarm for rule in (*rules, _unreadable, log_alarms) for alarm in rule(facts)]
+    found = [alarm for rule in (*rules, _unreadable, _chores, log_alarms) for alarm in rule(facts)]
     found += _stalled(facts.backlogs or (), facts.now)
     return ordered(replace(alarm, node=facts.node) for alarm in found)
 
@@ -243,6 +243,25 @@ def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:
             text = f"no node routes {counted(count, 'accepted webhook')}"
             fix = "start a node with the role `ingress`; `crewlet consumer ls` shows its router"
             yield Alarm(code="mail_stalled", since=since, text=text, fix=fix)
+
+
+def _chores(facts: NodeFacts) -> Iterator[Alarm]:
+    """Without its broker a node fails at most chores, and `broker_away` has the cause.
+
+    For the same reason a foreseen error counts from now: the broker may have just returned."""
+    failures = [one for one in facts.failing_chores if facts.connected or not one.is_foreseen]
+    if not failures:
+        return
+    errors = "; ".join(f"`{one.chore}`: {one.error}" for one in failures[:NAMED])
+    yield Alarm(
+        code="chore_failing",
+        since=min(facts.now if one.is_foreseen else one.since for one in failures),
+        count=len(failures),
+        causes=tuple(sorted({one.chore for one in failures})),
+        text=f"{facts.node} keeps failing at {counted(len(failures), 'chore')}. {errors}",
+        fix="the node tries again each minute; fix the cause, or report it with the lines "
+        "`chore_failed` of the node's log",
+    )
 
 
 def _unposted(facts: NodeFacts) -> Iterator[Alarm]:

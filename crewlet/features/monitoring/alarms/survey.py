@@ -117,6 +117,7 @@ class Survey:
             partial_reads=partial_reads,
             missing=self._vitals.history.recently_missing(),
             copies=host.state_logs.statuses(),
+            failing_chores=tuple(host.chores.failing()),
             unreadable_rows=() if mail is None else await still_unreadable(host.store),
         )
 

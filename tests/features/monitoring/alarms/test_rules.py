@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from crewlet.broker.health import SERVER_DOWN, STORAGE_FULL, Trouble
+from crewlet.common.chores import Failure
 from crewlet.features.monitoring.alarms import CODES
 from crewlet.features.monitoring.alarms.facts import (
     Absent,
@@ -59,7 +60,16 @@ def dropped(count, minutes):
 
 DEAD = DeadLetters(count=2, since=ago(9), seats=("dev",), id="17", reason="no disk")
 
+
+def failing(*, is_foreseen):
+    one = Failure(chore="trim", error="no", is_foreseen=is_foreseen, rounds=3, since=ago(9))
+    return {"failing_chores": (one,)}
+
+
 RAISED = [
+    ("chore_failing", ago(9), failing(is_foreseen=False)),
+    ("chore_failing", NOW, failing(is_foreseen=True)),
+    ("broker_away", NOW, {"connected": False} | failing(is_foreseen=True)),
     ("broker_away", NOW, {"connected": False}),
     ("broker_away", NOW, {"connected": False, "trouble": Trouble(SERVER_DOWN, "down", "wait")}),
     ("storage_full", NOW, {"trouble": Trouble(STORAGE_FULL, "full", "free space")}),
