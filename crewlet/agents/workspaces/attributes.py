@@ -1,7 +1,8 @@
 """Exempts the files that were committed against `.gitattributes` from its conversions.
 
-Git shows such a file as changed in a new checkout: one with CRLF and the attribute `text`, or a
-large one that Git LFS should hold. It would then pass for an agent's work, and stop each merge.
+Git shows such a file as changed in a new checkout: one with CRLF and the attribute `text`, one in
+another encoding, or a large one that Git LFS should hold. It would then pass for an agent's work,
+and stop each merge. There is a test here for each of git's four conversions.
 """
 
 from __future__ import annotations
@@ -10,16 +11,22 @@ import os
 import re
 from collections.abc import Collection
 from contextlib import suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Final
+
+from msgspec import structs
 
 from crewlet.agents.workspaces.git import GitFailed, run_git
 from crewlet.agents.workspaces.tree import Tree, pattern_of, quoted
 from crewlet.turns.contract.branch import listed, shown
 
 _UNCONVERTED: Final = b" -text -crlf -filter -ident"
+"""It ends each of the node's lines."""
+_UNENCODED: Final = b" !working-tree-encoding"
 
-_LINE_ENDS: Final = ("text", "!text eol=lf", "!text eol=crlf", "!text crlf", "!text crlf=input")
-"""With `text=auto`, git itself leaves a committed CRLF alone."""
+_KEEP_CRLF: Final = ("text=auto", "-text", "!text crlf=auto", "!text -crlf", "!text !crlf !eol")
+"""With these attributes, git itself leaves a committed CRLF alone."""
 
 
 async def exempt_files(tree: Tree, edited: Collection[str] = ()) -> list[str]:
@@ -38,11 +45,10 @@ async def exempt_files(tree: Tree, edited: Collection[str] = ()) -> list[str]:
     if own:
         file.parent.mkdir(exist_ok=True)
         file.write_bytes(b"".join(line + b"\n" for line in (*others, *own)))
-    if changed := set(lines) ^ {*others, *own}:
+    if changed := {line.rpartition(b'"')[0] for line in set(lines) ^ {*others, *own}}:
         tracked = await _names(tree, "ls-files", "-z")
-        await _write_again(
-            tree, [n for n in tracked if n not in edited and _line_for(n) in changed]
-        )
+        again = (name for name in tracked if _line_for(name).rpartition(b'"')[0] in changed)
+        await _write_again(tree, [name for name in again if name not in edited])
     return names
 
 
@@ -55,18 +61,47 @@ def note_on(names: list[str]) -> str:
 
 async def _contradicting(tree: Tree) -> list[str]:
     """The search reads the committed bytes, so it finds no edit and needs no time of a file."""
-    rules = await _grep(tree, "-h", "-o", "-E", "text|eol|crlf|ident|lfs", "--", "*.gitattributes")
-    used = "".join(rules)
+    words = "text|eol|crlf|ident|lfs|encoding"
+    used = "".join(await _grep(tree, "-h", "-o", "-E", words, "--", "*.gitattributes"))
     found: set[str] = set()
     if re.search("text|eol|crlf", used):
-        found.update(await _grep(tree, "-l", "\r$", "--", *(f":(attr:{a})" for a in _LINE_ENDS)))
+        converted = (f":(exclude,attr:{attributes})" for attributes in _KEEP_CRLF)
+        found.update(await _grep(tree, "-l", "\r$", "--", *converted))
     if "ident" in used:
         found.update(await _grep(tree, "-l", r"\$Id:[^$]*\$", "--", ":(attr:ident)"))
     if "lfs" in used:
         in_lfs = ("--", ":(attr:filter=lfs)")
         filled = set(await _grep(tree, "-l", "-e", "", *in_lfs))  # an empty file is a pointer
         found |= filled - set(await _grep(tree, "-l", "^oid sha256:", *in_lfs))
+    if "encoding" in used:
+        found.update(await _misencoded(tree))
     return sorted(found)
+
+
+async def _misencoded(tree: Tree) -> list[str]:
+    """Check out the files that have an encoding in an empty folder, and compare their hashes."""
+    others = (":(exclude,attr:!working-tree-encoding)", ":(exclude,attr:filter=lfs)")
+    rows = (row.partition("\t") for row in await _names(tree, "ls-files", "-sz", "--", *others))
+    ids = {name: facts.split()[1] for facts, _, name in rows if re.match(r"100.* 0$", facts)}
+    rules = await _names(tree, "ls-files", "-z", "--", "*.gitattributes")
+    with TemporaryDirectory(prefix="crewlet-encodings-") as folder:
+        fresh = structs.replace(tree, path=Path(folder))
+        names = os.fsencode("\0".join({*ids, *rules}))
+        await fresh.git("checkout-index", "-z", "--stdin", stdin=names)
+        hashes = await _hashes(fresh, list(ids))
+    return [name for name, found in zip(ids, hashes, strict=True) if found != ids[name]]
+
+
+async def _hashes(tree: Tree, names: list[str]) -> list[str]:
+    """Return what `git add` would store for each file, or '' if it would refuse the file."""
+    stdin = os.fsencode("".join(f"{quoted(name)}\n" for name in names))
+    try:
+        return (await tree.git("hash-object", "-w", "--stdin-paths", stdin=stdin)).split()
+    except GitFailed:
+        if len(names) < 2:
+            return [""] * len(names)
+    half = len(names) // 2
+    return await _hashes(tree, names[:half]) + await _hashes(tree, names[half:])
 
 
 async def _grep(tree: Tree, *args: str) -> list[str]:
@@ -92,4 +127,4 @@ async def _write_again(tree: Tree, names: list[str]) -> None:
 
 
 def _line_for(name: str) -> bytes:
-    return os.fsencode(quoted(pattern_of(name))) + _UNCONVERTED
+    return os.fsencode(quoted(pattern_of(name))) + _UNENCODED + _UNCONVERTED
