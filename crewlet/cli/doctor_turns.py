@@ -27,6 +27,7 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.cli.data_place import how_to_move, temporary_data, unusual_names
 from crewlet.cli.doctor_programs import try_budgets
 from crewlet.cli.doctor_sandbox import try_sandbox
+from crewlet.cli.init_workspace import unlisted_mirrors
 from crewlet.cli.local_repository import CommittedFiles
 from crewlet.cli.output import note
 from crewlet.company import Company
@@ -302,6 +303,10 @@ def _advice(handle: str, spec: WorkspaceSpec, proposal: Proposal) -> Iterator[Fi
         why = "each change of a test waits for a person"
         fix = f"{add} tests: {json.dumps(proposal.tests)}"
         yield Finding("warning", f"tests of {handle}", why, fix)
+    for mirror in unlisted_mirrors(proposal, spec.hosts) if spec.is_closed else ():
+        why = f"{mirror.file} names a package mirror that the sandbox cannot reach"
+        fix = f'add "{mirror.entry}" to `workspace.network`'
+        yield Finding("warning", f"network of {handle}", why, fix)
     if spec.check == proposal.check:
         yield from (Finding("warning", f"left out for {handle}", one) for one in proposal.left_out)
 
@@ -309,7 +314,7 @@ def _advice(handle: str, spec: WorkspaceSpec, proposal: Proposal) -> Iterator[Fi
 async def _tool(shell: Shell, tool: str, check: str) -> Finding:
     option = {"go": "version", "java": "-version"}.get(tool, "--version")
     ended = await shell.run(shlex.join([tool, option]), timeout_s=WAIT_S)
-    lines = [line for line in output_of(ended).split("\n") if not line.startswith("Picked up ")]
+    lines = output_of(ended).split("\n")
     if ended.code == 0:
         return Finding("ok", check, "".join(lines[:1])[:SHOWN_CHARS])
     fix = f"install {tool}, outside crewlet's own environment"

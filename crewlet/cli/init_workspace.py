@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -28,7 +28,8 @@ from crewlet.cli.terminal import visible
 from crewlet.common import redaction
 from crewlet.common.wording import argument
 from crewlet.company import FileRefused, parse_company
-from crewlet.company.hosts import LOOPBACK, MIRRORS
+from crewlet.company.hosts import LOOPBACK, MIRRORS, Hosts
+from crewlet.company.projects.mirrors import NamedMirror
 from crewlet.company.proposals import FIRST_CHECK, FOR_NEW, Proposal, propose
 from crewlet.company.sections.forge import Address
 from crewlet.company.sections.workspace import WorkspaceSpec
@@ -142,6 +143,13 @@ def hosts_for(found: Found) -> tuple[str, ...]:
     return found.proposal.hosts + loopback + ((MIRRORS,) if UserMirrors().mirrors else ())
 
 
+def unlisted_mirrors(proposal: Proposal, entries: Sequence[str]) -> list[NamedMirror]:
+    hosts = Hosts(entries)
+    own = {one.address for one in UserMirrors().mirrors} if hosts.has_mirrors else set()
+    unlisted = (one for one in proposal.mirrors if not hosts.lists(one.host, one.port))
+    return [one for one in unlisted if (one.host, one.port) not in own]
+
+
 def add_label(found: Found, token: str) -> Iterator[str]:
     """Create the route's label on the forge. Yield what the user has to do if that fails."""
 
@@ -176,6 +184,8 @@ def summary(team: Team, found: Found) -> Iterator[str]:
         yield "`loopback` lets tests listen on a port. It also opens the other servers on this Mac."
     if MIRRORS in team.hosts:
         yield f"Agents download from your mirrors, and see no password: {UserMirrors().urls}"
+    for one in unlisted_mirrors(found.proposal, team.hosts):
+        yield f'{one.file} names a package mirror. To use it, add "{one.entry}" to `network`.'
     if not team.check:
         yield "There is no check, so no work will be tested or merged."
     if not team.check and not found.problem:

@@ -156,6 +156,14 @@ def test_init_lets_the_sandbox_use_the_users_mirror(crewlet):
     assert company().workspaces["dev"].network == ("registries", "mirrors")
 
 
+@pytest.mark.certifies(3204)
+def test_init_and_doctor_propose_the_mirror_of_the_repository(crewlet):
+    commit({"package.json": "{}", ".npmrc": "registry=https://npm.test:8443/"})
+    assert '.npmrc names a package mirror. To use it, add "npm.test:8443"' in crewlet(*INIT)[1]
+    assert company().workspaces["dev"].hosts == ("registries",)
+    assert 'add "npm.test:8443"' in crewlet("doctor", "--offline")[1]
+
+
 def test_init_writes_no_key_that_is_the_default(crewlet):
     commit({"Makefile": MAKEFILE})
     crewlet(*INIT)

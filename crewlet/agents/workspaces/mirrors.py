@@ -9,6 +9,7 @@ import configparser
 import netrc
 import os
 import re
+import shutil
 import tomllib
 from base64 import b64decode, b64encode
 from collections.abc import Iterator, Mapping
@@ -28,9 +29,16 @@ MAX_FILE_BYTES: Final = 256 * 1024
 
 VARIABLES: Final = (
     *("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL", "UV_INDEX_URL", "UV_DEFAULT_INDEX", "UV_INDEX"),
-    *("GOPROXY", "NPM_CONFIG_REGISTRY", "npm_config_registry"),
+    *("UV_EXTRA_INDEX_URL", "GOPROXY", "NPM_CONFIG_REGISTRY", "npm_config_registry"),
 )
 """The node's variables that name mirrors. They outrank the files."""
+
+FILE_VARIABLES: Final = (
+    *("PIP_CONFIG_FILE", "XDG_CONFIG_DIRS", "UV_CONFIG_FILE", "GOENV", "NETRC"),
+    *("NPM_CONFIG_USERCONFIG", "NPM_CONFIG_GLOBALCONFIG", "NPM_CONFIG_PREFIX"),
+    *("npm_config_userconfig", "npm_config_globalconfig", "npm_config_prefix"),
+)
+"""Those that say where the files are."""
 
 THIS_MACHINE: Final = "mirror.invalid"
 """The sandbox's name for a mirror on loopback, for which no tool would ask the gateway."""
@@ -40,7 +48,7 @@ Address: TypeAlias = tuple[str, int]
 _URL: Final = re.compile(r"(https?:)//(?:((?:(?!://)\S)*[^\s/])@)?([^\s,|?]+)(?:\?\S*)?")
 """The scheme, the login and the rest. Unlike `urlsplit`, it finds an unescaped password."""
 _PIP_FILES: Final = (
-    *("/etc/pip.conf", "~/.pip/pip.conf", "~/.config/pip/pip.conf"),
+    *("~/.pip/pip.conf", "~/.config/pip/pip.conf"),
     "~/Library/Application Support/pip/pip.conf",
 )
 _GO_FILES: Final = ("~/.config/go/env", "~/Library/Application Support/go/env")
@@ -109,9 +117,53 @@ class UserMirrors:
 
 def files_with_passwords() -> list[Path]:
     """Return the files that a sandbox must not read, even if it sees the user's home."""
-    others = map(_path, (*_PIP_FILES, *_GO_FILES, _UV_FILE))
-    with_login = [path for path in others if re.search(r"://\S*@", _read(str(path)))]
-    return [_path("~/.npmrc"), _path("~/.netrc"), *with_login]
+    others = (*_pip_files(), *_uv_files(), *_go_files(), *_npm_files())
+    usual = (*_PIP_FILES, *_GO_FILES, _UV_FILE)  # also while a variable names another
+    secret = re.compile(r"://\S*@|_auth|_password")
+    with_login = [name for name in (*others, *usual) if secret.search(_read(name))]
+    return [_path(name) for name in ("~/.npmrc", "~/.netrc", _netrc_file(), *with_login)]
+
+
+def _named(variable: str) -> list[str]:
+    """npm also reads its variables in lower case."""
+    value = os.environ.get(variable)
+    if variable.startswith("NPM_"):
+        value = os.environ.get(variable.lower()) or value
+    return [value] if value else []
+
+
+def _of_the_system(name: str) -> list[str]:
+    folders = (os.environ.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(os.pathsep)
+    return [f"{folder}/{name}" for folder in folders]
+
+
+def _pip_files() -> list[str]:
+    """In each of these lists, a later file outranks an earlier one."""
+    if (named := _named("PIP_CONFIG_FILE")) == [os.devnull]:
+        return []
+    own = [name for name in named if os.path.exists(name)] or _PIP_FILES  # noqa: PTH110
+    return [*_of_the_system("pip/pip.conf"), "/etc/pip.conf", *own]
+
+
+def _uv_files() -> list[str]:
+    return _named("UV_CONFIG_FILE") or ["/etc/uv/uv.toml", *_of_the_system("uv/uv.toml"), _UV_FILE]
+
+
+def _go_files() -> list[str]:
+    return _named("GOENV") or list(_GO_FILES)
+
+
+def _npm_files() -> list[str]:
+    node = shutil.which("node")
+    prefixes = _named("NPM_CONFIG_PREFIX") or (
+        [f"{Path(node).resolve().parent}/.."] if node else []
+    )
+    shared = _named("NPM_CONFIG_GLOBALCONFIG") or [f"{prefix}/etc/npmrc" for prefix in prefixes]
+    return [*shared, "~/.config/pnpm/rc", *(_named("NPM_CONFIG_USERCONFIG") or ["~/.npmrc"])]
+
+
+def _netrc_file() -> str:
+    return os.environ.get("NETRC") or "~/.netrc"
 
 
 def _mirror_at(url: re.Match[str], npm: Mapping[str, str]) -> Mirror:
@@ -130,7 +182,7 @@ def _mirror_at(url: re.Match[str], npm: Mapping[str, str]) -> Mirror:
 
 def _pip_settings() -> Iterator[tuple[str, str]]:
     files = configparser.RawConfigParser(strict=False)
-    for name in _PIP_FILES:
+    for name in _pip_files():
         with suppress(configparser.Error):
             files.read_string(_read(name))
     for section in filter(files.has_section, ("global", "install")):
@@ -152,20 +204,24 @@ class _UvFile(Struct, rename="kebab"):
 
 
 def _uv_settings() -> Iterator[tuple[str, str]]:
-    with suppress(tomllib.TOMLDecodeError, msgspec.ValidationError):
-        file = msgspec.convert(tomllib.loads(_read(_UV_FILE)), _UvFile)
-        further = [one.url for one in file.index if not one.default and not one.explicit]
-        yield "UV_INDEX", " ".join(further + file.extra_index_url)
-        yield "UV_INDEX_URL", next((one.url for one in file.index if one.default), file.index_url)
+    for name in _uv_files():
+        with suppress(tomllib.TOMLDecodeError, msgspec.ValidationError):
+            file = msgspec.convert(tomllib.loads(_read(name)), _UvFile)
+            further = [one.url for one in file.index if not one.default and not one.explicit]
+            if further := further + file.extra_index_url:
+                yield "UV_INDEX", " ".join(further)
+            if default := next((one.url for one in file.index if one.default), file.index_url):
+                yield "UV_INDEX_URL", default
 
 
 def _go_settings() -> Iterator[tuple[str, str]]:
-    for name in _GO_FILES:
+    for name in _go_files():
         yield from re.findall(r"(?m)^(GOPROXY)=(.*)", _read(name))
 
 
 def _npm_settings() -> dict[str, str]:
-    text = re.sub(r"\$\{(\w+)\??\}", lambda name: os.environ.get(name[1], ""), _read("~/.npmrc"))
+    text = "\n".join(map(_read, _npm_files()))
+    text = re.sub(r"\$\{(\w+)\??\}", lambda name: os.environ.get(name[1], ""), text)
     pairs = (re.sub(r"(^|\s)[;#].*", "", line).partition("=") for line in text.splitlines())
     return {key.strip(): value.strip().strip("\"'") for key, _, value in pairs}
 
@@ -187,7 +243,7 @@ def _npm_login(place: str, npm: Mapping[str, str]) -> str:
 
 def _netrc_login(host: str) -> str:
     with suppress(OSError, ValueError, netrc.NetrcParseError):
-        if entry := netrc.netrc(_path("~/.netrc")).hosts.get(host):
+        if entry := netrc.netrc(_path(_netrc_file())).hosts.get(host):
             return _basic(entry[0], entry[2])
     return ""
 

@@ -42,7 +42,7 @@ _ROOTS: Final = {
 
 _CHOICES: Final = ("RUSTUP_TOOLCHAIN", "PYENV_VERSION", "RBENV_VERSION", "NODENV_VERSION")
 
-VARIABLES: Final = (*_ROOTS, *_CHOICES, *mirrors.VARIABLES)
+VARIABLES: Final = (*_ROOTS, *_CHOICES, *mirrors.VARIABLES, *mirrors.FILE_VARIABLES)
 """The node's variables that choose its tools. `crewlet service` passes them on."""
 
 _SIGNS: Final = ("conda-meta", "include/node", "lib/jvm.cfg", "pkg/tool", "bin/m2.conf")

@@ -16,7 +16,14 @@ import uvloop
 
 from benchmarks.task_projects import HOST
 from crewlet.agents.gateway.mirror import login_for
-from crewlet.agents.workspaces.mirrors import VARIABLES, Mirror, UserMirrors
+from crewlet.agents.workspaces.mirrors import (
+    FILE_VARIABLES,
+    VARIABLES,
+    Mirror,
+    UserMirrors,
+    files_with_passwords,
+)
+from crewlet.company.proposals import propose
 from crewlet.company.secret import Secret
 from tests.agents.workspaces.conftest import needs_bwrap, sh
 from tests.agents.workspaces.test_model_seat import Seat
@@ -31,7 +38,7 @@ WHEEL = "tiny-1-py3-none-any.whl"
 
 @pytest.fixture
 def home(tmp_path, monkeypatch):
-    for name in (*VARIABLES, "XDG_CONFIG_HOME"):
+    for name in (*VARIABLES, *FILE_VARIABLES, "XDG_CONFIG_HOME"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
     monkeypatch.setenv("no_proxy", "*")
@@ -221,6 +228,61 @@ def test_the_usual_forms_of_the_settings_are_read(home, monkeypatch, files, logi
     monkeypatch.setenv("NPM", "t")
     write(home, {name: text.replace("URL", "https://m.test/a") for name, text in files.items()})
     assert UserMirrors().mirrors == [Mirror("https://m.test/a", login and Secret(login))]
+
+
+PIP_FILE = "[global]\nindex-url = URL"
+
+
+@pytest.mark.certifies(3204)
+@pytest.mark.parametrize(
+    ("variable", "value", "name", "text"),
+    [
+        ("PIP_CONFIG_FILE", "own", "own", PIP_FILE),
+        ("XDG_CONFIG_DIRS", "xdg", "xdg/pip/pip.conf", PIP_FILE),
+        ("UV_CONFIG_FILE", "own", "own", "index-url = 'URL'"),
+        ("NPM_CONFIG_USERCONFIG", "own", "own", "registry=URL"),
+        ("npm_config_userconfig", "own", "own", "registry=URL"),
+        ("NPM_CONFIG_GLOBALCONFIG", "own", "own", "registry=URL"),
+        ("NPM_CONFIG_PREFIX", "node", "node/etc/npmrc", "registry=URL"),
+        ("XDG_CONFIG_HOME", "xdg", "xdg/pnpm/rc", "registry=URL"),
+        ("GOENV", "own", "own", "GOPROXY=URL"),
+    ],
+)
+def test_a_variable_names_the_file_of_settings(home, monkeypatch, variable, value, name, text):
+    write(home, {name: text.replace("URL", f"https://ada:{PASSWORD}@m.test/a")})
+    monkeypatch.setenv(variable, str(home / value))
+    assert UserMirrors().mirrors == [Mirror("https://m.test/a", Secret(LOGIN))]
+    assert home / name in files_with_passwords()
+
+
+@pytest.mark.parametrize("variable", ["PIP_CONFIG_FILE", "NPM_CONFIG_USERCONFIG"])
+def test_the_named_file_replaces_the_one_in_the_home(home, monkeypatch, variable):
+    usual = {".pip/pip.conf": PIP_FILE} if "PIP" in variable else {".npmrc": "registry=URL"}
+    write(home, {name: text.replace("URL", "https://m.test/a") for name, text in usual.items()})
+    monkeypatch.setenv(variable, "/dev/null")
+    assert UserMirrors().mirrors == []
+
+
+@pytest.mark.certifies(3204)
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        (".npmrc", "@a:registry=URL\n#registry=https://old.test"),
+        (".yarnrc", 'registry "URL"'),
+        (".yarnrc.yml", "npmRegistryServer: 'URL'"),
+        ("requirements.txt", "-i https://pypi.org/simple\n--extra-index-url URL"),
+        (
+            "pyproject.toml",
+            '[a]\nurl = "https://a.test"\n[[tool.uv.index]]\nname = "a"\nurl = "URL"',
+        ),
+        (".cargo/config.toml", '[source.a]\nregistry = "sparse+URL"'),
+        ("pom.xml", "<url>https://a.test</url><repositories><repository><url>URL</url>"),
+    ],
+)
+def test_a_mirror_in_the_repository_is_proposed_and_not_opened(name, text):
+    proposal = propose({"go.mod": "", name: text.replace("URL", "https://a:b@m.test:8443/a")})
+    assert [(one.file, one.entry) for one in proposal.mirrors] == [(name, "m.test:8443")]
+    assert "m.test:8443" not in proposal.hosts
 
 
 @pytest.mark.parametrize("password", ["a,sesame", "a|sesame", "a@sesame", "1/sesame", "#sesame"])

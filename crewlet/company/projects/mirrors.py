@@ -1,0 +1,59 @@
+"""Finds the package mirrors that a repository's own files name. No I/O."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.company.hosts import REGISTRIES, Hosts, entry_for, is_host, split_port
+from crewlet.company.projects.folder import Folder
+
+MAX_MIRRORS: Final = 10
+
+_URL: Final = r"""["']?(?:sparse\+)?(https?)://(?:\S*@)?([^/\s"'<]+)"""
+_SETTINGS: Final = {
+    ".npmrc": r"^ *(?:@\S+:)?registry *= *",
+    ".yarnrc": r'^ *"?(?:@\S+:)?registry"? +',
+    ".yarnrc.yml": r"^ *npmRegistryServer: *",
+    "requirements*.txt": r"^ *(?:-i|--(?:extra-)?index-url)[ =]+",
+    "uv.toml": r"^ *(?:extra-)?(?:index-)?url *= *\[? *",
+    "pyproject.toml": r"^ *(?:(?:extra-)?index-url *= *\[? *"
+    r"|\[\[tool\.(?:uv\.index|poetry\.source|pdm\.source)\]\][^[]*?\burl *= *)",
+    "Pipfile": r"^ *url *= *",
+    ".cargo/config.toml": r"^ *(?:registry|index) *= *",
+    "pom.xml": r"<(?:repositories|pluginRepositories)>[\s\S]{0,500}?<url>\s*",
+}
+"""What stands before a mirror's URL in each kind of file."""
+
+
+class NamedMirror(Struct, frozen=True):
+    file: str
+    host: str
+    port: int
+
+    @property
+    def entry(self) -> str:
+        return entry_for(self.host, self.port)
+
+
+def mirrors_in(folders: Iterable[Folder]) -> tuple[NamedMirror, ...]:
+    public = Hosts([REGISTRIES])
+    found: dict[str, NamedMirror] = {}
+    for one in (one for folder in folders for one in _named_in(folder)):
+        if is_host(one.host) and not public.lists(one.host, one.port):
+            found.setdefault(one.entry, one)
+    return tuple(found.values())[:MAX_MIRRORS]
+
+
+def _named_in(folder: Folder) -> Iterator[NamedMirror]:
+    for pattern, setting in _SETTINGS.items():
+        for name in folder.find(pattern) if "*" in pattern else [pattern]:
+            for scheme, authority in re.findall(setting + _URL, folder.text(name), re.MULTILINE):
+                with suppress(ValueError):
+                    host, port = split_port(authority)
+                    usual = 443 if scheme == "https" else 80
+                    yield NamedMirror(folder.locate(name), host, port or usual)
