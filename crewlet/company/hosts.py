@@ -25,11 +25,12 @@ MIRRORS: Final = "mirrors"
 LOOPBACK: Final = "loopback"
 """Lets a command on macOS listen and connect there. Elsewhere it has a loopback of its own."""
 
+LOCALHOST: Final = "localhost"
 WEB_PORTS: Final = (80, 443)
 
 _REGISTRIES: Final = (
     *("pypi.org", "files.pythonhosted.org", "conda.anaconda.org"),
-    *("registry.npmjs.org", "registry.yarnpkg.com", "repo.yarnpkg.com"),
+    *("registry.npmjs.org", "registry.yarnpkg.com", "repo.yarnpkg.com", "jsr.io", "npm.jsr.io"),
     *("index.crates.io", "static.crates.io", "proxy.golang.org", "sum.golang.org"),
     *("rubygems.org", "index.rubygems.org", "repo.maven.apache.org", "repo1.maven.org"),
     *("services.gradle.org", "downloads.gradle.org"),
@@ -71,6 +72,8 @@ def rules_of(entry: str) -> list[Rule]:
         return [Rule(host) for host in _REGISTRIES]
     host, port = split_port(entry)
     ports = (port,) if port else WEB_PORTS
+    if host == LOCALHOST:  # no other name always has these addresses
+        return [Rule(one, ports) for one in (host, ip_network("127.0.0.1"), ip_network("::1"))]
     with suppress(ValueError):
         return [Rule(ip_network(host), ports)]
     if _NAME.fullmatch(host.removeprefix("*.")) is None or host.rpartition(".")[2].isdigit():
@@ -89,6 +92,11 @@ def split_port(text: str) -> tuple[str, int]:
 
 def is_host(host: str) -> bool:
     return _NAME.fullmatch(host) is not None or ("%" not in host and _address(host) is not None)
+
+
+def is_loopback(host: str) -> bool:
+    address = _address(host)
+    return host == LOCALHOST or (address is not None and address.is_loopback)
 
 
 def entry_for(host: str, port: int) -> str:

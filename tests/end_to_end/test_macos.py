@@ -101,7 +101,7 @@ def test_the_innermost_path_decides_in_the_profile(macos, tmp_path):
 
 def test_a_closed_network_leaves_only_the_gateways_port(macos):
     paths = {"writable": [], "readable": [], "hidden": []}
-    argv = sandbox.confined(["true"], port=4711, **paths)
+    argv = sandbox.confined(["true"], ports=[4711], **paths)
     assert re.findall(r'(?:remote|local) ip "(.*?)"', argv[argv.index("-p") + 1]) == [
         "localhost:4711"
     ]
@@ -183,7 +183,7 @@ def test_java_takes_the_sandboxs_folder_and_ipv4(macos, origin, tmp_path):
 
 
 def test_a_closed_profile_allows_what_those_of_codex_and_sandbox_runtime_both_do():
-    argv = seatbelt.command(["true"], {}, port=0, mark="M")
+    argv = seatbelt.command(["true"], {}, ports=[], mark="M")
     profile = argv[argv.index("-p") + 1]
     words = set(re.findall(r"[\w.*/-]+", profile))
     prefixes = tuple(re.findall(r'sysctl-name-prefix "(.*?)"', profile))

@@ -9,6 +9,7 @@ import pytest
 
 from actors import syscalls
 from crewlet.agents.gateway import closed_sandbox
+from crewlet.agents.gateway.memory import half_of_the_memory_mb
 from crewlet.agents.gateway.server import SOCKET
 from crewlet.agents.job import Job
 from crewlet.agents.turn_workspace import sandboxed
@@ -91,8 +92,38 @@ def test_without_keys_a_command_gets_half_of_the_memory_and_4096_processes(comma
     words = command("repo: app")
     settings = words[words.index(str(tmp_path.resolve() / "relay.py")) + 1]
     memory_mb, processes = map(int, settings.split(",")[1:3])
-    assert abs(memory_mb - psutil.virtual_memory().total / 2**21) <= 256
+    assert memory_mb == half_of_the_memory_mb()
     assert processes == 4096
+
+
+@pytest.mark.certifies(2650, 3202)
+@pytest.mark.parametrize(
+    ("groups", "limits", "half_mb"),
+    [
+        ("", {}, 4096),
+        ("0::/a/b", {"a/b/memory.max": "max", "a/memory.max": 2**31}, 1024),
+        ("0::/a", {"a/memory.max": 2**40}, 4096),
+        ("0::/", {"memory.max": 2**29}, 256),
+        ("4:memory:/of/the/host\n1:cpu:/", {"memory/memory.limit_in_bytes": 2**32}, 2048),
+    ],
+)
+def test_the_default_is_half_of_the_machine_or_of_the_cgroup(
+    tmp_path, monkeypatch, groups, limits, half_mb
+):
+    monkeypatch.setattr(psutil, "virtual_memory", lambda: SimpleNamespace(total=8100 * 2**20))
+    files = {f"sys/fs/cgroup/{name}": f"{text}\n" for name, text in limits.items()}
+    for name, text in {**files, "proc/self/cgroup": groups}.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    assert half_of_the_memory_mb(tmp_path) == half_mb
+
+
+@pytest.mark.certifies(3200)
+def test_on_macos_a_listed_port_of_loopback_is_open_too(command):
+    syscalls.MACOS = True
+    (profile,) = after(command("network: ['localhost:5432', 'db.test:3306', '10.0.0.1:81']"), "-p")
+    allowed = re.findall(r'\(allow network-outbound \(remote ip "(.*?)"', profile)
+    assert allowed == [f"localhost:{PORT}", "localhost:5432"]
 
 
 def test_sandbox_off_leaves_the_command_as_it_is(command, machine):

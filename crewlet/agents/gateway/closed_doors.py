@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from crewlet.agents.gateway.closed_sandbox import data_of_nodes, listed_paths
+from crewlet.agents.gateway.forwards import FIRST_PORT, forwards_of
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.gateway.tunnel import Tunnels
 from crewlet.agents.job import Job
@@ -24,6 +25,10 @@ _MISSING: Final = re.compile(
     r"no such file|ENOENT|not found|cannot (find|open)|does not exist|operation not permitted",
     re.IGNORECASE,
 )
+_REFUSED: Final = re.compile(r"refused|(could not|couldn't|failed to) connect", re.IGNORECASE)
+_LOCAL_PORT: Final = re.compile(
+    r"(?:localhost|127\.0\.0\.1|::1)[\]\"')]*(?:[:/]|,? port[ =]|, )(\d{4,5})\b"
+)
 _PATH: Final = re.compile(r"(?<![\w./:~-])/[\w.@+-]+(?:/[\w.@+-]+)+")
 
 
@@ -34,11 +39,23 @@ def refusals_at(gateway: object) -> Refusals | None:
 
 
 def explained(job: Job, output: str, hidden: Iterable[Path] = ()) -> str:
-    """Return a line for each refused host that is news, and for each path that `output` lacks."""
+    """Return a line for each refused host that is news, and for what `output` has missed."""
     if (refusals := refusals_at(job.gateway)) is None:
         return ""
     note_missing_paths(job, refusals, output, hidden)
+    for port in _refused_ports(job, output)[:MAX_PATHS]:
+        refusals.local_port(port)
     return refusals.take_unread()
+
+
+def _refused_ports(job: Job, output: str) -> list[int]:
+    """The gateway never sees a connection to the sandbox's own loopback."""
+    lines = filter(_REFUSED.search, output[-SEARCHED_CHARS:].splitlines())
+    own = (line for line in lines if not line.startswith("crewlet: "))
+    if not (ports := {int(port) for line in own for port in _LOCAL_PORT.findall(line)}):
+        return []
+    listed = {one.port for one in forwards_of(job.spec.hosts) if one.is_to_loopback}
+    return sorted(port for port in ports - listed if FIRST_PORT <= port < 65536)
 
 
 def note_missing_paths(

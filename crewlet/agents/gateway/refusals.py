@@ -42,6 +42,11 @@ class Refusals:
             self._refused("path", path, fix)
         self._kept(f"{path} is outside the sandbox; if the node has it, an operator can {fix}")
 
+    def local_port(self, port: int) -> None:
+        """It is no event, because the command may have meant a server of its own."""
+        fix = f'add "localhost:{port}" to `workspace.network`'
+        self._kept(f"the sandbox has its own port {port}; for the node's, an operator can {fix}")
+
     def ref(self, ref: str) -> str:
         name = ref.removeprefix("refs/heads/")[:255].encode(errors="replace").decode()
         return self._refused("ref", name, f'add "{name}" to `workspace.push`')

@@ -1,14 +1,14 @@
 """The first process in a closed sandbox: `relay.py SETTINGS PROGRAM ARG...`.
 
-It joins a loopback port to the gateway's socket, runs the program and enforces the limits. It may
+It joins loopback ports to the gateway's socket, runs the program and enforces the limits. It may
 run in a container with another Python, so it imports only from the standard library of 3.8.
-Each command waits for those imports. With `socket`, `signal`, `subprocess`, `json` and `pathlib`,
-Python would take more than twice as long to start.
+Each command waits for those imports. With `socket`, `signal`, `threading`, `contextlib` and
+`json`, Python would take more than twice as long to start.
 
-SETTINGS is `PORT,MEMORY_MB,PROCESSES,START,SOCKET`. SOCKET and PORT name both ends, and the port is
-the program's proxy. START is given in a container, which gets the program's variables under that
-name. MEMORY_MB and PROCESSES are limits, or 0. On macOS SOCKET is empty, because the gateway itself
-listens on the port.
+SETTINGS is `PORT,MEMORY_MB,PROCESSES,START,FORWARDS,SOCKET`. SOCKET and PORT name both ends, and
+the port is the program's proxy. START is given in a container, which gets the program's variables
+under that name. MEMORY_MB and PROCESSES are limits, or 0. FORWARDS has a word `ADDRESS=HOST:PORT`
+for each further port. On macOS SOCKET is empty, because the gateway itself listens on the port.
 """
 
 from __future__ import annotations
@@ -18,14 +18,33 @@ import _socket as socket
 import os
 import resource
 import sys
-import threading
-from contextlib import closing, suppress
+from _thread import allocate_lock, start_new_thread
 
 POLL_S = 0.1
 TERM_GRACE_S = 1.5
 """Less than the node waits before SIGKILL, which would not reach a container."""
 
 KILLED: int = 128 + signal.SIGKILL
+
+HEAD_BYTES = 64 * 1024
+_END_OF_HEAD = b"\r\n\r\n"
+_ANY_ADDRESS = ("0.0.0.0", "::")  # noqa: S104 - nothing listens there
+_NOT_PASSED_ON = (b"connection:", b"proxy-")
+
+_reported: set[bytes] = set()
+
+
+class suppress:
+    """As in `contextlib`."""
+
+    def __init__(self, *errors: type[Exception]) -> None:
+        self._errors = errors
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> bool:
+        return isinstance(error, self._errors)
 
 
 def connect(path: str) -> socket.socket:
@@ -48,29 +67,99 @@ def pump(source: socket.socket, target: socket.socket) -> None:
         target.shutdown(socket.SHUT_WR)
 
 
-def join(inner: socket.socket, path: str) -> None:
-    with suppress(OSError, RuntimeError), closing(inner), closing(connect(path)) as outer:
+def _head_from(source: socket.socket) -> tuple[bytes, bytes]:
+    """Return the head of an HTTP message, and the bytes that came with it."""
+    data = b""
+    while _END_OF_HEAD not in data and len(data) < HEAD_BYTES and (more := source.recv(4096)):
+        data += more
+    head, end, rest = data.partition(_END_OF_HEAD)
+    return head + end, rest
+
+
+def _tunnel(inner: socket.socket, path: str, target: str) -> socket.socket:
+    """A client that knows no proxy sees only a closed connection, so the reason is printed."""
+    outer = connect(path)
+    outer.sendall(f"CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n\r\n".encode())
+    head, rest = _head_from(outer)
+    if head[9:12] == b"200":
+        inner.sendall(rest)
+        return outer
+    if head[9:12] == b"502" and (reason := rest or outer.recv(4096)) not in _reported:
+        _reported.add(reason)
+        os.write(2, reason)
+    raise ConnectionRefusedError
+
+
+def _own_address(host: str) -> str:
+    """Return '' unless this is a name of the local host. Listed servers begin at 127.1.0.0."""
+    if host in (*_ANY_ADDRESS, os.uname().nodename.lower()) or host.endswith(".localhost"):
+        return "127.0.0.1"
+    if host.startswith("127.") and host.replace(".", "").isdigit():
+        return host
+    with suppress(OSError), open("/etc/hosts", encoding="latin-1") as lines:
+        for line in lines:
+            if line.startswith(("127.0.", "::1")) and host in line.partition("#")[0].split():
+                return line.split()[0]
+    return ""
+
+
+def _own_server(inner: socket.socket, head: bytes) -> socket.socket | None:
+    """Be the proxy for a server in the sandbox. Clients differ in what `no_proxy` can name."""
+    with suppress(OSError, ValueError, OverflowError):
+        first, *lines = head.split(b"\r\n")
+        method, target, version = first.decode("latin-1").split(" ")
+        authority, _, rest = target.replace("http://", "", 1).partition("/")
+        host, _, port = authority.lower().rpartition(":")
+        if not host or not (address := _own_address(host.strip("[]"))):
+            return None
+        server = _socket_for(address)
+        server.connect((address, int(port)))
+        server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if method == "CONNECT":
+            inner.sendall(b"HTTP/1.1 200 OK" + _END_OF_HEAD)
+        else:  # the client's next request may be for another host
+            start = f"{method} /{rest} {version}\r\nConnection: close".encode("latin-1")
+            kept = (line for line in lines if not line.lower().startswith(_NOT_PASSED_ON))
+            server.sendall(b"\r\n".join([start, *kept]))
+        return server
+    return None
+
+
+def _by_request(inner: socket.socket, path: str) -> socket.socket:
+    head, rest = _head_from(inner)
+    if (outer := _own_server(inner, head)) is None:
+        outer = connect(path)
+        outer.sendall(head)
+    outer.sendall(rest)
+    return outer
+
+
+def join(inner: socket.socket, path: str, target: str) -> None:
+    """Without a `target`, the client speaks to a proxy. The sockets close with their last user."""
+    with suppress(OSError, RuntimeError):
         inner.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        sending = threading.Thread(target=pump, args=(inner, outer), daemon=True)
-        sending.start()
+        outer = _tunnel(inner, path, target) if target else _by_request(inner, path)
+        start_new_thread(pump, (inner, outer))
         pump(outer, inner)
-        sending.join()
 
 
-def _listen(port: int) -> socket.socket:
-    listener = socket.socket()
+def _socket_for(address: str) -> socket.socket:
+    return socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
+
+
+def listen(address: str, port: int, path: str, target: str = "") -> None:
+    listener = _socket_for(address)
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    listener.bind(("127.0.0.1", port))
+    listener.bind((address.encode(), port))  # a text would import the codec `idna`
     listener.listen(128)
-    return listener
+    start_new_thread(serve, (listener, path, target))
 
 
-def serve(listener: socket.socket, path: str) -> None:
+def serve(listener: socket.socket, path: str, target: str) -> None:
     while True:
         with suppress(OSError, RuntimeError):
             descriptor, _ = listener._accept()  # type: ignore[attr-defined]
-            inner = socket.socket(fileno=descriptor)
-            threading.Thread(target=join, args=(inner, path), daemon=True).start()
+            start_new_thread(join, (socket.socket(fileno=descriptor), path, target))
 
 
 def variables_from(path: str, name: str) -> dict[str, str]:
@@ -87,7 +176,7 @@ def variables_from(path: str, name: str) -> dict[str, str]:
             line.read(1)
         os._exit(KILLED)
 
-    threading.Thread(target=watch, daemon=True).start()
+    start_new_thread(watch, ())
     return variables
 
 
@@ -104,23 +193,49 @@ def _tmpfs_kib() -> int:
     return sum(kib.values())
 
 
-def excess(memory_mb: int, processes: int) -> str:
-    """Say which limit the other processes have passed. /proc lists only this sandbox's."""
-    kib = shared_kib = tasks = 0
-    for name in os.listdir("/proc"):
-        if name.isdigit() and int(name) not in (1, os.getpid()):
-            with suppress(OSError), open(f"/proc/{name}/status", "rb") as status:
-                for line in status:
-                    if line.startswith((b"RssAnon:", b"VmSwap:")):
-                        kib += int(line.split()[1])
-                    elif line.startswith(b"RssShmem:"):
-                        shared_kib += int(line.split()[1])
-                    elif line.startswith(b"Threads:"):
-                        tasks += int(line.split()[1])
+def _figures(process: str, file: str) -> dict[bytes, int]:
+    """Return the numbers of a file in /proc, or none if it cannot be read."""
+    with suppress(OSError), open(f"/proc/{process}/{file}", "rb") as lines:
+        rows = (row for row in map(bytes.split, lines) if len(row) > 1 and row[1].isdigit())
+        return {row[0].rstrip(b":"): int(row[1]) for row in rows}
+    return {}
+
+
+def _resident_kib(status: dict[bytes, int]) -> tuple[int, int]:
+    """Return a process's private and its shared memory, with all that other processes map too."""
+    return status.get(b"RssAnon", 0) + status.get(b"VmSwap", 0), status.get(b"RssShmem", 0)
+
+
+def _proportional_kib(process: str) -> tuple[int, int]:
+    """Like `_resident_kib`, with each page divided among its users. It takes much longer."""
+    shares = _figures(process, "smaps_rollup")
+    if b"Pss_Anon" not in shares:  # a process can close that file, and Linux 5.2 lacks the line
+        return _resident_kib(_figures(process, "status"))
+    return shares[b"Pss_Anon"] + shares.get(b"SwapPss", 0), shares.get(b"Pss_Shmem", 0)
+
+
+def _total_mb(sizes: list[tuple[int, int]]) -> float:
     # A mapped file in /dev/shm is in both counts.
-    if memory_mb and kib + max(shared_kib, _tmpfs_kib()) > memory_mb * 1024:
-        return f"more than {memory_mb} MiB of memory and /tmp; raise `workspace.memory_mb`"
-    if processes and tasks > processes:
+    shared_kib = max(sum(shared for _, shared in sizes), _tmpfs_kib())
+    return (sum(private for private, _ in sizes) + shared_kib) / 1024
+
+
+def _others() -> list[str]:
+    """/proc lists only this sandbox's processes."""
+    return [
+        one for one in os.listdir("/proc") if one.isdigit() and int(one) not in (1, os.getpid())
+    ]
+
+
+def excess(memory_mb: int, processes: int) -> str:
+    """Say which limit the other processes have passed."""
+    statuses = [_figures(one, "status") for one in _others()]
+    if memory_mb and _total_mb([*map(_resident_kib, statuses)]) > memory_mb:
+        # Twice, because the share of a process that ends during a count is counted again.
+        recounts = (_total_mb([*map(_proportional_kib, _others())]) for _ in range(2))
+        if all(used_mb > memory_mb for used_mb in recounts):
+            return f"more than {memory_mb} MiB of memory and /tmp; raise `workspace.memory_mb`"
+    if processes and sum(one.get(b"Threads", 0) for one in statuses) > processes:
         return f"more than {processes} processes and threads; raise `workspace.processes`"
     return ""
 
@@ -130,12 +245,19 @@ def wait(child: int, memory_mb: int, processes: int) -> int:
 
     The main thread enforces the limits, so that an error there ends the sandbox too."""
     ended: list[int] = []
-    waiting = threading.Thread(target=lambda: ended.append(os.waitpid(child, 0)[1]), daemon=True)
-    waiting.start()
+    running = allocate_lock()
+    running.acquire()
+
+    def reap() -> None:
+        try:
+            ended.append(os.waitpid(child, 0)[1])
+        finally:
+            running.release()
+
+    start_new_thread(reap, ())
     is_limited = memory_mb or processes
     while True:
-        waiting.join(POLL_S if is_limited else None)
-        has_ended = not waiting.is_alive()
+        has_ended = running.acquire(timeout=POLL_S if is_limited else -1)
         # A command that has failed may have met the size of /tmp since the last look.
         if is_limited and ended != [0] and (passed := excess(memory_mb, processes)):
             print(f"error: the sandbox was ended at {passed}", file=sys.stderr, flush=True)
@@ -148,20 +270,24 @@ def wait(child: int, memory_mb: int, processes: int) -> int:
 def java_proxy(port: int) -> str:
     """Java ignores the usual variables, and Maven since 3.9 must be told to follow Java."""
     options = [f" -D{s}.proxyHost=127.0.0.1 -D{s}.proxyPort={port}" for s in ("http", "https")]
-    return "".join(options) + " -Daether.connector.http.useSystemProperties=true"
+    transports = ("connector.http", "transport.apache")  # the second since Maven 3.10
+    return "".join([*options, *(f" -Daether.{t}.useSystemProperties=true" for t in transports)])
 
 
 def main(text: str, *argv: str) -> int:
-    *numbers, start, path = text.split(",", 4)
+    *numbers, start, forwards, path = text.split(",", 5)
     port, memory_mb, processes = map(int, numbers)
     variables = dict(os.environ)
     signal.signal(signal.SIGTERM, lambda *_: None)  # in bwrap, the program gets its own
     if path:
-        threading.Thread(target=serve, args=(_listen(port), path), daemon=True).start()
+        listen("127.0.0.1", port, path)
+        for address, target in (word.split("=") for word in forwards.split()):
+            with suppress(OSError):  # the machine may lack IPv6
+                listen(address, int(target.rpartition(":")[2]), path, target)
     if start:
         variables.update(variables_from(path, start))
     url = f"http://127.0.0.1:{port}"
-    own = {"http": url, "https": url, "all": url, "no": "127.0.0.1,localhost,::1"}
+    own = {"http": url, "https": url, "all": url, "no": "127.0.0.1,localhost,::1,0.0.0.0"}
     for name, value in own.items():
         variables[f"{name}_proxy"] = variables[f"{name.upper()}_PROXY"] = value
     variables["NODE_USE_ENV_PROXY"] = "1"
@@ -185,7 +311,8 @@ def main(text: str, *argv: str) -> int:
     def terminate(*_: object) -> None:
         with suppress(ProcessLookupError):
             os.kill(child, signal.SIGTERM)
-        threading.Timer(TERM_GRACE_S, os._exit, (KILLED,)).start()
+        signal.signal(signal.SIGALRM, lambda *_: os._exit(KILLED))
+        signal.setitimer(signal.ITIMER_REAL, TERM_GRACE_S)
 
     if start:
         signal.signal(signal.SIGTERM, terminate)

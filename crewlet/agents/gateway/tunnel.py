@@ -18,7 +18,7 @@ from crewlet.agents.gateway.mirror import relay
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.workspaces.mirrors import Address, Mirror, UserMirrors
 from crewlet.common import network
-from crewlet.company.hosts import Hosts, is_host, split_port
+from crewlet.company.hosts import Hosts, is_host, is_loopback, split_port
 
 CONNECT_S: Final = 20.0
 _ADDRESS_S: Final = 5.0
@@ -76,7 +76,9 @@ class Tunnels:
     ) -> tuple[_Streams, bytes | None]:
         """Return the connection and, if it leads to the node's own proxy, the lines for that."""
         authority = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-        proxy = network.proxy_for(f"{'https' if is_tunnel else 'http'}://{authority}", os.environ)
+        url = f"{'https' if is_tunnel else 'http'}://{authority}"
+        # A proxy would connect to its own loopback.
+        proxy = None if is_loopback(host) else network.proxy_for(url, os.environ)
         try:
             addresses = await _resolve(host, port)
         except socket.gaierror:

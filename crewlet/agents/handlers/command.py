@@ -268,7 +268,10 @@ class CommandHandler:
             )
         except (ValueError, TypeError) as error:
             return command.not_started(error)
-        launch = _in_workspace(turn, launch, file.path.parent)
+        try:
+            launch = _in_workspace(turn, launch, file.path.parent)
+        except OSError as error:
+            return command.not_started(error)
         child = await self._run_watched(turn, launch, file.path.parent)
         if not isinstance(child, ChildProcess):
             return child
@@ -286,11 +289,11 @@ class CommandHandler:
         self, turn: Turn, launch: Launch, private: Path
     ) -> ChildProcess | Outcome:
         timeout_s = allowed_s(turn, self._timeout_s)
-        if open_workspace(turn) is None:
+        if (workspace := open_workspace(turn)) is None:
             return await self._command.run(turn, launch, timeout_s)
         from crewlet.agents.runaway import watched  # most have no workspace
 
-        async with watched(job_of(turn), private, ends_turn=True) as command:
+        async with watched(job_of(turn), private, workspace.cache, ends_turn=True) as command:
             child = await self._command.run(turn, launch, timeout_s, command.stop)
         return nak(command.note) if command.note else child
 
@@ -311,6 +314,12 @@ def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:
     variables = {**launch.variables, **(workspace.env if workspace else {})}
     folder = workspace.path if workspace else _own_folder(turn) or private
     writable = [private, folder]
+    if spec is not None and spec.is_closed:
+        from crewlet.agents.workspaces.own_home import with_own_home  # most have no workspace
+
+        cache = workspace.cache if workspace else None
+        variables = with_own_home(variables, spec, private, cache)
+        writable += filter(None, [cache])
     words = sandboxed(
         words, turn=turn, writable=writable, readable=files, variables=variables, folder=folder
     )

@@ -16,6 +16,9 @@ MAX_LINES: Final = 200
 TAIL_LINES: Final = 100
 """How many of the last lines are kept, to find the error in."""
 
+JAVA_NOISE: Final = re.compile(r"(?m)^Picked up JAVA_TOOL_OPTIONS: .*\n?")
+"""Each start of Java repeats the options that the node has given it."""
+
 _ERROR: Final = re.compile(
     r"[\w.$]*(Error|Exception)( \[\w+\])?(:|$)|Exception in thread |Caused by: |panic: "
     r"|thread .* panicked at |(?i:fatal|error):|\S+:\d+:in .*\(\w*Error\)$"
@@ -75,7 +78,7 @@ class Lines:
         indented = printable(self._partial.decode("utf-8", "replace").rstrip())[:MAX_LINE]
         line = indented.strip()
         self._partial.clear()
-        if not line:
+        if not line or JAVA_NOISE.match(line):
             return
         self.last = line
         self.tail.append(indented)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
@@ -16,6 +16,7 @@ class Scope(Struct, frozen=True):
 
     `confined` puts a command into the sandbox of the `checkout`. It may raise SeatBlocked.
     `open` provides both for as long as one server runs. `hosts` are those that it would reach.
+    `variables` name the sandbox's home and tools.
     """
 
     turn_id: str = ""
@@ -24,6 +25,7 @@ class Scope(Struct, frozen=True):
     confined: Callable[[Sequence[str]], Sequence[str]] = tuple
     open: Callable[[], AbstractAsyncContextManager[Scope]] | None = None
     hosts: tuple[str, ...] = ()
+    variables: Mapping[str, str] = {}
 
 
 class Caller:

@@ -32,12 +32,6 @@ _PROJECT_FILES: Final = {
 }
 """Programs that look for a file in the current folder without being told to."""
 
-_CACHES: Final = {
-    name: f"/tmp/{name.lower()}"  # noqa: S108 - the sandbox has its own
-    for name in ("npm_config_cache", "UV_CACHE_DIR", "UV_TOOL_DIR")
-}
-"""In the sandbox the home folder is read-only."""
-
 _SEPARATORS: Final = re.compile(r"""[\s=:,;'"<>|&()]+""")
 
 
@@ -148,7 +142,7 @@ async def _in_checkout(command: tuple[str, ...], scope: Scope) -> AsyncIterator[
         assert opened.checkout is not None
         confined = tuple(opened.confined(command))
         try:
-            yield Place(opened.checkout, confined, {} if confined == command else _CACHES)
+            yield Place(opened.checkout, confined, opened.variables)
         except StartFailed as failure:
             failure.fix = failure.fix or await fix_for_hidden(command, opened)
             raise

@@ -8,9 +8,10 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import msgspec
@@ -24,6 +25,7 @@ from crewlet.agents.tools.caller import Caller, Scope
 from crewlet.agents.tools.forms import Form, Reply
 from crewlet.agents.tools.offer import Offered
 from crewlet.agents.turn_workspace import sandboxed
+from crewlet.agents.workspaces.own_home import with_own_home
 from crewlet.common.redaction import redacted
 from crewlet.turns.context import conversation_in, fence_of, node_context
 from crewlet.turns.contract.decision import Parked
@@ -74,15 +76,22 @@ def scope_of(turn: Turn) -> Scope:
 async def sandbox_of_a_server(
     job: Job, checkout: Path, readable: Iterable[Path] = ()
 ) -> AsyncIterator[Scope]:
-    """A server has its own gateway, because it outlasts the turn. Raises SeatBlocked."""
+    """A server has its own gateway and home, because it outlasts the turn.
+
+    Raises SeatBlocked and OSError."""
     from crewlet.agents.gateway.turn_gateway import new_gateway  # it imports httpx
 
     spec = job.spec
-    opening = new_gateway(job, spec, follows_keys=True) if spec.is_closed else nullcontext()
-    async with opening as gateway:
-        job = structs.replace(job, gateway=gateway)
-        confined = partial(sandboxed, writable=[checkout], readable=list(readable), turn=job)
-        yield Scope(checkout=checkout, confined=confined)
+    if not spec.is_closed:
+        yield Scope(checkout=checkout)
+        return
+    with TemporaryDirectory(prefix="crewlet-server-", ignore_cleanup_errors=True) as folder:
+        variables = with_own_home({}, spec, Path(folder))
+        async with new_gateway(job, spec, follows_keys=True) as gateway:
+            job = structs.replace(job, gateway=gateway)
+            writable = [checkout, Path(folder)]
+            confined = partial(sandboxed, writable=writable, readable=list(readable), turn=job)
+            yield Scope(checkout=checkout, confined=confined, variables=variables)
 
 
 class TurnCall(Caller):

@@ -39,6 +39,7 @@ _FOLDERS: Final = {
     "PNPM_HOME": "pnpm",
     "YARN_GLOBAL_FOLDER": "yarn-berry",
     "BUN_INSTALL_CACHE_DIR": "bun",
+    "DENO_DIR": "deno",
     "CARGO_HOME": "cargo",
     "GOMODCACHE": "go-mod",
     "GOCACHE": "go-build",

@@ -97,20 +97,20 @@ def temporary_folders(turn_id: str) -> list[Path]:
 def probe() -> list[str]:
     """Return a command that succeeds if the system accepts every kind of rule that is used."""
     paths: dict[Path, Access] = {Path("/"): "read", Path("/private/tmp"): "none"}
-    return command(["/usr/bin/true"], paths, port=1, mark="PROBE", loopback_but=[2])
+    return command(["/usr/bin/true"], paths, ports=[1], mark="PROBE", loopback_but=[2])
 
 
 def command(
     argv: Sequence[str],
     paths: Mapping[Path, Access],
     *,
-    port: int,
+    ports: Sequence[int],
     mark: str,
     loopback_but: Collection[int] | None = None,
 ) -> list[str]:
     """Return `argv` in the sandbox, with a private TMPDIR and the variable `mark`.
 
-    The innermost of `paths` decides. `port` is a loopback port that is open.
+    The innermost of `paths` decides. `ports` are open on loopback.
     With `loopback_but`, so are all but those, and the command may listen.
     """
     rules = [_BASE]
@@ -126,8 +126,8 @@ def command(
     rules += _rules("TMP", "write")
     if loopback_but is not None:
         rules.append(_LOOPBACK)
-        rules += [_port_rule("deny", one) for one in sorted(loopback_but) if one != port]
-    rules += [_port_rule("allow", port)] if port else []
+        rules += [_port_rule("deny", one) for one in sorted(loopback_but) if one not in ports]
+    rules += [_port_rule("allow", port) for port in dict.fromkeys(ports)]
     profile = "\n".join([*rules, _NO_NODE])
     return ["/bin/sh", "-c", _WITH_TMP, PROGRAM, mark, *parameters, "-p", profile, "--", *argv]
 

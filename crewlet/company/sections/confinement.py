@@ -44,7 +44,7 @@ CONFINEMENT: Final = {
     ),
     "memory_mb": Key(
         shape="integer",
-        default="on Linux, half of the machine's memory",
+        default="on Linux, half of the node's memory",
         minimum=32,
         maximum=16_000_000,
         example="4096",

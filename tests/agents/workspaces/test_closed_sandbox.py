@@ -96,12 +96,13 @@ def remote(site) -> dict:
 def test_a_command_reaches_only_listed_hosts(tmp_path, site) -> None:
     with serving(tmp_path) as unlisted:
         listed, other = (url.removeprefix("http://") for url in (site, unlisted))
-        by_name = other.replace("127.0.0.1", "localhost")
-        ways = f"tunnel {listed} plain {listed} direct {listed} tunnel {other} plain {other}"
+        by_name = other.replace("127.0.0.1", "127.0.0.0x1")  # a name to all but the resolver
+        ways = f"tunnel {listed} plain {listed} direct {listed} direct {other}"
+        ways += f" tunnel {other} plain {other}"
         (tmp_path / "reach.py").write_text(REACH)
         script = f"{sys.executable} -S {tmp_path}/reach.py {ways} tunnel {by_name}"
         turns = Turns(tmp_path, script, network=[listed, by_name], read=["reach.py"])
-    assert turns.said.split() == ["401", "401", "closed", "403", "403", "403"]
+    assert turns.said.split() == ["401", "401", "401", "closed", "403", "403", "403"]
     assert turns.refused[0] == f'add "{other}" to `workspace.network`'
     assert len(turns.refused) == 2 and "not public" in turns.refused[1]
 

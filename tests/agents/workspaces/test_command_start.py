@@ -20,14 +20,14 @@ pytestmark = pytest.mark.real
 
 def relayed(*argv: str) -> subprocess.CompletedProcess[str]:
     python = [sys.executable, "-I", "-S", "-X", "importtime"]
-    words = [*python, relay.__file__, "0,0,0,,/a,b", *argv]
+    words = [*python, relay.__file__, "0,0,0,,,/a,b", *argv]
     return subprocess.run(words, capture_output=True, text=True)
 
 
 def test_the_relay_imports_no_slow_module() -> None:
     imported = set(relayed("true").stderr.split())
     assert "os" in imported
-    assert not imported & {"re", "enum", "typing", "pathlib", "subprocess"}
+    assert not imported & {"re", "enum", "typing", "pathlib", "subprocess", "threading"}
 
 
 @pytest.mark.parametrize(

@@ -14,6 +14,7 @@ from crewlet.agents.job import Job, job_of
 from crewlet.agents.long_results import call_for
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.processes.run import Ended, run_process
+from crewlet.agents.processes.stderr import JAVA_NOISE
 from crewlet.agents.runaway import KILLED, watched
 from crewlet.agents.turn_workspace import sandboxed
 from crewlet.agents.workspaces.toolchains import PROJECT_BIN, tool_variables
@@ -142,7 +143,7 @@ def all_output(ended: Ended) -> tuple[str, str]:
     stderr = redacted_for_storage(ended.stderr)  # of bwrap or the shell
     # The shell warns before the script starts, and readers take the last line for the result.
     parts = (text, stderr) if ended.code == KILLED else (stderr, text)
-    return "\n".join(parts).strip("\n"), note
+    return JAVA_NOISE.sub("", "\n".join(parts)).strip("\n"), note
 
 
 def without_middle(text: str, dropped: int = 0, name: str = "") -> str:

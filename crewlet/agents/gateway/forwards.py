@@ -1,0 +1,79 @@
+"""Gives each listed server an address in the sandbox, for clients that know no proxy.
+
+The relay listens there, and asks the gateway for a tunnel like any other client. So the gateway
+alone decides what is reached.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from ipaddress import IPv4Address, IPv4Network, IPv6Network
+from pathlib import Path
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.agents.workspaces.sandbox import HOSTS_FILE
+from crewlet.company.hosts import LOCALHOST, entry_for, is_host, rules_of
+
+FIRST_PORT: Final = 1024
+"""No process of a sandbox has the right to listen on a lower one."""
+
+_OWN: Final = IPv4Address("127.0.0.1")
+_FOR_NAMES: Final = IPv4Address("127.1.0.1")
+"""The relay takes only addresses below this one for the sandbox's own."""
+
+
+class Forward(Struct, frozen=True):
+    """A connection to `address` and `port` in the sandbox leads to that port of `host`."""
+
+    address: str
+    port: int
+    host: str
+
+    @property
+    def is_to_loopback(self) -> bool:
+        return self.host in (self.address, LOCALHOST)
+
+    def __str__(self) -> str:
+        return f"{self.address}={entry_for(self.host, self.port)}"
+
+
+def forwards_of(entries: Iterable[str]) -> list[Forward]:
+    """Only the proxy leads to a pattern of names, or to an address outside loopback."""
+    names = {LOCALHOST: _OWN, os.uname().nodename.lower(): _OWN}
+    found: dict[tuple[str, int], Forward] = {}
+    for rule in (rule for entry in entries for rule in rules_of(entry)):
+        for port in (port for port in rule.ports if port >= FIRST_PORT):
+            if not isinstance(rule.hosts, str):
+                for address in _on_loopback(rule.hosts):
+                    found.setdefault((address, port), Forward(address, port, address))
+            elif is_host(rule.hosts):
+                address = str(names.setdefault(rule.hosts, _FOR_NAMES + len(names)))
+                found.setdefault((address, port), Forward(address, port, rule.hosts))
+    return list(found.values())
+
+
+def _on_loopback(network: IPv4Network | IPv6Network) -> Iterator[str]:
+    if _OWN in network:
+        yield str(_OWN)
+    elif network.is_loopback:
+        yield str(network.network_address)
+
+
+def hosts_file(forwards: Iterable[Forward], folder: Path) -> Path:
+    """Write the sandbox's /etc/hosts. Raises OSError.
+
+    The machine's own name may have an address that the sandbox lacks, as in a container."""
+    lines = [f"{_OWN} {LOCALHOST} {os.uname().nodename}\n"]
+    lines += (f"{one.address} {one.host}\n" for one in forwards if not one.is_to_loopback)
+    text = os.fsencode("".join(dict.fromkeys(lines)))
+    file = folder / f"hosts-{hashlib.sha256(text).hexdigest()[:16]}"
+    if not file.exists():
+        with suppress(OSError):
+            text += HOSTS_FILE.read_bytes()
+        file.write_bytes(text)
+    return file

@@ -1,0 +1,37 @@
+"""Finds how much memory the node may use, from which a command's default limit follows."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import psutil
+
+STEP_MB: Final = 512
+
+
+@functools.cache
+def half_of_the_memory_mb(root: Path = Path("/")) -> int:
+    """Of the machine or of the node's cgroup, whichever is smaller."""
+    total: int = psutil.virtual_memory().total
+    half_mb = min([total, *_limits_of_cgroups(root)]) // 2**21
+    return half_mb if half_mb < STEP_MB else round(half_mb / STEP_MB) * STEP_MB
+
+
+def _limits_of_cgroups(root: Path) -> Iterator[int]:
+    """The limit of each group above the node's counts too. A container shows its own at the top."""
+    lines = []
+    with suppress(OSError):
+        lines = (root / "proc/self/cgroup").read_text().splitlines()
+    for line in lines:
+        _, controllers, group = line.split(":", 2)
+        if controllers not in ("", "memory"):
+            continue
+        name = "memory.limit_in_bytes" if controllers else "memory.max"
+        below = Path(group.lstrip("/"))
+        for folder in (below, *below.parents):
+            with suppress(OSError, ValueError):  # "max" means no limit
+                yield int((root / "sys/fs/cgroup" / controllers / folder / name).read_text())

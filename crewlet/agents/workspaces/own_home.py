@@ -1,0 +1,66 @@
+"""Gives the user's own command or tool server a home in the sandbox, like that of an agent."""
+
+from __future__ import annotations
+
+import os
+import site
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from crewlet.agents.workspaces.toolchains import tool_variables
+from crewlet.company.sections.workspace import WorkspaceSpec
+
+_OF_THE_USERS_HOME: Final = tuple(
+    f"XDG_{kind}_HOME" for kind in ("CACHE", "CONFIG", "DATA", "STATE")
+)
+_SHARED_BY_TOOLS: Final = (".cache", ".config")
+
+
+def with_own_home(
+    inherited: Mapping[str, str], spec: WorkspaceSpec, folder: Path, cache: Path | None = None
+) -> dict[str, str]:
+    """Make the home in the new, writable `folder`, and return all variables. Raises OSError.
+
+    The PATH stays the node's, because the command may need crewlet or the packages beside it."""
+    home = folder / "home"
+    home.mkdir()
+    _link(_listed_in_home(spec.read or ()), home)
+    tools = tool_variables(spec, home, cache or folder / "cache")
+    tools.pop("PATH", None)
+    if (home / ".cache").exists():  # `read` shows something there, such as Playwright's browsers
+        del tools["XDG_CACHE_HOME"]
+    if options := inherited.get("JAVA_TOOL_OPTIONS"):
+        tools["JAVA_TOOL_OPTIONS"] = f"{tools.get('JAVA_TOOL_OPTIONS', '')} {options}"
+    if not spec.wrapper and Path(site.getusersitepackages()).is_dir():
+        tools["PYTHONUSERBASE"] = site.getuserbase()
+    kept = {name: value for name, value in inherited.items() if name not in _OF_THE_USERS_HOME}
+    return {**kept, **tools, "HOME": str(home)}
+
+
+def _listed_in_home(entries: Iterable[str]) -> Iterator[Path]:
+    """Yield the paths that `read` shows in the user's home, and for the whole home its entries."""
+    user = _users_home()
+    left = [Path(os.path.normpath(os.path.expanduser(one))) for one in entries]  # noqa: PTH111
+    split = (user, *(user / name for name in _SHARED_BY_TOOLS))
+    while left:
+        if (path := left.pop()) in split:
+            with suppress(OSError):
+                left += path.iterdir()
+        elif path.is_relative_to(user):
+            yield path
+
+
+def _link(paths: Iterable[Path], home: Path) -> None:
+    """`~/fixtures` then means the same as in `read`. The sandbox decides what a link shows."""
+    listed = set(paths)
+    for path in listed:
+        if listed.isdisjoint(path.parents):
+            link = home / path.relative_to(_users_home())
+            link.parent.mkdir(parents=True, exist_ok=True)
+            link.symlink_to(path)
+
+
+def _users_home() -> Path:
+    return Path(os.path.expanduser("~"))  # noqa: PTH111 - it never raises
