@@ -48,7 +48,9 @@ DAILY: Final = (
 
 TOPICS: Final = {
     "Start": "init up demo doctor eval secret check dashboard invite service",
-    "Work": "report review todo answer approve refuse work page artifact data chat send task",
+    "Work": (
+        "report review todo answer approve refuse work page artifact data chat send task history"
+    ),
     "Agents": "seats seat why tell ask channel run budget schedule tools workspace lesson skill "
     "mcp",
     "Inspect": "status top ps tree inflight turn events event trace spend usage alarms inbox "

@@ -13,6 +13,7 @@ from crewlet.cli.apply import apply
 from crewlet.cli.artifact import artifact
 from crewlet.cli.budget import budget
 from crewlet.cli.channel import ask, channel
+from crewlet.cli.conversation import history
 from crewlet.cli.dashboard import dashboard, invite
 from crewlet.cli.data import data
 from crewlet.cli.decisions.review import review
@@ -51,6 +52,7 @@ from crewlet.cli.workspace import workspace
 OPERATING: Final = (
     send,
     task,
+    history,
     chat,
     report,
     review,

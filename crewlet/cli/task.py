@@ -14,7 +14,7 @@ import click
 from crewlet.cli.draft_printer import DraftPrinter
 from crewlet.cli.exits import REFUSED, Failed
 from crewlet.cli.groups import OrderedGroup
-from crewlet.cli.history import SECONDS
+from crewlet.cli.history import SECONDS, seconds
 from crewlet.cli.node_client import ask
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode
@@ -41,6 +41,12 @@ TASKS: Final = (
     Column("detail", free=True),
 )
 
+STEPS: Final = (
+    Column("started_at", "started (utc)"),
+    Column("took"),
+    Column("name", "finished step", free=True),
+)
+
 
 def seconds_option(
     context: click.Context, option: click.Parameter, text: str | None
@@ -48,12 +54,12 @@ def seconds_option(
     if text is None:
         return None
     span = re.fullmatch(r"([0-9]*\.?[0-9]+)([smhd]?)", text)
-    seconds = float(span[1]) * SECONDS[span[2] or "s"] if span else -1.0
-    if not 0 <= seconds <= MAX_WAIT_S:
+    span_s = float(span[1]) * SECONDS[span[2] or "s"] if span else -1.0
+    if not 0 <= span_s <= MAX_WAIT_S:
         raise click.BadParameter(f"{text[:64]!r}: write 90, 90s, 10m, 2h or 1d, and at most 30d")
-    if not seconds and option.name == "expires_s":
+    if not span_s and option.name == "expires_s":
         raise click.BadParameter(f"{text[:64]!r}: the task would never run; write more than 0")
-    return seconds
+    return span_s
 
 
 def checked_id(id: str) -> str:
@@ -82,7 +88,7 @@ def checked_id(id: str) -> str:
 )
 @remote_options
 def show(handle: str, id: str, follow: bool, data: Path, out: Output) -> None:
-    """Show the state of a task, and its progress or its result.
+    """Show the state of a task, and its progress or its result, and its steps.
 
     ID is the one that `crewlet send --id` or a program gave the task.
     """
@@ -202,7 +208,20 @@ def _refuse_unknown(status: Mapping[str, Any]) -> None:
 
 
 def _print_fields(status: Mapping[str, Any], out: Output) -> None:
-    out.one(encode({name: value for name, value in _readable(status).items() if value}))
+    fields = _readable(status)
+    steps = fields.pop("steps", ())
+    out.one(encode({name: value for name, value in fields.items() if value}))
+    if steps:
+        click.echo()
+        out.rows((encode(_readable_step(step)) for step in steps), STEPS)
+
+
+def _readable_step(step: Mapping[str, Any]) -> dict[str, Any]:
+    return {
+        **step,
+        "started_at": f"{step['started_at'][:19]}Z",
+        "took": seconds(step["duration_s"]),
+    }
 
 
 def _readable(row: Mapping[str, Any]) -> dict[str, Any]:

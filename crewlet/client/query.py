@@ -12,8 +12,14 @@ from msgspec import structs
 from crewlet import topics
 from crewlet.client.transport import Cause, Miss, Verb
 from crewlet.client.tries import Steps, Target, Tries
-from crewlet.common.task_arguments import check_delay, check_handle, check_id, check_page
-from crewlet.common.task_status import DelayedTask, TaskStatus
+from crewlet.common.task_arguments import (
+    check_delay,
+    check_handle,
+    check_history,
+    check_id,
+    check_page,
+)
+from crewlet.common.task_status import DelayedTask, HistoryPage, TaskStatus
 from crewlet.errors import NodeRefused
 
 T = TypeVar("T")
@@ -58,6 +64,19 @@ class Query(Tries):
         check_handle(handle)
         return (yield from self._rows("task.delayed", {"handle": handle}, list[DelayedTask]))
 
+    def history(
+        self, handle: str, conversation: str, limit: int, before: str
+    ) -> Steps[HistoryPage]:
+        _check_seat(handle)
+        check_history(conversation, limit, before)
+        args = {
+            "handle": handle,
+            "conversation": conversation,
+            "limit": int(limit),
+            "before": before,
+        }
+        return (yield from self._rows("task.history", args, list[HistoryPage]))[0]
+
     def _missed(self, target: Target, miss: Miss) -> None:
         """A node may take seconds to refuse, so a last try that is cut short says nothing new."""
         refusal = self._refusals.pop(target, "")
@@ -83,7 +102,11 @@ class Query(Tries):
 
 def check_named(handle: str, id: str) -> None:
     """Raise NodeRefused unless these can name a task."""
+    _check_seat(handle)
+    check_id(id)
+
+
+def _check_seat(handle: str) -> None:
     check_handle(handle)
     if not topics.is_handle(handle):  # it would change the path of a URL
         raise NodeRefused(f"{reprlib.repr(handle)} is not the handle of a seat")
-    check_id(id)

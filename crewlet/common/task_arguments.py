@@ -33,6 +33,11 @@ when it starts."""
 LISTED: Final = ("waiting", "running", "delayed", "failed")
 MAX_PAGE: Final = 1000
 
+MAX_EXCHANGES: Final = 200
+"""The most tasks on a page of `history`."""
+
+NO_CURSOR: Final = "`before` is the `before` of the previous page, or empty"
+
 
 def check_task(
     handle: object,
@@ -51,8 +56,8 @@ def check_task(
     check_handle(handle)
     if sender is not None and not _encoded("sender", sender).startswith(b'"'):
         raise _wrong_type("sender", sender)
-    if not _is_name(conversation):
-        raise NodeRefused(f"a conversation's name has up to {MAX_NAME} letters, digits and _:.@-")
+    if conversation != "":
+        check_conversation(conversation)
     if id is not None:
         check_id(id)
     if not isinstance(outsider, bool):
@@ -71,10 +76,27 @@ def check_page(state: object, limit: object, after: object) -> None:
     """Raise NodeRefused for a wrong argument of `tasks`."""
     if state is not None and state not in LISTED:
         raise NodeRefused(f"state={reprlib.repr(state)} must be one of {', '.join(LISTED)}")
-    if isinstance(limit, bool) or not isinstance(limit, int) or not 1 <= limit <= MAX_PAGE:
-        raise NodeRefused(f"limit={reprlib.repr(limit)} must be a number from 1 to {MAX_PAGE}")
+    _check_limit(limit, MAX_PAGE)
     if after != "":
         check_id(after)
+
+
+def check_history(conversation: object, limit: object, before: object) -> None:
+    """Raise NodeRefused for a wrong argument of `history`."""
+    check_conversation(conversation)
+    _check_limit(limit, MAX_EXCHANGES)
+    if not isinstance(before, str) or not re.fullmatch(r"[\w-]{0,1000}", before, re.ASCII):
+        raise NodeRefused(NO_CURSOR)
+
+
+def check_conversation(name: object) -> None:
+    if not name or not _is_name(name):
+        raise NodeRefused(f"a conversation's name has up to {MAX_NAME} letters, digits and _:.@-")
+
+
+def _check_limit(limit: object, most: int) -> None:
+    if isinstance(limit, bool) or not isinstance(limit, int) or not 1 <= limit <= most:
+        raise NodeRefused(f"limit={reprlib.repr(limit)} must be a number from 1 to {most}")
 
 
 def task_text(value: object) -> str:

@@ -9,7 +9,15 @@ from msgspec import Struct
 
 from crewlet.errors import TaskFailed
 
-__all__ = ["DelayedTask", "Piece", "StepStatus", "TaskState", "TaskStatus"]
+__all__ = [
+    "DelayedTask",
+    "Exchange",
+    "HistoryPage",
+    "Piece",
+    "StepStatus",
+    "TaskState",
+    "TaskStatus",
+]
 
 CHECK_FAILED: Final = "check_failed"
 
@@ -70,6 +78,38 @@ class DelayedTask(Struct, frozen=True, kw_only=True):
     expires_at: datetime | None = None
     sender: str = ""
     text: str = ""
+
+
+class Exchange(Struct, frozen=True, kw_only=True):
+    """A task of a conversation: the `text` that its `sender` sent `at` that time, and its result.
+
+    `id` is the sender's own, or empty. `turn_id` names its latest turn, if that is recorded. The
+    other fields are those of `TaskStatus`. The state is `unknown` if its end was not recorded.
+    """
+
+    id: str
+    event_id: str
+    at: datetime
+    sender: str
+    text: str
+    state: TaskState
+    answer: str | None = None
+    outcome: str = ""
+    reason: str = ""
+    progress: str = ""
+    turn_id: str = ""
+
+
+class HistoryPage(Struct, frozen=True, kw_only=True):
+    """A page of a conversation. Its `exchanges` are the oldest first.
+
+    Pass `before` to get the older ones; it is empty if there are none. `complete` is false if a
+    part may be missing, because a node of the fleet is down or has crashed.
+    """
+
+    exchanges: tuple[Exchange, ...]
+    before: str
+    complete: bool
 
 
 class Piece(Struct, frozen=True):

@@ -16,6 +16,7 @@ from crewlet.broker.peeking import PeeksFurther
 from crewlet.broker.port import CompanyBroker, DeadLetter, Waiting
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode
+from crewlet.events.bodies.tasks import continued_by
 from crewlet.node.timer_rows import TimerRows
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.runs.events import held_events, resumed_turn, triggers_of
@@ -58,6 +59,7 @@ async def _outside_inboxes(broker: CompanyBroker, further: Sequence[OpenIds]) ->
     for stored in await RunStore(broker.store).list():
         if not (run := stored.run).told:
             ids.update(run.origin.triggers, [run.origin.turn_id])
+            ids.update(task.id for task in run.origin.tasks)
             ids.update([run.reply.event_id] if run.reply else [])
             ids.update(id for _, event in held_events(run) for id in ids_of(event))
     async for letter, event in dead_events(broker):
@@ -71,6 +73,7 @@ async def _outside_inboxes(broker: CompanyBroker, further: Sequence[OpenIds]) ->
 def ids_of(event: Event) -> list[str]:
     """The message's own ids, and those of the work that it continues."""
     others = [resumed_turn(event), event.value("channel_id", str, ""), source_key(event)]
+    others += [task.id for task in continued_by(event)]
     return [*triggers_of([event]), *filter(None, others)]
 
 

@@ -53,6 +53,7 @@ class Publisher:
         self._broadcasting = broker if isinstance(broker, Broadcasting) else None
         self._node_id = node_id
         self._clock = clock
+        self._made_at = clock.now()
         self._listeners: list[Listener] = []
         self._recorders: list[Recorder] = []
         self._unconfirmed: list[Listener] = []
@@ -70,6 +71,13 @@ class Publisher:
         Relays and duplicates are left out, so that a fleet records each event once.
         """
         self._recorders.append(recorder)
+
+    def record_again(self, event: Event) -> None:
+        """Give the recorders an event that an earlier process of this node has published.
+
+        A crash loses the last events that a recorder has taken, and only a mailbox has a task."""
+        if event.node == self._node_id and event.timestamp < self._made_at:
+            self._tell_recorders(event, encode(event), None)
 
     def on_unconfirmed(self, listener: Listener) -> None:
         """Call the listener if only the broker knows whether it has stored a publish."""

@@ -202,7 +202,7 @@ class Tasks:
         self, handle: str, state: str | None, limit: int, after: str
     ) -> list[TaskStatus]:
         """Raises as `status`."""
-        await self._check_seat(handle)
+        await self.check_seat(handle)
         check_page(state, limit, after)
         view = SeatView()
         if state not in ("failed", "delayed"):
@@ -213,7 +213,7 @@ class Tasks:
 
     async def delayed(self, handle: str = "") -> list[DelayedTask]:
         if handle != "":
-            await self._check_seat(handle)
+            await self.check_seat(handle)
         return await self._host.timers.delayed(handle)
 
     async def has_tasks(self, handle: str) -> bool:
@@ -228,13 +228,13 @@ class Tasks:
         seat = self._host.company().seat(handle)
         return seat is None or not seat.is_agent
 
-    async def _check_seat(self, handle: str) -> None:
+    async def check_seat(self, handle: str) -> None:
         check_handle(handle)
         if not await self.has_tasks(handle):
             check_seat(self._host.company(), handle)
 
     async def _check(self, handle: str, id: str) -> None:
-        await self._check_seat(handle)
+        await self.check_seat(handle)
         check_id(id)
 
     async def _facts(self, handle: str, id: str) -> Facts:

@@ -9,10 +9,11 @@ from typing import Final
 from msgspec import Struct
 
 from actors.admin import Caller, Refused
-from crewlet.common.task_status import DelayedTask, TaskStatus
+from crewlet.common.task_status import DelayedTask, HistoryPage, TaskStatus
 from crewlet.errors import NodeRefused
 from crewlet.framework.operation import ACT, Done, OfAnySeat, Rows, Verbs, agent_of, the_handle
 from crewlet.node.parts import NodeParts
+from crewlet.node.tasks.history import read_history
 from crewlet.node.tasks.service import NoOwner
 
 CANCEL_S: Final = 8.0
@@ -43,6 +44,17 @@ class Page(Struct, frozen=True, forbid_unknown_fields=True):
     state: str = ""
     limit: int = 100
     after: str = ""
+
+
+class OfConversation(Struct, frozen=True, forbid_unknown_fields=True):
+    """`conversation` is the name that its tasks were sent with.
+
+    `before` is that of the previous page."""
+
+    handle: str
+    conversation: str
+    limit: int = 50
+    before: str = ""
 
 
 class SetProgress(Struct, frozen=True, forbid_unknown_fields=True):
@@ -142,6 +154,23 @@ async def delayed(node: NodeParts, args: OfAnySeat, caller: Caller) -> Rows:
         await _check_seat(node, args.handle)
     for row in await node.tasks.delayed(args.handle):
         yield row
+
+
+@VERBS.add(
+    "task.history",
+    OfConversation,
+    people_only=True,
+    route="GET /history/{handle}",
+    about="A page of a conversation's tasks and answers, the newest page first",
+    row=HistoryPage,
+)
+async def history(node: NodeParts, args: OfConversation, caller: Caller) -> Rows:
+    await _check_seat(node, args.handle)
+    with _refusing():
+        page = await read_history(
+            node, node.history, node.tasks, args.handle, args.conversation, args.limit, args.before
+        )
+    yield page
 
 
 @VERBS.add("task.progress", SetProgress, as_turn=lambda args: args.turn_id)

@@ -7,6 +7,7 @@ from typing import Literal, TypeAlias
 
 from msgspec import Raw, Struct
 
+from crewlet.common.task_status import StepStatus
 from crewlet.events.phases import Round, Spend, ToolUse
 from crewlet.storage.event_store.rows import EventRow
 
@@ -159,7 +160,8 @@ class TurnAnswer(Struct, frozen=True, kw_only=True):
 
     `events` are oldest first; `omitted` events were cut from the middle. `traceback` is set if the
     handler of the last attempt raised. `work` is the node's own line about the checkout.
-    `asked` names the colleagues whom the turn has asked, if `answer` has only the receipts."""
+    `asked` names the colleagues whom the turn has asked, if `answer` has only the receipts.
+    `steps` are the finished steps of its tasks, also of their other turns, without the values."""
 
     summary: TurnRow | None
     input: tuple[TurnInput, ...]
@@ -168,6 +170,7 @@ class TurnAnswer(Struct, frozen=True, kw_only=True):
     work: str = ""
     work_failed: bool = False
     asked: str = ""
+    steps: tuple[StepStatus, ...] = ()
     phases: tuple[Phase, ...]
     events: tuple[EventRow, ...]
     omitted: int

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Callable, Sequence
-from typing import Final
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, TypeAlias
 
 from msgspec.structs import asdict, replace
 
 from actors.admin import Refused
+from crewlet.common.task_status import StepStatus
 from crewlet.events import types
+from crewlet.events.bodies.tasks import TaskRef
 from crewlet.storage.event_store.rows import (
     EventRow,
     Filter,
@@ -47,6 +49,9 @@ RECENT_S: Final = 300.0
 
 _SHORT_ID: Final = re.compile(r"(turn-)?[0-9a-f]{6}[0-9a-f-]{0,29}")
 _KINDS: Final = ("turn", "event", "trace", "conversation", "seat")
+
+ReadSteps: TypeAlias = Callable[[str, Sequence[TaskRef]], Awaitable[tuple[StepStatus, ...]]]
+"""Returns the finished steps of a seat's tasks."""
 
 
 class FleetHistory:
@@ -194,7 +199,7 @@ class FleetHistory:
             raise Refused("bad_args", f"several turns start with {id}: {', '.join(found)}", exit=2)
         return found[0] if found else id
 
-    async def turn(self, args: ById) -> answers.TurnAnswer:
+    async def turn(self, args: ById, steps: ReadSteps | None = None) -> answers.TurnAnswer:
         args = ById(await self.whole_turn_id(args.id))
         read = self._begin()
         replies = await read.ask("turn", ids=(args.id,), until_s=FIRST_OF_TWO_S)
@@ -208,8 +213,11 @@ class FleetHistory:
             coverage = self._coverage(read, min(keys).microseconds)
         else:
             coverage = self._coverage(read, read.floor)
+        summary = turns.fold_turn(marks, read.restarts()) if marks else None
+        tasks = turn_detail.tasks_of(events, inputs)
         return answers.TurnAnswer(
-            summary=turns.fold_turn(marks, read.restarts()) if marks else None,
+            summary=summary,
+            steps=await steps(summary.seat, tasks) if steps and summary else (),
             input=tuple(map(turn_detail.input_of, inputs)),
             answer=turn_detail.answer_of(events),
             traceback=turn_detail.traceback_of(events),

@@ -9,6 +9,7 @@ from typing import Final
 
 from crewlet.common.wording import ASK_RECEIPT
 from crewlet.events import Event, types
+from crewlet.events.bodies.tasks import TaskRef, continued_by
 from crewlet.events.phases import Round, Spend, ToolUse
 from crewlet.storage.event_store.rows import StoredEvent
 from crewlet.storage.history.answers import Phase, TurnInput
@@ -29,6 +30,16 @@ def triggers_of(events: Sequence[StoredEvent]) -> tuple[str, ...]:
     starts = _of_type(events, types.AGENT_TURN_STARTED)
     ids = (id for event in starts for id in event.value("triggers", tuple[str, ...], ()))
     return tuple(dict.fromkeys(ids))[-MAX_INPUTS:]
+
+
+def tasks_of(events: Sequence[StoredEvent], inputs: Sequence[StoredEvent]) -> list[TaskRef]:
+    """Return the tasks that the turn's steps can belong to."""
+    starts = _of_type(events, types.AGENT_TURN_STARTED)
+    times = {stored.row.id: stored.row.at for stored in inputs}
+    found = {id: TaskRef(id, times.get(id, starts[0].timestamp)) for id in triggers_of(events)} | {
+        task.id: task for start in starts for task in continued_by(start)
+    }
+    return list(found.values())[-MAX_INPUTS:]
 
 
 def is_woken_by_seat(start: StoredEvent) -> bool:

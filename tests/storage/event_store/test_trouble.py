@@ -239,7 +239,7 @@ def test_the_retention_of_the_node_file_covers_the_event_store(tmp_path, hours, 
             await node.record.flush()
             await asyncio.sleep(3700)
             await node.record.flush()
-            rows = (await node.history.events(EventsArgs(limit=500))).rows
+            rows = (await node.parts.history.events(EventsArgs(limit=500))).rows
             assert [row.id[4:] for row in rows if row.id.startswith("old-")] == kept
             assert len(list(tmp_path.glob("record/*.db"))) <= len(kept) + 1
 

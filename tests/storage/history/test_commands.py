@@ -93,5 +93,5 @@ def test_the_start_of_an_id_finds_a_turn_or_an_event(crewlet) -> None:
     assert "no node has recorded" in crewlet(f"turn show {short[:5]}", 3).err
     event = json.loads(crewlet("events -o json").out)[0]["id"]
     for length in (6, 8, 11):
-        found = crewlet.run(crewlet.node.history.find(ById(event[:length])))
+        found = crewlet.run(crewlet.node.parts.history.find(ById(event[:length])))
         assert event in found.events

@@ -34,7 +34,7 @@ VERBS = [
     ("operator", False, "company.diff company.file secret.ls turn.stop turn.transcript"),
     ("operator", False, "task.cancel workspace.branches workspace.decide workspace.diff"),
     ("operator", False, "workspace.parts_diff workspace.review"),
-    ("operator", False, "answer.stream task.reschedule task.retry task.stream"),
+    ("operator", False, "answer.stream task.history task.reschedule task.retry task.stream"),
     ("admin", False, "backup company.edit invite secret.set"),
     ("admin", False, "iam.add iam.end_all iam.rm iam.set iam.trail"),
     (None, True, "alarms.local artifact.read ask consumer.ls drain events history.search"),

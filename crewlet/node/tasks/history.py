@@ -1,0 +1,208 @@
+"""Reads a page of what a conversation has asked and what was answered.
+
+The texts come from the fleet's event stores, which index them by conversation. A task whose end is
+not there gets its state from its own rows, as `status` does.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Final
+
+from msgspec import structs
+
+from actors.admin import Refused
+from crewlet.broker.queue.decode import CHAT
+from crewlet.common.task_arguments import NO_CURSOR, check_history
+from crewlet.common.task_status import Exchange, HistoryPage
+from crewlet.errors import NodeRefused
+from crewlet.events import Event, decode, types
+from crewlet.events.bodies.tasks import TaskRef, task_id_of
+from crewlet.events.ids import derived_id
+from crewlet.node.core import NodeCore
+from crewlet.node.task_ids import KEPT
+from crewlet.node.task_rows import TaskRows
+from crewlet.node.tasks.exchanges import Exchanges, Mark
+from crewlet.node.tasks.listing import AT_ONCE
+from crewlet.node.tasks.service import Tasks
+from crewlet.node.tasks.steps import is_row_of
+from crewlet.storage.event_store.rows import Key, micros, moment
+from crewlet.storage.history.answers import EventDetailPage
+from crewlet.storage.history.arguments import MAX_PAGE, ById, EventsArgs
+from crewlet.storage.history.cursor import cursor_of, key_of
+from crewlet.storage.history.reader import FleetHistory
+from crewlet.storage.history.wire import NO_BODY
+from crewlet.turns.attempt import FINISHED
+from crewlet.turns.ledger import Ledger
+
+MAX_CHARS: Final = 4_000_000
+"""A page ends before its texts pass this, unless it would be empty."""
+
+SKEW: Final = timedelta(seconds=5)
+"""A turn's events may seem this much older than its task, if another node has sent that."""
+
+EVENT_LATE: Final = timedelta(minutes=1)
+"""After this time, a turn in the ledger without an event of its end has lost that to a crash."""
+
+TURNS: Final = "agent_turn_*"
+
+
+async def read_history(
+    core: NodeCore,
+    events: FleetHistory,
+    tasks: Tasks,
+    handle: str,
+    conversation: str,
+    limit: int,
+    before: str,
+) -> HistoryPage:
+    """Raises NodeRefused for a wrong seat or argument, and StoreUnavailable."""
+    check_history(conversation, limit, before)
+    await tasks.check_seat(handle)
+    key = CHAT + conversation.removeprefix(CHAT)
+    try:
+        key_of("events", before)
+    except Refused:
+        raise NodeRefused(NO_CURSOR) from None
+    try:
+        return await _PageReader(core, events.uncounted(), tasks, handle, key).read(limit, before)
+    except Refused as refusal:  # no node has an event store
+        raise NodeRefused(str(refusal)) from None
+
+
+class _PageReader:
+    """One call."""
+
+    def __init__(
+        self, core: NodeCore, events: FleetHistory, tasks: Tasks, handle: str, conversation: str
+    ) -> None:
+        self._events = events
+        self._tasks = tasks
+        self._rows = TaskRows(core.broker.store, core.clock)
+        self._ledger = Ledger(core.broker.store)
+        self._now = core.clock.now()
+        self._handle = handle
+        self._own = EventsArgs(seat=handle, conversation=conversation)
+        self._page = Exchanges(())
+        self._from_rows: dict[tuple[str, datetime], Exchange] = {}
+        self._is_complete = True
+
+    async def read(self, limit: int, before: str) -> HistoryPage:
+        wanted = structs.replace(self._own, type=types.TASK_ASSIGNED, cursor=before)
+        asked = await self._events.details(wanted, limit)
+        self._page = Exchanges(self._opened(asked))
+        if self._page.tasks:
+            edge = key_of("events", before)
+            await self._find_ends(None if edge is None else moment(edge.microseconds))
+        exchanges = [self._exchange_of(task) for task in self._page.tasks]
+        kept = _fitting(exchanges)
+        cursor = asked.cursor
+        if len(kept) < len(exchanges):
+            cursor = cursor_of("events", Key(micros(kept[-1].at), kept[-1].event_id))
+        return HistoryPage(exchanges=tuple(kept[::-1]), before=cursor, complete=self._is_complete)
+
+    async def _find_ends(self, until: datetime | None) -> None:
+        """Most tasks end before the conversation's next one, which begins the newer page at
+        `until`. So the time after it is read only for the others, in growing periods."""
+        since = self._page.tasks[-1].timestamp - SKEW
+        await self._read_turns(since, until)
+        await self._for_each_open(self._read_rows)
+        while until is not None and self._open():
+            span = until - since
+            since = until
+            until = until + 2 * span if until + 2 * span < self._now else None
+            await self._read_turns(since, until)
+        await self._for_each_open(self._read_other_ends)
+
+    def _open(self) -> list[Event]:
+        unended = (task for task in self._page.tasks if not self._page.has_ended(task))
+        return [task for task in unended if (task.id, task.timestamp) not in self._from_rows]
+
+    async def _for_each_open(self, read: Callable[[Event], Awaitable[None]]) -> None:
+        tasks = self._open()
+        for at in range(0, len(tasks), AT_ONCE):
+            await asyncio.gather(*map(read, tasks[at : at + AT_ONCE]))
+
+    async def _read_turns(self, since: datetime, until: datetime | None) -> None:
+        """Read the period from its end, until each task has ended."""
+        limit = min(MAX_PAGE, 2 * len(self._page.tasks) + 10)  # a start and an end for each
+        wanted = structs.replace(self._own, type=TURNS, since=since, until=until, limit=limit)
+        while self._open():
+            page = await self._events.details(wanted)
+            for event in self._opened(page):
+                self._page.add(event)
+            if not page.cursor:
+                return
+            wanted = structs.replace(wanted, cursor=page.cursor, limit=MAX_PAGE)
+
+    async def _read_rows(self, task: Event) -> None:
+        if not (id := task_id_of(task)):
+            return
+        if not is_row_of(await self._rows.get(task.id), TaskRef(task.id, task.timestamp)):
+            return
+        status = await self._tasks.status(self._handle, id)
+        if status.state not in ("unknown", "delayed"):
+            self._from_rows[task.id, task.timestamp] = structs.replace(
+                self._page.exchange_of(task),
+                state=status.state,
+                answer=status.answer,
+                outcome=status.outcome,
+                reason=status.reason if status.state == "failed" else "",
+                progress=status.progress,
+            )
+
+    async def _read_other_ends(self, task: Event) -> None:
+        """For a task without rows of its own. These ends are recorded in no conversation."""
+        dead = EventsArgs(trace=task.trace.trace_id, type=types.DEAD_LETTER_STORED, limit=MAX_PAGE)
+        for event in self._opened(await self._events.details(dead)):
+            self._page.add(event)
+        if task_id_of(task):
+            with suppress(Refused):  # it has no such event
+                ended = await self._events.event(ById(derived_id(task.id, types.TASK_ENDED)))
+                if ended.event != NO_BODY:
+                    self._page.add(decode(bytes(ended.event)))
+        elif self._page.exchange_of(task).state != "failed":
+            await self._read_ledger(task)
+
+    async def _read_ledger(self, task: Event) -> None:
+        """A task that was taken as the answer to a question has no turn, and so no events."""
+        worked = await self._ledger.with_result(self._handle, task.id)
+        mark = self._page.mark_of(task)
+        if worked is None:
+            return
+        if not worked.turn_id.startswith("turn-"):
+            self._page.mark(task, Mark(at=self._now, outcome=FINISHED, answer="", final=True))
+        elif (mark is None or mark.at < worked.completed_at) and (
+            worked.completed_at + EVENT_LATE < self._now
+        ):
+            self._is_complete = False
+            self._from_rows[task.id, task.timestamp] = _unknown(self._page.exchange_of(task))
+
+    def _exchange_of(self, task: Event) -> Exchange:
+        if (exchange := self._from_rows.get((task.id, task.timestamp))) is not None:
+            return exchange
+        exchange = self._page.exchange_of(task)
+        has_lost_its_row = self._page.mark_of(task) is None and task.timestamp + KEPT < self._now
+        return _unknown(exchange) if has_lost_its_row else exchange
+
+    def _opened(self, page: EventDetailPage) -> list[Event]:
+        self._is_complete &= page.coverage.complete
+        return [decode(bytes(one.event)) for one in page.rows if one.event != NO_BODY]
+
+
+def _unknown(exchange: Exchange) -> Exchange:
+    return structs.replace(exchange, state="unknown")
+
+
+def _fitting(exchanges: Sequence[Exchange]) -> list[Exchange]:
+    kept: list[Exchange] = []
+    chars = 0
+    for one in exchanges:
+        chars += len(one.text) + len(one.answer or "")
+        if kept and chars > MAX_CHARS:
+            break
+        kept.append(one)
+    return kept
