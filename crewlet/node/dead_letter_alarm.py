@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -52,7 +53,7 @@ log = structlog.get_logger(__name__)
 
 
 class DeadLetterAlarm:
-    """`run` is the singleton's task."""
+    """`run` is the singleton's task. It also finishes the replays that were cut."""
 
     def __init__(
         self, company: Callable[[], Company], broker: CompanyBroker, queue: Publisher, clock: Clock
@@ -62,7 +63,6 @@ class DeadLetterAlarm:
         self._queue = queue
         self._clock = clock
         self._marks = LetterMarks(broker, clock)
-        self._replays_at = 0.0
 
     async def run(self, chores: Chores, lease: SeatLease) -> None:
         stored = asyncio.Event()
@@ -75,19 +75,15 @@ class DeadLetterAlarm:
             )
             await self.announce_new(lease)
 
+        finish = partial(finish_cut_replays, self._broker, Ledger(self._broker.store), self._clock)
+        announcing = Chore("dead-letters", announce, POLL_S, wake=stored, linger_s=SETTLE_S)
         try:
-            await chores.run(
-                Chore("dead-letters", announce, POLL_S, wake=stored, linger_s=SETTLE_S)
-            )
+            async with asyncio.TaskGroup() as both:
+                both.create_task(chores.run(announcing))
+                both.create_task(chores.run(Chore("cut-replays", finish, REPLAYS_S)))
         finally:
             if subscription is not None:
                 await subscription.close()
-
-    async def _finish_replays(self) -> None:
-        if self._clock.monotonic() >= self._replays_at:
-            # Set first, so that a replay which keeps failing does not stop the announcements.
-            self._replays_at = self._clock.monotonic() + REPLAYS_S
-            await finish_cut_replays(self._broker, Ledger(self._broker.store), self._clock)
 
     async def announce_new(self, lease: SeatLease) -> None:
         """Announce the dead letters after the cursor, oldest first."""

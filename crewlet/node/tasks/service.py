@@ -15,13 +15,15 @@ from msgspec import Struct, structs
 from actors.fleet.lease import SeatLease
 from crewlet import topics
 from crewlet.broker.ask_node import NoReply, ask_node
+from crewlet.broker.letter_reads import event_of
 from crewlet.broker.port import DeadLetter, Subscription
 from crewlet.common.task_arguments import check_delay, check_handle, check_id, check_page
 from crewlet.common.task_status import DelayedTask, TaskStatus
 from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.events import Event
 from crewlet.events.ids import named_id
-from crewlet.node.dead_letters import event_of, summary_of
+from crewlet.node.dead_letters import summary_of
+from crewlet.node.letter_marks import take
 from crewlet.node.open_work import messages_in
 from crewlet.node.revisions.roster import Roster
 from crewlet.node.send import check_seat
@@ -30,7 +32,7 @@ from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.cancels import Cancel, SeatCancels
 from crewlet.node.tasks.ending import SEAT_REMOVED, TaskEnder
 from crewlet.node.tasks.host import TaskHost
-from crewlet.node.tasks.listing import AT_ONCE, SeatView, TaskList, take
+from crewlet.node.tasks.listing import AT_ONCE, SeatView, TaskList
 from crewlet.node.tasks.owner import OUTAGES, TaskOwner
 from crewlet.node.tasks.retry import retry
 from crewlet.node.tasks.state import (
@@ -143,6 +145,7 @@ class Tasks:
         """Delete a dead letter and end its tasks. False if it was gone. Raises one of OUTAGES.
 
         The result comes second, because it would answer for a replay of the letter."""
+        await self.owner.marks.mark(letter)  # or a kill after the drop would leave it `waiting`
         if not await self._host.broker.drop_dead_letter(letter.id):
             return False
         handle = topics.handle_of(letter.mailbox.topic)
@@ -159,6 +162,7 @@ class Tasks:
             return status
         activity = (await self._ask(Question("look", handle, id), LOOK_S)).activity
         if not activity.is_running:  # its turn may have ended since the read
+            await self.owner.marks.catch_up()
             facts = await self._facts(handle, id)
         return status_of(handle, id, structs.replace(facts, activity=activity))
 
@@ -209,7 +213,8 @@ class Tasks:
             silent = SeatView(waits={"": f"no node has answered for {handle}"})
             view = (await self._ask(Question("view", handle, ""), VIEW_S)).view or silent
         facts, status = partial(self._facts, handle), partial(self.status, handle)
-        return await TaskList(self._host, handle, facts, status, view).page(state, limit, after)
+        listing = TaskList(self._host, handle, facts, status, view, self.owner.marks)
+        return await listing.page(state, limit, after)
 
     async def delayed(self, handle: str = "") -> list[DelayedTask]:
         if handle != "":
@@ -327,6 +332,7 @@ class Tasks:
             return Answer(may_have_acted=True)
         self._retrying.add(event_id)
         try:
+            await self.owner.marks.catch_up()
             facts = await self._facts(handle, id)
             note = await retry(self._host, event_id, facts.task, status_of(handle, id, facts))
         finally:
@@ -336,6 +342,7 @@ class Tasks:
     async def _cancel(self, seat: SeatCancels, event_id: str, question: Question) -> Answer:
         await seat.load()
         activity = await self.owner.look(seat, event_id)
+        await self.owner.marks.catch_up()
         facts = structs.replace(await self._facts(seat.handle, question.id), activity=activity)
         note = why_not_cancelled(status_of(seat.handle, question.id, facts), activity)
         cancel = Cancel(question.id, question.by, self._host.clock.now())

@@ -80,6 +80,7 @@ def test_a_page_goes_on_after_a_task_that_has_left_the_list(broker, tmp_path):
         assert last.id == "g" and "takes no messages (held: " in last.waits_for
         await fleet.verb("seat.resume", handle="dev")
         await fleet.reaches("g", "failed")
+        await fleet.drained()
         assert [await ids(fleet, "failed", after=id) for id in "fg"] == ["gh", "h"]
         assert await ids(fleet, after="a") == "ln"
 

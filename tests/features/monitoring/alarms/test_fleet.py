@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 from unittest import mock
 
+import msgspec
 import pytest
 from msgspec.structs import force_setattr
 
 from actors.admin import Refused
 from crewlet.broker.settings import ClusterSettings, StreamSettings
+from crewlet.features.monitoring.alarms import Alarm
 from crewlet.features.monitoring.telemetry.gauges import NodeMetrics
-from crewlet.turn import Turn, Unavailable
+from crewlet.features.supervision.report import troubles
+from crewlet.turn import Nak, Turn, Unavailable
 from tests.node.operated import COMPANY, Operated, on_nodes
 from tests.node.test_visible_failures import UNTIL_DEAD_S, fails
 
@@ -143,3 +146,29 @@ def test_a_node_whose_broker_hangs_says_so_in_time(monkeypatch):
         assert b"\ncrewlet_mail_waiting " not in text  # unknown is not 0
 
     on_nodes(test)
+
+
+@pytest.mark.certifies(3155)
+def test_a_later_dead_letter_is_news_although_an_older_one_is_open():
+    async def turn(turn: Turn):
+        return Nak(turn.text, retry=False)
+
+    async def test(one: Operated) -> None:
+        told = {}
+
+        async def is_news(reason, after_s=0):
+            await asyncio.sleep(after_s)
+            await one.one("send", handle="dev", text=reason)
+            await asyncio.sleep(5)
+            trouble = troubles.of_alarm(msgspec.convert(await one.one("alarms"), Alarm))
+            due = troubles.due([trouble], told, trouble.keys, one.node.clock.now())
+            told.update(dict.fromkeys(trouble.keys))
+            return bool(due)
+
+        await asyncio.sleep(3600 - 60 * one.node.clock.now().minute)
+        assert await is_news("no order 17 for 'Ann'")
+        assert not await is_news("no order 18 for 'Bob'")
+        assert await is_news("the disk is full")
+        assert await is_news("the disk is full", after_s=3600)
+
+    on_nodes(test, "n1", turn=turn)
