@@ -8,7 +8,7 @@ import shlex
 import shutil
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -21,6 +21,7 @@ from crewlet.cli.options import data_option, examples, output_option
 from crewlet.cli.output import Output, encode
 from crewlet.cli.retention import size_text
 from crewlet.cli.table import columns_of
+from crewlet.cli.terminal import visible
 from crewlet.common import disk
 
 if TYPE_CHECKING:
@@ -45,6 +46,7 @@ the history. Then start the fleet's other nodes with empty data folders. A broke
 its streams is left as it is. Otherwise this is lost or set back:
 - all that happened after {began}; ask the vendors for later webhooks
 - turns that ran or waited then run again, and may repeat what they have done since
+- so do delayed tasks that have been due since then, and each such schedule fires once more
 - money that was spent since then is not counted in the budgets
 - tokens and shares that were revoked and people who were disabled since then are valid again
 - the history of each other node that does not return with its id
@@ -192,9 +194,28 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
         for handle, server in manifest.logins:
             command = f"crewlet tools login {shlex.quote(handle)} {shlex.quote(server)}"
             click.echo(f"- a tool's login: run `{command}`", err=True)
+        for line in schedules_due(manifest, datetime.now(UTC)):
+            click.echo(f"- {visible(line)}", err=True)
     else:
         why = "For those, restore into an empty data folder." if manifest.streams else ""
         click.echo(f"{_LOGS_ONLY.format(why=why).strip()}\n{NEXT_STEPS}", err=True)
+
+
+def schedules_due(manifest: Manifest, now: datetime) -> Iterator[str]:
+    """Describe the schedules that the restored node fires at once, though they may have run."""
+    from crewlet.company.cron import instants
+    from crewlet.features.work.schedule.scheduler import TICK_S
+
+    # The scheduler may not yet have seen a time that lay just before the backup.
+    looked = (manifest.began or manifest.created) - timedelta(seconds=TICK_S)
+    for one in manifest.schedules:
+        shift = timedelta(seconds=one.shift_s)
+        first = next(instants(one.cron, one.zone, looked - shift), None)
+        if first is not None and first + shift <= now:
+            yield (
+                f"the schedule {one.name!r} of {one.scope} has been due since "
+                f"{first + shift:%F %T %Z}, and fires again at the start"
+            )
 
 
 def _domains() -> Mapping[str, Domain]:

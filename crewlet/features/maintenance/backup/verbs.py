@@ -26,7 +26,7 @@ from crewlet.framework.operation import Rows, Verbs, this_node
 from crewlet.storage.statelog.retention.rows import OF_NODES, LastBackup, now_us
 
 if TYPE_CHECKING:
-    from crewlet.storage.statelog.retention.backup import BackedUpDay, BackedUpLog
+    from crewlet.storage.statelog.retention.backup import BackedUpDay, BackedUpLog, BackedUpSchedule
 
 SCRATCH: Final = "backup.partial"
 """The folder beside the copies in which `crewlet backup` collects its files."""
@@ -198,6 +198,7 @@ class Backups:
                 days=tuple(days),
                 missing=missing,
                 logins=_logins(host.company()),
+                schedules=_schedules(host.company()),
             )
             await asyncio.to_thread(backup.write_manifest, folder, manifest)
             finished = True
@@ -225,6 +226,15 @@ def _logins(company: Company) -> tuple[tuple[str, str], ...]:
         if (oauth := server.address.oauth) and oauth.grant == "login"
     }
     return tuple(found.values())
+
+
+def _schedules(company: Company) -> tuple[BackedUpSchedule, ...]:
+    from crewlet.storage.statelog.retention.backup import BackedUpSchedule
+
+    return tuple(
+        BackedUpSchedule(one.scope, one.name, one.cron, one.zone, one.shift_s)
+        for one in company.schedules
+    )
 
 
 def _log_failure(task: asyncio.Task[dict[str, str]]) -> None:

@@ -58,6 +58,16 @@ class BackedUpDay(Struct, frozen=True, kw_only=True):
     sha256: str
 
 
+class BackedUpSchedule(Struct, frozen=True):
+    """What tells whether a schedule has been due since a backup. `shift_s` is its jitter."""
+
+    scope: str
+    name: str
+    cron: str
+    zone: str
+    shift_s: int
+
+
 class Manifest(Struct, frozen=True, kw_only=True):
     """The parts are of moments between `began` and `created`. Version 0.2 copied no streams.
 
@@ -74,6 +84,7 @@ class Manifest(Struct, frozen=True, kw_only=True):
     days: tuple[BackedUpDay, ...] = ()
     missing: dict[str, str] = {}
     logins: tuple[tuple[str, str], ...] = ()
+    schedules: tuple[BackedUpSchedule, ...] = ()
 
 
 class _Format(Struct):
