@@ -9,17 +9,23 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, suppress
+from datetime import datetime, timedelta
+from functools import partial
 from typing import Final
 
 import structlog
 
 from actors.delivery import Partition
 from actors.ports import Clock
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
+from crewlet.broker.coordination.table import StoreTable
+from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.common.wording import counted
 from crewlet.company import Company
 from crewlet.company.sections.pace import Rate
-from crewlet.turns.admission import Admission, Line
+from crewlet.errors import StoreUnavailable
+from crewlet.turns.admission import Admission, Limit, Line
 from crewlet.turns.rate_window import RateWindow
 from crewlet.turns.running import TurnRegistry
 
@@ -29,27 +35,38 @@ KEPT_SLOTS: Final = 4
 SOONEST_S: Final = 0.001
 """A timer may fire early by the clock's resolution, and must not spin then."""
 
+SLOW_S: Final = 1.0
+"""A rate with this much time for each turn is stored, so a seat writes at most once a second."""
+
+STARTS: Final = StoreTable(
+    Bucket("starts", age_s=24 * 3600.0, log=OWNERSHIP),
+    "{handle}",
+    list[tuple[datetime, int]],
+    erasure="no_text",
+)
+"""The starts in the last period of a slow rate, as times with counts. No period is over a day."""
+
 log = structlog.get_logger(__name__)
 
 
 class _SeatRate:
-    """The line of one seat's rate. `rate` reads the current revision."""
+    """One seat's rate. `rate` reads the current revision, and `advance` is that of the line."""
 
-    def __init__(self, rate: Callable[[], Rate | None], clock: Clock) -> None:
+    def __init__(
+        self, rate: Callable[[], Rate | None], advance: Callable[[], None], clock: Clock
+    ) -> None:
         self.rate = rate
         self.window = RateWindow(clock.monotonic())
-        self.line = Line(self._has_room)
+        self.limit = Limit(self._has_room)
+        self.storing = asyncio.Lock()
+        self._advance = advance
         self._clock = clock
         self._timer: asyncio.TimerHandle | None = None
 
     def wait_s(self) -> float:
         if (rate := self.rate()) is None:
             return 0.0
-        return self.window.wait_s(rate, self._clock.monotonic(), self.line.admitted)
-
-    def count_start(self) -> None:
-        if (rate := self.rate()) is not None:
-            self.window.started(rate, self._clock.monotonic())
+        return self.window.wait_s(rate, self._clock.monotonic(), self.limit.admitted)
 
     def _has_room(self) -> bool:
         """If there is none yet, have the line look again when there is."""
@@ -57,38 +74,50 @@ class _SeatRate:
             self._timer.cancel()
         if 0 < (wait_s := self.wait_s()) < math.inf:
             loop = asyncio.get_running_loop()
-            self._timer = loop.call_later(max(wait_s, SOONEST_S), self.line.advance)
+            self._timer = loop.call_later(max(wait_s, SOONEST_S), self._advance)
         return not wait_s
 
 
 class Pace:
-    """The lines of one node: one for each seat's rate, and one for all background turns."""
+    """The line of one node, with a limit for each seat's rate and one for all background turns."""
 
-    def __init__(self, company: Callable[[], Company], turns: TurnRegistry, clock: Clock) -> None:
+    def __init__(
+        self, company: Callable[[], Company], turns: TurnRegistry, clock: Clock, store: Store
+    ) -> None:
+        self._store = store
         self._company = company
         self._turns = turns
         self._clock = clock
         self._kept = min(KEPT_SLOTS, turns.slots - 1)
         self._rates: dict[str, _SeatRate] = {}
-        self._background = Line(self._has_spare_slot)
+        self._line = Line()
+        self._background = Limit(self._has_spare_slot)
 
-    def seat_arrived(self, handle: str) -> None:
-        """Begin the seat's first window: another node may have started turns meanwhile."""
-        if (known := self._rates.get(handle)) is not None:
-            known.window.owned_at = self._clock.monotonic()
-        else:
-            self._rates[handle] = _SeatRate(lambda: self._rate_of(handle), self._clock)
+    async def seat_arrived(self, handle: str) -> None:
+        """Begin the seat's first window: another node may have started turns meanwhile.
+
+        Raises StoreUnavailable."""
+        if handle not in self._rates:
+            rate = partial(self._rate_of, handle)
+            self._rates[handle] = _SeatRate(rate, self._line.advance, self._clock)
+        window = self._rates[handle].window
+        window.owned_at = self._clock.monotonic()
+        if _is_slow(self._rate_of(handle)):
+            with suppress(UnreadableRow):  # the first window then has no burst, as for a fast rate
+                if starts := await STARTS.get(self._store, handle):
+                    now = self._clock.now()
+                    ages = [((now - at).total_seconds(), count) for at, count in starts]
+                    window.restore(ages, self._clock.monotonic())
 
     async def revised(self, company: Company) -> None:
         """Apply changed rates to the turns that wait."""
-        for handle, seat in list(self._rates.items()):
-            seat.line.advance()
-            if company.seat(handle) is None:
-                del self._rates[handle]
+        self._line.advance()
+        for handle in [handle for handle in self._rates if company.seat(handle) is None]:
+            del self._rates[handle]
 
     @asynccontextmanager
     async def admit(self, handle: str, partition: Partition) -> AsyncIterator[Admission | None]:
-        """Wait for the rate, and then for a spare slot. A turn that never starts counts for none.
+        """Wait for the rate and for a spare slot. A turn that never starts counts for none.
 
         The slot itself is taken by the pipeline, as for any turn."""
         seat = self._company().seat(handle)
@@ -96,23 +125,42 @@ class Pace:
             yield None
             return
         is_chat = partition.letters[0].is_chat
-        with closing(Admission(rate.count_start)) as admission:
-            await rate.line.enter(handle, is_chat=is_chat)
-            admission.until_start.callback(rate.line.leave)
-            if seat.background and not is_chat:
-                self._turns.on_slot_freed = self._background.advance
-                await self._background.enter(handle)
-                admission.until_slot.callback(self._background.leave)
+        is_background = seat.background and not is_chat
+        limits = [rate.limit]
+        if is_background:
+            self._turns.on_slot_freed = self._line.advance
+            limits.append(self._background)
+        with closing(Admission(partial(self._count_start, handle, rate))) as admission:
+            await self._line.enter(handle, limits, is_chat=is_chat)
+            admission.until_start.callback(self._line.leave, rate.limit)
+            if is_background:
+                admission.until_slot.callback(self._line.leave, self._background)
             yield admission
+
+    async def _count_start(self, handle: str, seat: _SeatRate) -> None:
+        """A slow rate's start is stored before the handler is called, so a kill cannot lose it."""
+        if (rate := seat.rate()) is None:
+            return
+        seat.window.started(rate, self._clock.monotonic())
+        if not _is_slow(rate):
+            return
+        async with seat.storing:
+            now = self._clock.now()
+            ages = seat.window.grouped(rate, self._clock.monotonic())
+            starts = [(now - timedelta(seconds=age_s), count) for age_s, count in ages]
+            try:
+                await STARTS.put(self._store, handle, starts, check=False)
+            except StoreUnavailable as error:  # the next start stores this one too
+                log.warning("turn_start_not_stored", seat=handle, error=str(error))
 
     def waits(self, handle: str) -> dict[str, str]:
         """What turns of the seat wait for, by the code of `why`. A text follows "waits for"."""
         found = {}
-        if (seat := self._rates.get(handle)) is not None and seat.line.has(handle):
+        if (seat := self._rates.get(handle)) is not None and self._line.has(handle, seat.limit):
             found["rate"] = f"its rate of {seat.rate()}"
             if (wait_s := seat.wait_s()) < math.inf:
                 found["rate"] += f": the next turn starts in {math.ceil(wait_s)} s"
-        if self._background.has(handle):
+        if self._line.has(handle, self._background):
             kept = f"{self._kept} of the node's {counted(self._turns.slots, 'slot')}"
             found["background"] = f"a slot: background work leaves {kept} free"
         return found
@@ -123,6 +171,10 @@ class Pace:
 
     def _has_spare_slot(self) -> bool:
         return self._turns.free_slots - self._background.admitted > self._kept
+
+
+def _is_slow(rate: Rate | None) -> bool:
+    return rate is not None and rate.per_s / rate.turns >= SLOW_S
 
 
 async def warn_of_crowding(slots: int, company: Company) -> None:

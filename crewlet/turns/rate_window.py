@@ -4,8 +4,14 @@ from __future__ import annotations
 
 import math
 from collections import deque
+from collections.abc import Iterable
+from itertools import groupby
+from typing import Final
 
 from crewlet.company.sections.pace import Rate
+
+GROUPS: Final = 64
+"""Into how many parts of its period the starts of a rate are gathered for storing."""
 
 
 class RateWindow:
@@ -20,6 +26,18 @@ class RateWindow:
         while len(self._starts) > rate.turns:
             self._starts.popleft()
 
+    def grouped(self, rate: Rate, now: float) -> list[tuple[float, int]]:
+        """The starts of the last period as ages in seconds, each with its number of starts.
+
+        Starts that are close together all get the latest time, which can only delay a turn."""
+        recent = (at for at in self._starts if now - at < rate.per_s)
+        groups = (list(same) for _, same in groupby(recent, lambda at: at * GROUPS // rate.per_s))
+        return [(now - same[-1], len(same)) for same in groups]
+
+    def restore(self, grouped: Iterable[tuple[float, int]], now: float) -> None:
+        """Take what `grouped` has returned on the last owner, with the ages of today."""
+        self._starts = deque(now - max(age_s, 0) for age_s, count in grouped for _ in range(count))
+
     def wait_s(self, rate: Rate, now: float, admitted: int) -> float:
         """How long the next turn must wait, if `admitted` turns are about to start.
 
@@ -28,7 +46,7 @@ class RateWindow:
         if room <= 0:
             return math.inf
         at = self._starts[-room] + rate.per_s if len(self._starts) >= room else now
-        # The last owner's starts are unknown, so the first window has no burst.
+        # The last owner's starts may be unknown, so the first window has no burst.
         known_at = self.owned_at + rate.per_s
         if admitted and now < known_at:
             return math.inf

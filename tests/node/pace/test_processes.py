@@ -34,7 +34,7 @@ def test_chat_gets_its_answer_while_tasks_fill_a_background_seat(tmp_path):
 @pytest.mark.certifies(2863)
 def test_a_kill_costs_a_waiting_task_no_attempt(tmp_path):
     writer = Writer(tmp_path)
-    paced = "name: dev, rate: {turns: 1, per_s: 3600}, retry: {attempts: 1},"
+    paced = "name: dev, rate: {turns: 1, per_s: 10}, retry: {attempts: 1},"
     company = Company(tmp_path, writer.company.replace("name: dev,", paced))
     client = Client(company.data)
     writer.answer("job", "done")

@@ -123,14 +123,67 @@ def test_a_stop_does_not_wait_for_the_rate_and_the_next_owner_goes_on(broker, tm
     async def test(desk):
         for number, id in enumerate(["n1", "n2", "n3"]):
             node = await desk.start(HOURLY, id)
-            await jobs(node, 0 if number else 4)
-            await desk.until(lambda: len(desk.starts) > number)  # noqa: B023
+            await jobs(node, 0 if number else 3)
+            await desk.until(lambda: desk.starts)
             await desk.until(lambda: node.node.parts.seat_factory.pace.waits("dev"))  # noqa: B023
             async with asyncio.timeout(15):
                 await node.node.stop()
+        assert len(desk.starts) == 1
+        await (await desk.start(HOURLY, "n4")).one("apply", text=company("goal: none"))
+        await desk.until(lambda: len(desk.starts) == 3)
         assert [attempt for *_, attempt in desk.starts] == [1, 1, 1]
 
     play(test, broker, tmp_path)
+
+
+@pytest.mark.certifies(3158)
+@pytest.mark.parametrize("idle_s", [0, 4000])
+def test_a_slow_rate_holds_through_restarts(idle_s):
+    async def test(desk):
+        slow = "rate: {turns: 2, per_s: 3600}, max_concurrent: 8"
+        node = await desk.start(slow)
+        await asyncio.sleep(idle_s)  # after that, both turns start at once
+        await jobs(node, 4)
+        for pause_s in (20, 20, 1900, 1700):
+            await asyncio.sleep(pause_s)
+            await node.node.stop()
+            node = await desk.start(slow)
+        await desk.until(lambda: len(desk.starts) == 4)
+        assert keeps(desk.times(), 2, 3600) and desk.times()[2] == pytest.approx(3600, abs=200)
+
+    play(test)
+
+
+@pytest.mark.certifies(3157)
+def test_background_turns_that_wait_for_a_slot_leave_the_rate_to_a_chat():
+    async def test(desk):
+        node = await desk.start("background: true, max_concurrent: 32, rate: {turns: 5, per_s: 1}")
+        await jobs(node, 24, "wait")
+        await asyncio.sleep(10)
+        assert len(desk.running) == 12 and "rate" not in await why(node)
+        await node.one("send", handle="dev", text="hello", conversation="c", for_chat=True)
+        await asyncio.sleep(1)
+        assert desk.texts()[-1] == "hello"
+        desk.go.set()
+        await desk.until(lambda: len(desk.starts) == 25)
+        assert keeps(desk.times(), 5, 1)
+
+    play(test)
+
+
+@pytest.mark.certifies(3157)
+def test_background_turns_that_wait_for_their_rate_leave_the_slots_to_other_seats(monkeypatch):
+    both = "{name: T, roles: [{name: dev, %s}, {name: ops, max_concurrent: 32, background: true}]}"
+    monkeypatch.setattr("tests.node.pace.desk.company", lambda dev: both % dev)
+
+    async def test(desk):
+        node = await desk.start(f"background: true, max_concurrent: 32, {HOURLY}")
+        await jobs(node, 20)
+        await jobs(node, 20, "wait", "ops")
+        await asyncio.sleep(10)
+        assert desk.running == ["ops"] * 12
+
+    play(test)
 
 
 def test_the_waiting_turns_do_not_end_a_handlers_deferral():
