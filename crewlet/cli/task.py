@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import Any, Final
 
 import click
 
+from crewlet.cli import stdout as sink
 from crewlet.cli.draft_printer import DraftPrinter
 from crewlet.cli.exits import REFUSED, Failed
 from crewlet.cli.groups import OrderedGroup
@@ -19,7 +21,7 @@ from crewlet.cli.node_client import ask
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode
 from crewlet.cli.table import Column
-from crewlet.cli.terminal import visible
+from crewlet.cli.terminal import visible, visible_lines
 from crewlet.common.task_arguments import LISTED, LONGEST_STREAM_S, MAX_PAGE, MAX_WAIT_S
 from crewlet.common.wording import argument
 
@@ -75,7 +77,8 @@ def checked_id(id: str) -> str:
         "task show dev refund-7 -o json | jq -r .state",
         "task show dev refund-7 --follow",
         notes="The state is delayed, waiting, running, done or failed. A running task may wait\n"
-        "for a person, a run or a colleague. Exit code 3: the state is unknown.",
+        "for a person, a run or a colleague. Exit code 3: the state is unknown.\n"
+        "With --follow, a pipe gets only the answer, and exit code 1 says that the task failed.",
     )
 )
 @click.argument("handle")
@@ -94,20 +97,36 @@ def show(handle: str, id: str, follow: bool, data: Path, out: Output) -> None:
     """
     if not follow:
         _print_status("task.show", handle, id, data, out)
-    elif out.format == "table":
+    elif out.format != "table":
+        out.stream(map(encode, _pieces(handle, id, data)), ())
+    elif sys.stdout.isatty():
         _print_words(_pieces(handle, id, data), out)
     else:
-        out.stream(map(encode, _pieces(handle, id, data)), ())
+        _print_answer(_pieces(handle, id, data))
 
 
 def _pieces(handle: str, id: str, data: Path) -> Iterator[dict[str, Any]]:
-    """Raises Failed after the end of an unknown task, and if the node stops."""
+    """Raises Failed after the end of a task that is not done, and if the node stops."""
     args = {"handle": handle, "id": checked_id(id), "timeout_s": LONGEST_STREAM_S}
     for piece in filter(None, map(json.loads, ask(data, "task.stream", args, follow=True))):
         yield piece
         if piece["kind"] == "end":
-            return _refuse_unknown(piece["status"])
+            return _refuse_unless_done(piece["status"])
     raise Failed(f"the node stopped before {visible(id)} had ended; the task is still stored")
+
+
+def _refuse_unless_done(status: Mapping[str, Any]) -> None:
+    _refuse_unknown(status)
+    if status["state"] != "done":
+        why = status["reason"] or status["outcome"]
+        raise Failed(f"{visible(status['id'])} has failed: {visible_lines(why)}")
+
+
+def _print_answer(pieces: Iterator[dict[str, Any]]) -> None:
+    """A pipe cannot take a draft back, so it gets none."""
+    (answer,) = [piece["text"] for piece in pieces if piece["kind"] == "end"]
+    if answer:
+        sink.write_text(answer.removesuffix("\n") + "\n")
 
 
 def _print_words(pieces: Iterator[dict[str, Any]], out: Output) -> None:
@@ -257,6 +276,8 @@ def ls(
         raise click.UsageError("--limit and --after need --state, such as `--state all`")
     if state is None:
         _print_rows(ask(data, "task.delayed", {"handle": handle}), DELAYED, out)
+        if handle and out.format == "table":
+            _point_to_other_states(handle, data)
         return
     if not handle:
         example = f"crewlet task ls HANDLE --state {argument(state)}"
@@ -268,6 +289,14 @@ def ls(
     if out.format == "table" and len(rows) == limit:
         last = argument(json.loads(rows[-1])["id"])
         click.echo(f"There may be more: add --after {visible(last)}", err=True)
+
+
+def _point_to_other_states(handle: str, data: Path) -> None:
+    """Without this, an empty table would read as a seat without tasks."""
+    first = map(json.loads, ask(data, "task.ls", {"handle": handle, "state": "", "limit": 1}))
+    if any(row["state"] != "delayed" for row in list(first)):
+        way = f"`crewlet task ls {argument(handle)} --state all` lists them"
+        click.echo(f"Only delayed tasks are shown, and {handle} has others: {way}", err=True)
 
 
 def _print_rows(rows: Iterable[bytes], columns: Sequence[Column], out: Output) -> None:

@@ -86,7 +86,9 @@ def _is_over(status: TaskStatus) -> bool:
 
 
 def _end(status: TaskStatus) -> Piece:
-    return Piece("end", status.answer or "", "", status)
+    """Work that has failed its check has words too, which a reader must not take for an answer."""
+    answer = status.answer if status.state == "done" else None
+    return Piece("end", answer or "", "", status)
 
 
 async def stream_for_host(
