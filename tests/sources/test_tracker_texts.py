@@ -96,6 +96,7 @@ def test_planes_html_is_read(field, html, text):
         ("<pre><code>crewlet approve</code></pre>", "go-ahead"),
         ("<blockquote><p>It needs a yes</p></blockquote><p>crewlet approve</p>", "go-ahead"),
         ("<p>crewlet refuse</p><p>It is cut off</p>{image}", "no"),
+        ("<p>Thanks</p><p>crewlet approve</p>", "go-ahead"),
         ("<p>yes</p>", "words"),
         ("<p><s>crewlet approve</s></p>", "words"),
         ("<blockquote><p>crewlet approve</p></blockquote>", "words"),
@@ -119,12 +120,12 @@ def test_html_with_too_many_tags_keeps_its_words():
     assert plane("description", "<br>" * 50_000 + "3<p>5").endswith("too long]\n> 3 5")
 
 
-PIECES = ["<p>", "<br>", " ", "Thanks", "yes", "crewlet", "approve", "please", MENTION]
+PIECES = ["<p>", "<br>", " ", "Wait", "yes", "crewlet", "approve", "please", MENTION]
 
 
 @settings(max_examples=100, deadline=None)
 @given(st.lists(st.sampled_from(PIECES), max_size=5).map("".join))
-@example("<p>Thanks</p><p>crewlet approve</p>")
+@example("<p>Wait</p><p>crewlet approve</p>")
 @example("<p>crewlet</p><p>approve</p>")
 def test_planes_html_gives_no_yes_that_the_plain_text_lacks(html):
     meaning = read_comment(plane("comment", html)).meaning

@@ -22,6 +22,8 @@ from tests.web.api.served import OWN, bearer, browser, client, endpoints, login_
 FIXED = [("GET", "/metrics"), ("GET", "/openapi.json"), ("GET", "/session")]
 FOR_OPERATORS = [
     "/work/dev/branches",
+    "/work/dev/diff",
+    "/reviews",
     "/seats/dev/diffs/dev",
     "/lessons/dev/dev",
     "/secrets",
