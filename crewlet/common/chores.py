@@ -60,6 +60,8 @@ class Chore:
     """The wait after a wake, so that one round serves a burst of them."""
     is_endless: bool = False
     """Whether a round runs until it is cancelled, as one that follows a watch does."""
+    is_once: bool = False
+    """Whether the chore ends with its first success."""
 
 
 class Failure(Struct, frozen=True, kw_only=True):
@@ -97,8 +99,11 @@ class Chores:
 
     def start(self, chore: Chore, owner: AsyncExitStack) -> None:
         """Run the chore in the background, until `owner` is closed."""
-        task = asyncio.create_task(self.run(chore), name=chore.name)
-        owner.push_async_callback(cancel_and_wait, task)
+        owner.push_async_callback(cancel_and_wait, self.create_task(chore))
+
+    def create_task(self, chore: Chore) -> asyncio.Task[None]:
+        """Run the chore in the background, for an owner that keeps and cancels the task itself."""
+        return asyncio.create_task(self.run(chore), name=chore.name)
 
     async def run(self, chore: Chore) -> None:
         """Run the chore until the calling task is cancelled."""
@@ -110,10 +115,12 @@ class Chores:
             while True:
                 await self._try_round(run)
                 period_s = chore.every_s() if callable(chore.every_s) else chore.every_s
-                if run.failure is None:
-                    await _wait(chore, period_s)
-                else:
+                if run.failure is not None:
                     await _back_off(chore, run.failure, period_s)
+                elif chore.is_once:
+                    return
+                else:
+                    await _wait(chore, period_s)
         finally:
             del self._runs[run]
 

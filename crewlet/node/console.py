@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from actors.admin import Caller, Refused
 from actors.tasks import Tasks
+from crewlet.common.chores import Chore
 from crewlet.common.display_names import word
 from crewlet.common.wording import counted
 from crewlet.company import Company
@@ -85,6 +86,7 @@ class Progress:
         self._shown: deque[tuple[str, str, datetime]] = deque(maxlen=REMEMBERED_QUESTIONS)
         self._outcomes: dict[str, str] = {}
         self._reading = Tasks()
+        self._looks = Counter[tuple[str, str]]()
 
     def banner(self, secret: str) -> None:
         """`secret` describes a generated webhook secret, if there is one."""
@@ -124,17 +126,18 @@ class Progress:
 
     async def long_steps(self) -> None:
         """Show each long step of a turn once, such as `setup` or the check, until cancelled."""
-        looks = Counter[tuple[str, str]]()
-        while True:
-            await asyncio.sleep(LONG_STEP_S)
-            before, looks = looks, Counter()
-            for turn in self._node.parts.turns.all_running():
-                for key, text in turn.doing.items():
-                    step = (turn.turn_id, key)
-                    looks[step] = before[step] + 1
-                    if looks[step] == 2:
-                        about = f"on {turn.conversation.removeprefix('tracker:')}: it {text}"
-                        self._console.step(datetime.now(UTC), turn.seat, "busy", about)
+        chore = Chore("long-steps", self._show_long_steps, LONG_STEP_S, first_s=LONG_STEP_S)
+        await self._node.parts.chores.run(chore)
+
+    async def _show_long_steps(self) -> None:
+        before, self._looks = self._looks, Counter()
+        for turn in self._node.parts.turns.all_running():
+            for key, text in turn.doing.items():
+                step = (turn.turn_id, key)
+                self._looks[step] = before[step] + 1
+                if self._looks[step] == 2:
+                    about = f"on {turn.conversation.removeprefix('tracker:')}: it {text}"
+                    self._console.step(datetime.now(UTC), turn.seat, "busy", about)
 
     def event(self, topic: str, event: Event) -> None:
         if event.type == types.AGENT_TURN_COMPLETED:

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Final
 
-import structlog
-
-from actors.ports import BrokerError
 from actors.tasks import cancel_and_wait
 from crewlet.broker.port import CompanyBroker, Subscription
+from crewlet.common.chores import Chore
 from crewlet.storage.statelog.holder_server import HolderServer
 from crewlet.storage.statelog.holder_wire import subject_of
 from crewlet.storage.statelog.holders import Holders
@@ -17,8 +14,6 @@ from crewlet.storage.statelog.retention.rows import RetentionRows
 from crewlet.storage.statelog.service import StateLogService
 
 AGAIN_S: Final = 1.0
-
-log = structlog.get_logger(__name__)
 
 
 class HolderLink:
@@ -35,7 +30,8 @@ class HolderLink:
         self._subject = subject_of(node_id)
         self._server = HolderServer(service.slot, service.clock)
         self._served: Subscription | None = None
-        self._task = asyncio.create_task(self._serve(), name="holder") if service.has_data else None
+        serve = Chore("holder", self._serve, AGAIN_S, is_once=True)
+        self._task = service.chores.create_task(serve) if service.has_data else None
 
     async def stop(self) -> None:
         """Take no more requests, and finish those under way while the replicas still run."""
@@ -45,9 +41,4 @@ class HolderLink:
 
     async def _serve(self) -> None:
         """A revision may turn a domain on just before the broker becomes unavailable."""
-        while self._served is None:
-            try:
-                self._served = await self._broker.serve(self._subject, self._server.answer)
-            except BrokerError as error:
-                log.warning("holder_not_serving", error=str(error))
-                await asyncio.sleep(AGAIN_S)
+        self._served = await self._broker.serve(self._subject, self._server.answer)

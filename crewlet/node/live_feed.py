@@ -17,6 +17,7 @@ from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.broker.letter_reads import count_letters
 from crewlet.broker.port import Subscription
+from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError
 from crewlet.events import Event, types
 from crewlet.events.phases import Spend
@@ -71,21 +72,24 @@ class LiveFeed:
         self._pauses: dict[str, datetime | None] = {}
 
     async def run(self) -> None:
+        chores = self._node.chores
         sources = (
-            (self._read_history, LISTING_S),
-            (self._read_seats, 2 * TICK_S),
-            (self._read_alarms, LISTING_S),
+            ("live-history", self._read_history, LISTING_S),
+            ("live-seats", self._read_seats, 2 * TICK_S),
+            ("live-alarms", self._read_alarms, LISTING_S),
         )
         firsts = [asyncio.Event() for _ in sources]
         try:
             async with asyncio.TaskGroup() as group:
-                for (read, every_s), first in zip(sources, firsts, strict=True):
-                    group.create_task(_repeat(read, every_s, first))
+                for (name, read, every_s), first in zip(sources, firsts, strict=True):
+                    group.create_task(
+                        chores.run(Chore(name, partial(_noted, read, first), every_s))
+                    )
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(FIRST_S):
                         for first in firsts:
                             await first.wait()
-                await _repeat(self._tick, TICK_S, asyncio.Event())
+                await chores.run(Chore("live-deltas", self._tick, TICK_S))
         finally:
             for subscription in (self._subscription, self._steps):
                 if subscription is not None:
@@ -252,14 +256,8 @@ async def _logged(read: Awaitable[None]) -> None:
         log.exception("stream_source_failed")
 
 
-async def _repeat(
-    read: Callable[[], Awaitable[None]], every_s: float, first: asyncio.Event
-) -> None:
-    """Start a read every `every_s`, with a short pause after one that takes longer."""
-    now = asyncio.get_running_loop().time
-    due = now()
-    while True:
-        await _logged(read())
-        first.set()
-        due = max(due + every_s, now() + every_s / 5)
-        await asyncio.sleep(due - now())
+async def _noted(read: Callable[[], Awaitable[None]], has_ended: asyncio.Event) -> None:
+    try:
+        await read()
+    finally:
+        has_ended.set()

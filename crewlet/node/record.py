@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Coroutine
 from contextlib import AsyncExitStack
-from typing import Any, Final
+from typing import Final
 
 from actors.fleet.lease import Lease
 from actors.fleet.spec import LEAVING, facts_of
 from actors.system import VirtualTime
-from actors.tasks import cancel_and_wait
 from crewlet.broker.retained import Retaining
+from crewlet.common.chores import Chore
 from crewlet.node.core import NodeCore
 from crewlet.storage.event_store.copies import FOLDER as FOLDER
 from crewlet.storage.event_store.copies import take_restored
@@ -49,7 +48,7 @@ def open_record(core: NodeCore, closers: AsyncExitStack) -> EventStore:
     if data is not None and isinstance(core.broker, Retaining):
         refill = Refill(store, core.broker, core.node_id)
         core.queue.on_unconfirmed(refill.look_for)
-        _run(refill.run(), "refill", closers)
+        core.chores.start(Chore("refill", refill.run, None, is_endless=True), closers)
     return store
 
 
@@ -60,7 +59,7 @@ def hand_over(core: NodeCore, store: EventStore, closers: AsyncExitStack) -> Non
     core.current.fixed_facts[HANDS_OVER] = "1"
     core.queue.add_recorder(handover.add)
     closers.push_async_callback(handover.finish)
-    _run(handover.run(), "custody", closers)
+    core.chores.start(handover.chore, closers)
 
 
 def take_custody(core: NodeCore, store: EventStore, closers: AsyncExitStack) -> None:
@@ -68,13 +67,9 @@ def take_custody(core: NodeCore, store: EventStore, closers: AsyncExitStack) -> 
     custody = Custody(core.node_id, staging, core.broker.store, store)
     reader = CustodyReader(core.broker, custody, core.clock)
     closers.push_async_callback(reader.release)
-    _run(reader.run(), "custody", closers)
+    core.chores.start(Chore("custody", reader.run, None, is_endless=True), closers)
 
 
 def has_handed_over(session: Lease) -> bool:
     """Whether an ended session was that of a leaf that drained, and so took no events with it."""
     return HANDS_OVER in facts_of(session) and LEAVING in session.about
-
-
-def _run(work: Coroutine[Any, Any, None], name: str, closers: AsyncExitStack) -> None:
-    closers.push_async_callback(cancel_and_wait, asyncio.create_task(work, name=name))

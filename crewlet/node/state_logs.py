@@ -68,7 +68,12 @@ class StateLogRunner:
     def __init__(self, core: NodeCore) -> None:
         folder = None if core.data is None else core.data / FOLDER
         self.service = StateLogService(
-            (), self._replica, clock=core.clock, folder=folder, has_data=has_data(core.settings)
+            (),
+            self._replica,
+            clock=core.clock,
+            folder=folder,
+            has_data=has_data(core.settings),
+            chores=core.chores,
         )
         self._broker = core.broker
         self._node_id = core.node_id
@@ -116,7 +121,12 @@ class StateLogRunner:
             folder.mkdir(mode=0o700, exist_ok=True)
             path = folder / f"{domain.name}.db"
         return Replica(
-            domain, self._broker.logs, node_id=self._node_id, clock=self.service.clock, path=path
+            domain,
+            self._broker.logs,
+            node_id=self._node_id,
+            clock=self.service.clock,
+            path=path,
+            chores=self.service.chores,
         )
 
     async def _declare(self, company: Company, used: Sequence[DomainParts]) -> None:

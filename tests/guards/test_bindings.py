@@ -7,6 +7,8 @@ from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from actors.admin import Caller, Refused
+from actors.system import SystemClock
+from crewlet.common.chores import Chores
 from crewlet.company import Company, Seat
 from crewlet.framework.people import Person
 from crewlet.web.api.authenticator import Authenticator
@@ -38,7 +40,13 @@ class Rig:
         self.bench = Bench()
         self.authenticator = Authenticator(self.bench.client.store, self.bench.clock)
         self.tokens = self.authenticator.tokens
-        self.bindings = Bindings(self.tokens, lambda: self.company, self, self.authenticator)
+        self.bindings = Bindings(
+            self.tokens,
+            lambda: self.company,
+            self,
+            self.authenticator,
+            chores=Chores(SystemClock()),
+        )
 
     async def __aenter__(self):
         await self.bench.client.start()

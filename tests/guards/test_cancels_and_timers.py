@@ -14,6 +14,7 @@ from actors.ports import NoMailbox
 from actors.system import LoopClock
 from crewlet.broker.coordination.store import LEASES, LEDGER, TASKS, lease_key
 from crewlet.broker.memory import MemoryBroker
+from crewlet.common.chores import Chores
 from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.events import Event, Trace, encode, types
 from crewlet.events.ids import derived_id, named_id, tasks_among
@@ -366,7 +367,7 @@ async def test_a_task_waits_while_the_cancels_cannot_be_read(receipt, kind):
 @virtual
 async def test_a_cancel_whose_write_got_no_reply_is_carried_out_without_a_repeat():
     host = await Host.start()
-    async with running(host.owner.attend("dev", host.lease)):
+    async with running(host.owner.attend(Chores(host.clock), "dev", host.lease)):
         await asyncio.sleep(5)
         host.store.cut = {"record"}
         with pytest.raises(StoreUnavailable):
@@ -458,7 +459,7 @@ async def test_a_task_that_takes_a_cancelled_id_a_week_later_can_be_cancelled_to
 @virtual
 async def test_a_cancel_that_an_outage_has_cut_is_finished_soon_after_it():
     host = await Host.start()
-    async with running(host.owner.attend("dev", host.lease)):
+    async with running(host.owner.attend(Chores(host.clock), "dev", host.lease)):
         await asyncio.sleep(5)
         host.open, host.runs.failed = [run_for(A)], AsyncMock(side_effect=StoreUnavailable("down"))
         with pytest.raises(StoreUnavailable):
@@ -487,7 +488,7 @@ async def test_a_cancel_that_is_kept_does_not_keep_the_others(kept_for):
     host.inbox = [SimpleNamespace(at=at(2 * HOUR))] if kept_for == "the inbox" else []
     host.open = [run_for(A)] if kept_for == "its run" else []
     await asyncio.sleep(4 * HOUR)
-    async with running(host.owner.attend("dev", host.lease)):
+    async with running(host.owner.attend(Chores(host.clock), "dev", host.lease)):
         await asyncio.sleep(5)
     assert await host.keys(CANCELS) == [f"dev.{A}"]
 
@@ -549,7 +550,7 @@ async def test_a_cancel_is_kept_while_a_message_of_its_task_may_come(story, afte
     host.inbox = [SimpleNamespace(at=START)] if story == "still in the inbox" else []
     host.open = [run_for(A)] if story == "has an open run" else []
     await asyncio.sleep(after_s)
-    async with running(host.owner.attend("dev", host.lease)):
+    async with running(host.owner.attend(Chores(host.clock), "dev", host.lease)):
         await asyncio.sleep(5)
     assert await host.keys(CANCELS) == ([f"dev.{A}"] if is_kept else [])
 

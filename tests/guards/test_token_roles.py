@@ -30,7 +30,7 @@ async def role_now(stored, persons, makers):
     maker = token_of("ada", "admin")
     authenticator = Mock(token=AsyncMock(return_value=maker))
     company = Company(name="Acme", seats=(), iam=True)
-    bindings = Bindings(Mock(), lambda: company, Mock(find=find), authenticator)
+    bindings = Bindings(Mock(), lambda: company, Mock(find=find), authenticator, chores=Mock())
     return (await bindings.resolve(token_of("kim", stored, makers=(maker.id,)))).role
 
 

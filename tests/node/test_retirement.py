@@ -17,7 +17,6 @@ from crewlet import topics
 from crewlet.broker.coordination.store import CONFIG, SEATS
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.errors import StoreUnavailable
-from crewlet.features.work.schedule.scheduler import Scheduler
 from crewlet.node.retire import OWNER, SWEEP_S
 from crewlet.node.revisions.retirement import SeatRecord
 from crewlet.node.revisions.revision import revision_of
@@ -40,7 +39,7 @@ SLOW: Timing = scaled(ttl_s=3600.0)
 @pytest.fixture(autouse=True)
 def _hourly_scheduler(monkeypatch: pytest.MonkeyPatch) -> None:
     """No company here has a schedule. The scheduler's poll would be 86,400 timers a day."""
-    monkeypatch.setattr(Scheduler, "_wait", lambda *_: asyncio.sleep(HOUR_S))
+    monkeypatch.setattr("crewlet.features.work.schedule.scheduler.TICK_S", HOUR_S)
 
 
 def over_days(

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import asyncio
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Final
 
 import structlog
 
-from actors.ports import BrokerError
 from actors.tasks import cancel_and_wait
-from crewlet.errors import CrewletError
+from crewlet.common.chores import Chore
 from crewlet.features.approvals.answers import decide
 from crewlet.features.approvals.notify import Notifier
 from crewlet.framework.feature import Host
@@ -76,24 +76,24 @@ class Reminders:
         await cancel_and_wait(*(task for task, _ in self._tasks.values()))
 
     async def _watch(self, handle: str, changed: asyncio.Event) -> None:
-        elsewhere = 0
-        node_id = self._host.node_id
+        tend = partial(self._tend_all, handle, changed)
+        chore = Chore(f"requests {handle}", tend, AGAIN_S, is_endless=True, is_once=True)
         try:
-            while runs := [run for run in self._host.runs.of(handle) if run.request is not None]:
-                changed.clear()
-                owner = self._host.fleet.owner_of(handle)
-                elsewhere = 0 if owner in (None, node_id) else elsewhere + 1
-                if elsewhere > LOOKS_ELSEWHERE:
-                    return  # `watch` is called again if the seat returns
-                try:
-                    waits = [await self._tend(run) for run in runs if owner == node_id]
-                except (BrokerError, CrewletError, TimeoutError) as error:
-                    log.warning("request_not_tended", seat=handle, error=str(error))
-                    await asyncio.sleep(AGAIN_S)
-                    continue
-                await wait_by_both_clocks(self._host.clock, min(waits, default=AGAIN_S), changed)
+            await self._host.chores.run(chore)
         finally:
             del self._tasks[handle]
+
+    async def _tend_all(self, handle: str, changed: asyncio.Event) -> None:
+        elsewhere = 0
+        node_id = self._host.node_id
+        while runs := [run for run in self._host.runs.of(handle) if run.request is not None]:
+            changed.clear()
+            owner = self._host.fleet.owner_of(handle)
+            elsewhere = 0 if owner in (None, node_id) else elsewhere + 1
+            if elsewhere > LOOKS_ELSEWHERE:
+                return  # `watch` is called again if the seat returns
+            waits = [await self._tend(run) for run in runs if owner == node_id]
+            await wait_by_both_clocks(self._host.clock, min(waits, default=AGAIN_S), changed)
 
     async def _tend(self, run: Run) -> float:
         """Do what is due, and return the seconds until the next look."""

@@ -6,13 +6,10 @@ for a turn. So one of them always sees the other, without a lock.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from datetime import datetime
 from typing import Final
-
-import structlog
 
 from actors.consumer.leased_mailbox import is_leased
 from actors.delivery import Ack, Defer, FreeDefer, Outcome, ReceivedMessage
@@ -20,6 +17,7 @@ from actors.fleet.lease import Fenced, SeatLease
 from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.broker.queue.decode import event_of
+from crewlet.common.chores import Chore, Chores
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.events import types
 from crewlet.events.bodies.tasks import expiry_of, task_id_of
@@ -49,8 +47,6 @@ _CONTINUING: Final = frozenset({types.A2A_MESSAGE, *ENDS})
 
 OUTAGES: Final = (CrewletError, BrokerError, TimeoutError)
 """After one of these, the effect of a call is not known."""
-
-log = structlog.get_logger(__name__)
 
 
 class TaskOwner:
@@ -172,26 +168,27 @@ class TaskOwner:
 
     # -- beside the seat's turns --------------------------------------------------------
 
-    async def attend(self, handle: str, lease: SeatLease) -> None:
+    async def attend(self, chores: Chores, handle: str, lease: SeatLease) -> None:
         """Finish the cancels that a crash or an outage has left, also while the seat is held."""
         seat = self._seat_under(handle, lease)
         sweep_at = 0.0
-        while True:
-            seat.changed.clear()
-            try:
-                await seat.load()
-                for event_id in sorted(seat.unfinished):
-                    await self._carry_out(seat, event_id)
-                if seat.rows and self._host.clock.monotonic() >= sweep_at:
-                    await self._sweep(seat)
-                    sweep_at = self._host.clock.monotonic() + SWEEP_S
-            except OUTAGES as error:
-                log.info("cancels_postponed", seat=handle, error=str(error))
-            if seat.is_current and not seat.unfinished:
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(SWEEP_S if seat.rows else None):
-                        await seat.changed.wait()
-            await asyncio.sleep(AGAIN_S)
+
+        async def finish() -> None:
+            nonlocal sweep_at
+            await seat.load()
+            for event_id in sorted(seat.unfinished):
+                await self._carry_out(seat, event_id)
+            if seat.rows and self._host.clock.monotonic() >= sweep_at:
+                await self._sweep(seat)
+                sweep_at = self._host.clock.monotonic() + SWEEP_S
+
+        def every_s() -> float | None:
+            if seat.unfinished or not seat.is_current:
+                return AGAIN_S
+            return SWEEP_S if seat.rows else None
+
+        name = f"open-cancels {handle}"
+        await chores.run(Chore(name, finish, every_s, wake=seat.changed, linger_s=AGAIN_S))
 
     async def _sweep(self, seat: SeatCancels) -> None:
         """Delete the cancels that are older than any message which they could concern."""

@@ -14,6 +14,7 @@ from msgspec import Raw, Struct
 
 from actors.ports import Broker, BrokerError, Clock, TooLarge
 from crewlet import topics
+from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError
 from crewlet.events import Event, types
 from crewlet.events.ids import new_id
@@ -54,7 +55,7 @@ class Handover:
         self._mark = mark
         self._waiting: deque[tuple[int, bytes]] = deque()
         self._bytes = 0
-        self._work = asyncio.Event()
+        self.chore = Chore("hand-over", self._send_all, None, linger_s=LINGER_S)
         self._batch: Batch | None = None
         self._ensured = False
         if mark is not None:
@@ -72,18 +73,10 @@ class Handover:
             return
         self._waiting.append((at, body))
         self._bytes += len(body)
-        self._work.set()
-
-    async def run(self) -> None:
-        """Runs until it is cancelled."""
-        while True:
-            await self._work.wait()
-            await asyncio.sleep(LINGER_S)
-            await self._send_all()
-            self._work.clear()
+        self.chore.wake.set()
 
     async def finish(self) -> None:
-        """Send the rest, after `run` has ended. Gives up after 2 s."""
+        """Send the rest, after its chore has ended. Gives up after 2 s."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(STOP_S):
                 await self._send_all()

@@ -12,9 +12,6 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import Final, NamedTuple, Protocol
 
-import structlog
-
-from actors.machines.retry_policy import Backoff
 from actors.ports import Clock
 from actors.tasks import cancel_and_wait
 from crewlet import topics
@@ -27,6 +24,7 @@ from crewlet.broker.logs import (
     LogState,
     StateLogs,
 )
+from crewlet.common.chores import Chore, Chores
 from crewlet.common.wording import argument
 from crewlet.storage.event_store.rows import micros
 from crewlet.storage.statelog.answers import Level
@@ -40,9 +38,8 @@ MAX_RECORD_BYTES: Final = 900_000
 
 DELETIONS_KEPT: Final = timedelta(days=7)
 TIDY_S: Final = 3600.0
-RETRIES: Final = Backoff(0.25, 15.0)
-
-log = structlog.get_logger(__name__)
+AGAIN_S: Final = 0.25
+AFTER_ERROR_S: Final = 2.0
 
 
 class DerivedLog:
@@ -138,10 +135,13 @@ class DerivedCopy:
         self._progress = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
-    def start(self) -> None:
+    def start(self, chores: Chores) -> None:
         """Idempotent."""
         if self._task is None:
-            self._task = asyncio.create_task(self._run(), name=f"{self._log.name}-copy")
+            chore = Chore(
+                f"copy {self._log.name}", self._try_follow, self._every_s, is_endless=True
+            )
+            self._task = chores.create_task(chore)
 
     async def stop(self) -> None:
         await cancel_and_wait(self._task)
@@ -189,17 +189,15 @@ class DerivedCopy:
             self._first = state.first
             self._forget([name for name, held in self._held.items() if held.seq < state.first])
 
-    async def _run(self) -> None:
-        waits = RETRIES.waits()
-        while True:
-            try:
-                await self._follow()
-                waits = RETRIES.waits()
-            except LogError as error:
-                if self.error is None:
-                    log.warning("derived_log_unreadable", log=self._log.name, error=str(error))
-                self.error = error
-            await asyncio.sleep(next(waits))
+    def _every_s(self) -> float:
+        return AGAIN_S if self.error is None else AFTER_ERROR_S
+
+    async def _try_follow(self) -> None:
+        try:
+            await self._follow()
+        except LogError as error:
+            self.error = error
+            raise
 
     async def _follow(self) -> None:
         self._unseen = set(self._held)

@@ -10,6 +10,7 @@ from typing import Final
 from actors.ports import Clock
 from crewlet import topics
 from crewlet.broker.logs import LogEntry, LogSpec, LogState, StateLogs
+from crewlet.common.chores import Chores
 from crewlet.storage.statelog import decisions, identity, operation_id, schema
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
 from crewlet.storage.statelog.appender import Appender
@@ -54,6 +55,7 @@ class Replica:
         max_bytes: int = MAX_BYTES,
         random: RandomBits | None = None,
         threads: bool = True,
+        chores: Chores | None = None,
     ) -> None:
         self.domain = domain
         self.logs = logs
@@ -61,6 +63,7 @@ class Replica:
         self.check: Callable[[], Awaitable[bool]] = self._is_own_log
         self.unsaved = False
         """See `Floor.unsaved`."""
+        self.chores = chores or Chores(clock)
         self._clock = clock
         self._random = random or SystemRandom()
         self.spec = spec = LogSpec(
@@ -87,7 +90,7 @@ class Replica:
         """Open the file and follow the log. What fails is retried, and shown in `health`."""
         await self._applier.start(START_S)
         if self.indexer is not None:
-            self.indexer.start()
+            self.indexer.start(self.chores)
 
     async def stop(self) -> None:
         try:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from actors.ports import Clock
 from actors.system import Address, AsyncioSystemBase
 from crewlet.broker.logs import LogRefused, LogUnreachable, NoQuorum
+from crewlet.common.chores import Chores
 from crewlet.errors import NodeRefused
 from crewlet.storage.statelog.answers import Answer, Freshness, Surface, Written
 from crewlet.storage.statelog.domain import Command, Domain, Question, Rejected
@@ -66,9 +67,11 @@ class StateLogService:
         clock: Clock,
         folder: Path | None = None,
         has_data: bool = True,
+        chores: Chores | None = None,
     ) -> None:
         self.register = checked_register(register)
         self.clock = clock
+        self.chores = chores or Chores(clock)
         self.folder = folder
         self.has_data = has_data
         self.holders: Holders | None = None

@@ -9,6 +9,7 @@ from typing import Final
 
 from actors.system import SystemClock
 from crewlet.broker.logs import HasStateLogs, LogFull, WrongSequence
+from crewlet.common.chores import Chores
 from crewlet.storage.statelog.derived import DerivedCopy, DerivedLog
 from crewlet.storage.statelog.register import DomainSpec, NoBarrier
 from crewlet.testing.conformance.harness import SOON_S, Harness, Table, raises
@@ -43,7 +44,7 @@ async def _set(log: DerivedLog, id: str, body: bytes) -> int:
 async def _copy(log: DerivedLog) -> AsyncIterator[tuple[DerivedCopy, Rows]]:
     rows = Rows()
     copy = DerivedCopy(log, rows)
-    copy.start()
+    copy.start(Chores(log.clock))
     try:
         assert await copy.catch_up(SOON_S)
         yield copy, rows

@@ -136,7 +136,7 @@ class DeskNode:
             return self._seat(handle) if handle in DESKS else await spec.prepare(handle)
 
         def companions(handle: str) -> Sequence[SingletonSpec]:
-            attend = partial(self.tasks.owner.attend, handle)
+            attend = partial(self.tasks.owner.attend, Chores(self._clock), handle)
             return [SingletonSpec(f"cancels {handle}", attend)] if handle in DESKS else []
 
         return replace(

@@ -10,6 +10,7 @@ import pytest
 
 from actors.system import LoopClock, run_virtual
 from crewlet.broker.memory import MemoryBroker
+from crewlet.common.chores import Chores
 from crewlet.events import Event, Trace
 from crewlet.features.spending.usage import counting
 from crewlet.features.spending.usage.feature import SPEC
@@ -145,7 +146,7 @@ class Rig:
 
     async def rows(self, by="seat", field="turns"):
         await self.publisher.publish()
-        self.copy.start()
+        self.copy.start(Chores(self.log.clock))
         assert await self.copy.catch_up(5)
         sums = await self.table.sums(by, date.min, date.max, "", str)
         return {row.key: getattr(row, field) for row in sums.rows}

@@ -17,6 +17,7 @@ from actors.system import LoopClock, run_virtual
 from crewlet import topics
 from crewlet.broker.memory import MemoryBroker
 from crewlet.broker.settings import StreamSettings
+from crewlet.common.chores import Chores
 from crewlet.company import NodeSettings, parse_company
 from crewlet.company.node_file import NodeIdentity
 from crewlet.errors import StoreUnavailable
@@ -208,7 +209,7 @@ def test_an_unconfirmed_batch_is_repeated_unchanged_and_overflow_is_a_gap(monkey
     async def main():
         broker, gaps = Unconfirming(), Gaps(None)
         handover = Handover(broker, gaps, clock(), None)
-        running = asyncio.create_task(handover.run())
+        running = Chores(clock()).create_task(handover.chore)
         for event in [an_event() for _ in range(4)]:
             handover.add(event, encode(event))
             await asyncio.sleep(3)

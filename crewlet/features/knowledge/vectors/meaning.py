@@ -8,6 +8,7 @@ from typing import Final
 
 from actors.machines.retry_policy import Backoff
 from actors.tasks import Tasks
+from crewlet.common.chores import Chores
 from crewlet.errors import CrewletError
 from crewlet.features.knowledge.vectors.embedder import PROBE, Embedder, NotEmbedded
 from crewlet.features.knowledge.vectors.matrix import Floats, Scan, VectorTable, unit
@@ -34,8 +35,8 @@ class Meaning:
         self.refill = Refill(log, self._copy, self.table, embedder)
         self._tasks = Tasks()
 
-    def start(self) -> None:
-        self._copy.start()
+    def start(self, chores: Chores) -> None:
+        self._copy.start(chores)
         self._tasks.start(self._recover(probe=False), name="embedder")
 
     async def stop(self) -> None:

@@ -97,7 +97,7 @@ class Vectors:
             from crewlet.features.knowledge.vectors.meaning import Meaning
 
             self._meaning = Meaning(self._log, self._embedder(new), self._no_queries, self._due.set)
-            self._meaning.start()
+            self._meaning.start(host.chores)
 
     async def stop(self) -> None:
         await self._discarding.stop()

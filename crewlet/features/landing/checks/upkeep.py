@@ -54,7 +54,7 @@ async def upkeep(host: Host) -> AsyncIterator[None]:
             await _keep_bases(host, workspaces)  # before the person can switch to another branch
             recover = partial(_recover_merges, host, workspaces)
             tidy = partial(_tidy, host, workspaces)
-            host.chores.start(Chore("cut-merges", recover, every_s=None), owner)
+            host.chores.start(Chore("cut-merges", recover, None, is_once=True), owner)
             host.chores.start(Chore("repositories", tidy, AGAIN_S, first_s=FIRST_S), owner)
         yield
 

@@ -36,7 +36,7 @@ class DisabledWatch:
         if company.iam and self._task is None:
             await disabled.refresh(exact=False)  # before the first notice
             chore = Chore("disabled-people", self._refresh, self._every_s, wake=self._changed)
-            self._task = asyncio.create_task(self._host.chores.run(chore), name=chore.name)
+            self._task = self._host.chores.create_task(chore)
         self._changed.set()
 
     async def stop(self) -> None:

@@ -62,7 +62,7 @@ class Usage:
         since = max(first, args.since or until - (args.days - 1) * ONE_DAY)
         if since > until:
             raise BadParams(f"the first day, {since}, is after the last, {until}")
-        self._copy.start()
+        self._copy.start(self._host.chores)
         await self._publish_within(OWN_S)
         current = await self._copy.catch_up(READ_S)
         if args.seat and not self._table.has_seat(args.seat):  # a removed seat keeps its usage

@@ -92,7 +92,7 @@ class Watch:
         """Return None if the turn was stopped outside its handler."""
         look = partial(self.look, exact=False)
         chore = Chore(f"item-watch {self._handle}", look, LOOK_S, first_s=LOOK_S)
-        looking = asyncio.create_task(self._host.chores.run(chore), name=f"watch {self._key}")
+        looking = self._host.chores.create_task(chore)
         ask = None if self._is_aside else partial(ask_on_item, self._host, self._turn, self._key)
         outcome = None
         try:

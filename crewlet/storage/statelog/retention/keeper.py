@@ -7,7 +7,6 @@ import contextlib
 from pathlib import Path
 from typing import Final
 
-import structlog
 from msgspec.structs import replace
 
 from actors.machines.retry_policy import Backoff
@@ -16,11 +15,12 @@ from actors.tasks import cancel_and_wait
 from crewlet.broker.coordination.store import Conflict
 from crewlet.broker.logs import LogError, LogMissing
 from crewlet.broker.port import CompanyBroker, Subscription
+from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.storage.statelog.identity import Verdict, after_finding, is_unused
 from crewlet.storage.statelog.reads import Mode
 from crewlet.storage.statelog.replica import Replica
-from crewlet.storage.statelog.retention.adoption import FAILURES, Adoption
+from crewlet.storage.statelog.retention.adoption import Adoption
 from crewlet.storage.statelog.retention.files import Scratch
 from crewlet.storage.statelog.retention.inspection import Inspection, inspect_log
 from crewlet.storage.statelog.retention.rows import RetentionRows, now_us
@@ -33,8 +33,6 @@ CONFIRM_S: Final = 1.0
 """The pause before a new fault is checked again. A deposed leader reports an old end of the log."""
 
 _MISSING: Final = Verdict("wrong_stream", "recreated", "the stream no longer exists")
-
-log = structlog.get_logger(__name__)
 
 
 class LogKeeper:
@@ -78,10 +76,9 @@ class LogKeeper:
 
     async def start(self) -> None:
         self.scratch.clear()
-        self._tasks = [
-            asyncio.create_task(self._beat_forever(), name=f"heartbeat of {self._domain}"),
-            asyncio.create_task(self._adopt_when_lost(), name=f"adoption of {self._domain}"),
-        ]
+        beat = Chore(f"heartbeat {self._domain}", self._try_beat, self._beat_s, wake=self._due)
+        adopt = Chore(f"adoption {self._domain}", self._adopt_when_lost, 0)
+        self._tasks = [self.replica.chores.create_task(chore) for chore in (beat, adopt)]
 
     async def stop(self) -> None:
         await cancel_and_wait(*self._tasks)
@@ -234,38 +231,29 @@ class LogKeeper:
         if verdict.action == "adopt":
             self._lost.set()
 
-    async def _beat_forever(self) -> None:
-        while True:
-            self._due.clear()
-            try:
-                if self._served is None:
-                    subject = subject_of(self._domain, self.replica.node_id)
-                    self._served = await self._broker.serve(subject, self._server.answer)
-                await self.beat()
-                self._problem = ""
-            except Exception as error:  # any error: without a heartbeat the node blocks the trim
-                if not self._problem:
-                    log.warning(
-                        "state_log_heartbeat_failed",
-                        domain=self._domain,
-                        error=str(error),
-                        exc_info=not isinstance(error, FAILURES),
-                    )
-                self._problem = f"its last heartbeat failed: {error}"
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(RETRY_S if self._problem else HEARTBEAT_S):
-                    await self._due.wait()
+    async def _try_beat(self) -> None:
+        try:
+            if self._served is None:
+                subject = subject_of(self._domain, self.replica.node_id)
+                self._served = await self._broker.serve(subject, self._server.answer)
+            await self.beat()
+        except Exception as error:
+            self._problem = f"its last heartbeat failed: {error}"
+            raise
+        self._problem = ""
+
+    def _beat_s(self) -> float:
+        return RETRY_S if self._problem else HEARTBEAT_S
 
     # -- adoption -----------------------------------------------------------------------
 
     async def _adopt_when_lost(self) -> None:
-        while True:
-            await self._lost.wait()
-            for wait_s in Backoff(RETRY_S, HEARTBEAT_S).waits():
-                if self.verdict.action != "adopt" or await self.adoption.attempt():
-                    break
-                await asyncio.sleep(wait_s)
-            self._lost.clear()
+        await self._lost.wait()
+        for wait_s in Backoff(RETRY_S, HEARTBEAT_S).waits():
+            if self.verdict.action != "adopt" or await self.adoption.attempt():
+                break
+            await asyncio.sleep(wait_s)
+        self._lost.clear()
 
     async def _swap(self, path: Path) -> None:
         async with self.lock:

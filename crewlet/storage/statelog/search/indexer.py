@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 import structlog
 
 from actors.tasks import cancel_and_wait
+from crewlet.common.chores import Chore, Chores
 from crewlet.storage.statelog.corpus import Found
 from crewlet.storage.statelog.domain import A, Question, R, Row, Tables
 from crewlet.storage.statelog.search.index import SearchIndex
@@ -71,14 +72,15 @@ class Indexer:
         self._idle = asyncio.Event()
         self.meaning: Callable[[str], Awaitable[Similarities | None]] | None = None
         self._replaced = False
+        self._were_retained = 0
         self._task: asyncio.Task[None] | None = None
 
     def search_by_meaning(self, similar: Callable[[str], Awaitable[Similarities | None]]) -> None:
         """From now on, also rank by what `similar` finds for a query."""
         self.meaning = similar
 
-    def start(self) -> None:
-        self._task = asyncio.create_task(self._run(), name=f"{self._domain}-indexer")
+    def start(self, chores: Chores) -> None:
+        self._task = chores.create_task(Chore(f"index {self._domain}", self._index_changes, 0))
         self.changed()
 
     async def stop(self) -> None:
@@ -124,31 +126,32 @@ class Indexer:
         self._wanted.set()
         await _within(self._idle, CATCH_UP_S)
 
-    async def _run(self) -> None:
-        retained = 0
-        while True:
-            await self._due.wait()
-            await _within(self._wanted, LINGER_S)
-            self._due.clear()
-            self._wanted.clear()
-            try:
-                more = True
-                while more:
-                    retained, before = self._retained(), retained
-                    if self._replaced or retained < before:
-                        self._replaced = False
-                        self._index.recheck()
-                    more = await self._store.read(self._index.step, within_s=None)
-                    await asyncio.sleep(0)
-            except Exception as error:
-                if self._store.is_open:
-                    log.warning("search_index_failed", domain=self._domain, error=str(error))
-                self._due.set()
-                await asyncio.sleep(RETRY_S)
+    async def _index_changes(self) -> None:
+        await self._due.wait()
+        await _within(self._wanted, LINGER_S)
+        self._due.clear()
+        self._wanted.clear()
+        try:
+            while await self._step():  # noqa: ASYNC110 - it lets the loop run between steps
+                await asyncio.sleep(0)
+        except Exception:
+            self._due.set()
+            if self._store.is_open:
+                raise
+            await asyncio.sleep(RETRY_S)
+        finally:
             if fault := self._index.take_fault():
                 log.warning("search_index_rebuilt", domain=self._domain, reason=fault)
-            if not self._due.is_set():
-                self._idle.set()
+        if not self._due.is_set():
+            self._idle.set()
+
+    async def _step(self) -> bool:
+        """Return whether work is left."""
+        before, self._were_retained = self._were_retained, self._retained()
+        if self._replaced or self._were_retained < before:
+            self._replaced = False
+            self._index.recheck()
+        return await self._store.read(self._index.step, within_s=None)
 
 
 async def _within(event: asyncio.Event, seconds: float) -> None:
