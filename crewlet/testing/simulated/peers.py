@@ -13,7 +13,7 @@ from actors.simulation.host import Host
 from actors.simulation.network import SimulatedConnection
 from actors.simulation.simulated_log import late
 from crewlet.broker.memory.client import MemoryClient
-from crewlet.broker.port import Answer, Waiting
+from crewlet.broker.port import Answer, DeadLetter, Waiting
 from crewlet.broker.subjects import mailbox_of
 from crewlet.testing.simulated.store import LinkedStore
 
@@ -48,6 +48,12 @@ class PeerBroker:
 
     async def peek(self, mailbox: Mailbox, most: int) -> Sequence[Waiting]:
         return await self._connection.ask(partial(self._client.peek, mailbox, most), late)
+
+    async def dead_letters(self, limit: int) -> Sequence[DeadLetter]:
+        return await self._connection.ask(partial(self._client.dead_letters, limit), late)
+
+    async def dead_letter(self, id: str) -> DeadLetter | None:
+        return await self._connection.ask(partial(self._client.dead_letter, id), late)
 
     async def serve(self, subject: str, answer: Answer) -> None:
         """A real client subscribes again after each cut, so the subscription cannot be lost."""
