@@ -129,7 +129,7 @@ class Host:
         return SimpleNamespace(receipt=SimpleNamespace(position=7))
 
     def work(self, *events, receipt="leased:1", handle="dev"):
-        delivery = SimpleNamespace(receipt=receipt)
+        delivery = SimpleNamespace(receipt=receipt, count=1)
         letters = (ReceivedMessage(delivery, e.id, "c", 0, LazyEvent(encode(e))) for e in events)
         seat = SeatHandler(SimpleNamespace(handle=handle), None, 60)
         return PendingTurn(Partition("c", tuple(letters), self.lease), seat)
