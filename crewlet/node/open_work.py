@@ -20,7 +20,7 @@ from crewlet.events.bodies.tasks import continued_by
 from crewlet.node.timer_rows import TimerRows
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.runs.events import held_events, resumed_turn, triggers_of
-from crewlet.turns.runs.store import RunStore
+from crewlet.turns.runs.store import ROWS as RUNS
 from crewlet.turns.steps import source_key
 
 PAGE: Final = 100
@@ -56,8 +56,8 @@ async def open_work(broker: CompanyBroker, further: Sequence[OpenIds] = ()) -> O
 
 async def _outside_inboxes(broker: CompanyBroker, further: Sequence[OpenIds]) -> set[str]:
     ids = await TimerRows(broker.store).event_ids()
-    for stored in await RunStore(broker.store).list():
-        if not (run := stored.run).told:
+    for run in await RUNS.values(broker.store):
+        if not run.told:
             ids.update(run.origin.triggers, [run.origin.turn_id])
             ids.update(task.id for task in run.origin.tasks)
             ids.update([run.reply.event_id] if run.reply else [])

@@ -9,6 +9,7 @@ from typing import Any, Final
 from crewlet.broker.coordination.table import TABLES, StoreTable
 
 LAZY: Final = (
+    "agents.tools.login_rows",
     "features.knowledge.skills.ageing",
     "features.supervision.report.sender",
     "web.api.repeats",

@@ -6,11 +6,9 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from crewlet import topics
-from crewlet.broker.coordination.archive import discard
-from crewlet.broker.coordination.store import TASKS
 from crewlet.broker.port import CompanyBroker
 from crewlet.node.open_work import open_work
-from crewlet.node.task_rows import TaskRow, decoded_row
+from crewlet.node.task_rows import ROWS, TaskRow
 from crewlet.node.timer_rows import TimerRows
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.ledger import Ledger
@@ -49,13 +47,13 @@ class TaskIds:
 
     async def take(self, event_id: str, now: datetime) -> TaskRow | None:
         """Return the row of the task that has this id. That of a forgotten one is erased."""
-        entry = await self._store.get(TASKS, event_id)
-        if entry is None or (row := decoded_row(entry)) is None:
+        if (row := await ROWS.read(self._store, event_id)) is None:
             return None
-        if not await self.is_forgotten(event_id, row, now):
-            return row
-        await TimerRows(self._store).delete_before(row.handle, event_id, entry.revision)
-        await self._ledger.erase_before(row.handle, event_id, now - KEPT)
-        await InquiryStore(self._store).unlink(row.handle, event_id)
-        await discard(self._store, TASKS, event_id, entry.revision)
+        if not await self.is_forgotten(event_id, row.value, now):
+            return row.value
+        handle = row.value.handle
+        await TimerRows(self._store).delete_before(handle, event_id, row.revision)
+        await self._ledger.erase_before(handle, event_id, now - KEPT)
+        await InquiryStore(self._store).unlink(handle, event_id)
+        await ROWS.discard(self._store, event_id, row.revision)
         return None

@@ -7,12 +7,10 @@ in the completion ledger (docs/internals/adr/0037).
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from typing import Final
 
-import msgspec
 from msgspec import Struct, structs
 
 from actors.ports import Clock
@@ -20,10 +18,7 @@ from crewlet.broker.coordination.store import (
     OWNERSHIP,
     TASKS,
     Bucket,
-    Conflict,
-    Entry,
     Store,
-    update_row,
 )
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.broker.letter_reads import Place, place_of
@@ -33,8 +28,6 @@ from crewlet.events.bodies.tasks import task_id_of
 from crewlet.events.ids import is_named
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.runs.events import triggers_of
-
-TRIES: Final = 5
 
 
 class TaskRow(Struct, frozen=True, omit_defaults=True):
@@ -68,6 +61,11 @@ class TaskRow(Struct, frozen=True, omit_defaults=True):
         return Place(int(self.letter), self.letter_at).covers(place_of(letter))
 
 
+ROWS: Final = StoreTable(
+    TASKS, "{event}", TaskRow, until="a week after the task's end", erasure="redact"
+)
+
+
 class Retried(Struct, frozen=True):
     """Lets a listing find a replayed task without a search of the inbox.
 
@@ -95,13 +93,11 @@ class TaskRows:
         self._clock = clock
 
     async def get(self, event_id: str) -> TaskRow | None:
-        return decoded_row(await self._store.get(TASKS, event_id))
+        return await ROWS.get(self._store, event_id)
 
     async def add(self, event_id: str, row: TaskRow) -> None:
         """An existing row stays."""
-        value = msgspec.json.encode(structs.replace(row, at=self._clock.now()))
-        with suppress(Conflict):
-            await self._store.create(TASKS, event_id, value)
+        await ROWS.try_write(self._store, event_id, structs.replace(row, at=self._clock.now()))
 
     async def mark_released(self, handle: str, event_id: str, position: int, id: str) -> None:
         """A delayed task is in the inbox."""
@@ -181,14 +177,8 @@ class TaskRows:
         self, handle: str, event_id: str, change: Callable[[TaskRow], TaskRow | None]
     ) -> TaskRow:
         """`change` returns None to leave the row as it is."""
-
-        def apply(entry: Entry | None) -> tuple[TaskRow, bool]:
-            before = decoded_row(entry) or TaskRow(handle, at=self._clock.now())
-            after = change(before)
-            return after or before, after is not None
-
-        what = f"the task {event_id}"
-        return (await update_row(self._store, TASKS, event_id, apply, tries=TRIES, what=what)).value
+        new = TaskRow(handle, at=self._clock.now())
+        return (await ROWS.change(self._store, event_id, change, new, touch=True)).value
 
 
 def _of(row: TaskRow, message: Event, letter: DeadLetter) -> TaskRow:
@@ -204,10 +194,3 @@ def _of(row: TaskRow, message: Event, letter: DeadLetter) -> TaskRow:
 
 def _not_delayed(row: TaskRow) -> TaskRow:
     return structs.replace(row, due_at=None, was_due_at=row.due_at or row.was_due_at)
-
-
-def decoded_row(entry: Entry | None) -> TaskRow | None:
-    try:
-        return None if entry is None else msgspec.json.decode(entry.value, type=TaskRow)
-    except msgspec.MsgspecError:
-        return None

@@ -11,14 +11,21 @@ from collections.abc import Collection, Iterable
 from datetime import datetime, timedelta
 from typing import Final
 
-import msgspec
-
-from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Entry, Store
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
 from crewlet.broker.coordination.sweep import Rule, erase_ended
+from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.events.ids import is_derived
 from crewlet.turns.ledger import key_of_digest, ledger_digest, ledger_key
 
 CANCELLED: Final = Bucket("cancelled", log=OWNERSHIP)
+
+NOTES: Final = StoreTable(
+    CANCELLED,
+    "{handle}.{digest}",
+    datetime,
+    until="no log or branch has its work",
+    erasure="no_text",
+)
 
 KEPT: Final = timedelta(days=30)
 """The least time. It covers the colleagues' work, which only their channels tie to the task."""
@@ -30,7 +37,7 @@ SAME_TASK: Final = timedelta(days=1)
 async def note_cancelled(store: Store, handle: str, messages: Iterable[str], at: datetime) -> None:
     """Raises StoreUnavailable, and may then be repeated."""
     for id in sorted(messages):
-        await store.put(CANCELLED, ledger_key(handle, id), msgspec.json.encode(at))
+        await NOTES.put(store, ledger_key(handle, id), at)
 
 
 async def has_cancelled(
@@ -54,21 +61,15 @@ async def is_cancelled_work(store: Store, handle: str, work_key: str, began: dat
 
 
 async def _is_noted(store: Store, key: str, began: datetime | None) -> bool:
-    entry = await store.get(CANCELLED, key)
-    if entry is None:
-        return False
-    return began is None or began < _cancelled_at(entry) + SAME_TASK
+    at = await NOTES.get(store, key)
+    return at is not None and (began is None or began < at + SAME_TASK)
 
 
 async def erase_cancelled(store: Store, needed: Collection[str], now: datetime) -> None:
     """Erase the old notes of all messages but the `needed` ones. Raises StoreUnavailable."""
     digests = set(map(ledger_digest, needed))
 
-    async def is_needed(entry: Entry) -> bool:
-        return entry.key.partition(".")[2] in digests
+    async def is_needed(row: Row[datetime]) -> bool:
+        return row.key.partition(".")[2] in digests
 
-    await erase_ended(store, Rule(CANCELLED, KEPT, _cancelled_at, is_needed), now)
-
-
-def _cancelled_at(entry: Entry) -> datetime:
-    return msgspec.json.decode(entry.value, type=datetime)
+    await erase_ended(store, Rule(NOTES, KEPT, lambda at: at, is_needed), now)

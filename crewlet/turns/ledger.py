@@ -10,16 +10,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Final
 
-import msgspec
 import structlog
 from msgspec import Struct, structs
 
 from actors.delivery import Fence
-from crewlet.broker.coordination.archive import discard
-from crewlet.broker.coordination.store import LEDGER, Conflict, Entry, KeyListing, Store, Unwritten
+from crewlet.broker.coordination.store import LEDGER, Conflict, KeyListing, Store, Unwritten
+from crewlet.broker.coordination.table import StoreTable
+from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.errors import StoreUnavailable
 from crewlet.events.ids import is_named, work_key
 from crewlet.turns.ledger_keys import LedgerKeys
@@ -64,6 +64,11 @@ class Worked(Struct, frozen=True, omit_defaults=True):
     result_in: str = ""
 
 
+WORKED: Final = StoreTable(
+    LEDGER, "{handle}.{digest}", Worked, until="a week after its work has ended", erasure="redact"
+)
+
+
 class Ledger:
     """Rows keyed by seat and event id, which a sweep erases. The first writer wins."""
 
@@ -104,9 +109,9 @@ class Ledger:
 
     async def _rows(self, seat: str, event_ids: Sequence[str]) -> dict[str, Worked]:
         if len(event_ids) == 1:  # common case: one read needs no task
-            rows = [await self._row(seat, event_ids[0])]
+            rows = [await self._any_row(seat, event_ids[0])]
         else:
-            rows = await asyncio.gather(*(self._row(seat, id) for id in event_ids))
+            rows = await asyncio.gather(*(self._any_row(seat, id) for id in event_ids))
         return {id: row for id, row in zip(event_ids, rows, strict=True) if row is not None}
 
     async def has(self, seat: str, event_id: str) -> bool:
@@ -121,8 +126,14 @@ class Ledger:
         return await self._row(seat, row.result_in) if row and row.result_in else row
 
     async def _row(self, seat: str, event_id: str) -> Worked | None:
-        entry = await self._store.get(LEDGER, ledger_key(seat, event_id))
-        return None if entry is None else decoded_worked(entry)
+        return await WORKED.get(self._store, ledger_key(seat, event_id))
+
+    async def _any_row(self, seat: str, event_id: str) -> Worked | None:
+        """An unreadable row still shows that some turn has handled the event."""
+        try:
+            return await self._row(seat, event_id)
+        except UnreadableRow:
+            return Worked("", event_id, "", datetime.fromtimestamp(0, UTC))
 
     async def record(
         self,
@@ -162,7 +173,7 @@ class Ledger:
                     self._keys.listed(seat, fence, keys)
 
     async def _fenced(self, seat: str, rows: Sequence[Worked], fence: Fence) -> None:
-        left = {ledger_key(seat, row.event_id): msgspec.json.encode(row) for row in rows}
+        left = {ledger_key(seat, row.event_id): WORKED.codec.encode(row) for row in rows}
         if all(self._keys.is_free(seat, key, fence) for key in left):
             left = Unwritten(left)
         self._keys.add(left)  # before the write, whose result may stay unknown
@@ -188,30 +199,19 @@ class Ledger:
                     listener(row)
 
     async def _write(self, seat: str, row: Worked) -> None:
-        try:
-            key = ledger_key(seat, row.event_id)
-            await self._store.create(LEDGER, key, msgspec.json.encode(row))
-        except Conflict:
+        if not await WORKED.try_write(self._store, ledger_key(seat, row.event_id), row):
             log.info("ledger_row_exists", seat=seat, event_id=row.event_id)
 
     async def forget(self, seat: str, event_id: str) -> None:
         """Delete a row, so that an event that an operator replays is handled again."""
-        await self._store.delete(LEDGER, ledger_key(seat, event_id))
+        await WORKED.delete(self._store, ledger_key(seat, event_id))
 
     async def erase_before(self, seat: str, task: str, before: datetime) -> None:
         """Erase a task's rows, but none of a later task with its id. The result goes last."""
         for id in (begun_key(task), task, resumed_key(task)):
-            entry = await self._store.get(LEDGER, ledger_key(seat, id))
-            if entry and (row := decoded_worked(entry)) and row.completed_at <= before:
-                await discard(self._store, LEDGER, entry.key, entry.revision)
-
-
-def decoded_worked(entry: Entry) -> Worked | None:
-    try:
-        return msgspec.json.decode(entry.value, type=Worked)
-    except msgspec.MsgspecError:
-        log.error("ledger_row_unreadable", key=entry.key)
-        return None
+            row = await WORKED.read(self._store, ledger_key(seat, id))
+            if row is not None and row.value.completed_at <= before:
+                await WORKED.discard(self._store, row.key, row.revision)
 
 
 def _add_result(rows: list[Worked], result: Result, instead: Mapping[str, Result | None]) -> None:

@@ -14,7 +14,7 @@ from datetime import datetime
 from typing import Final
 
 import structlog
-from msgspec import Struct, structs
+from msgspec import Struct
 
 from actors.consumer.leased_mailbox import is_leased
 from actors.delivery import Ack, Defer, FreeDefer, Nak, ReceivedMessage
@@ -22,8 +22,8 @@ from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError, NotLive
 from actors.retry import retry_until_answered
 from crewlet import topics
-from crewlet.broker.coordination.archive import discard
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
+from crewlet.broker.coordination.table import Codec, StoreTable
 from crewlet.broker.queue import Publisher
 from crewlet.errors import CrewletError, PublishUnknown, StoreUnavailable
 from crewlet.events import Event, decode, encode
@@ -38,9 +38,13 @@ from crewlet.turns.ledger import Worked
 from crewlet.turns.services import Services
 
 UNSENT: Final = Bucket("unsent", log=OWNERSHIP)
-"""The `turn_completed` events that are not published yet. They need no further stream."""
 
-_TOMBSTONES: Final = structs.replace(UNSENT, age_s=24 * 3600.0)
+EVENTS: Final = StoreTable(
+    UNSENT, "{handle}.{event}", Codec(encode, decode), until="it is published", erasure="delete"
+)
+"""The `turn_completed` events that are not published yet."""
+
+_TOMBSTONES: Final = EVENTS.aged(24 * 3600.0)
 
 PUBLISH_S: Final = 10.0
 AGAIN_S: Final = 1.0
@@ -80,11 +84,11 @@ class ReflectOutbox:
             event = self._event(attempt, ABANDONED, None)
         else:
             event = self._event(attempt, FINISHED, outcome.answer)
-        if len(body := encode(event)) > MAX_EVENT_BYTES:
+        if len(encode(event)) > MAX_EVENT_BYTES:
             return None  # `send` logs it
         try:
             await retry_until_answered(
-                lambda: store.put(UNSENT, _key(attempt.handle, event.id), body),
+                lambda: EVENTS.put(store, _key(attempt.handle, event.id), event, check=False),
                 StoreUnavailable,
                 tries=LEDGER_TRIES,
                 pause_s=LEDGER_RETRY_S,
@@ -162,18 +166,18 @@ class ReflectOutbox:
 async def send_unsent(store: Store, queue: Publisher, handle: str, row: Worked) -> None:
     """Publish the event that the turn of this ledger row has left. Raises StoreUnavailable."""
     key = _key(handle, _event_id(row.turn_id, row.node, row.event_id))
-    entry = await store.get(UNSENT, key)
-    if entry is not None and not await _publish(store, queue, handle, decode(entry.value)):
+    event = await EVENTS.get(store, key)
+    if event is not None and not await _publish(store, queue, handle, event):
         raise StoreUnavailable(NOT_SENT)
 
 
 async def erase_unsent(store: Store, open_ids: Container[str], before: datetime) -> None:
     """Erase the old events whose messages will not come again. Raises StoreUnavailable."""
-    for entry in await store.list(UNSENT):
-        event = decode(entry.value)
+    for row in await EVENTS.readable(store):
+        event = row.value
         is_open = any(one.id in open_ids for one in event.value("turn", _Turn, _Turn()).events)
         if event.timestamp < before and not is_open:
-            await discard(store, UNSENT, entry.key, entry.revision)
+            await EVENTS.discard(store, row.key, row.revision)
 
 
 async def _publish(store: Store | None, queue: Publisher, handle: str, event: Event) -> bool:
@@ -187,7 +191,7 @@ async def _publish(store: Store | None, queue: Publisher, handle: str, event: Ev
         log.error("turn_not_reflected", seat=handle, id=event.id, error=str(error))
     if store is not None:
         with suppress(StoreUnavailable):  # a sweep erases the row
-            await store.delete(_TOMBSTONES, _key(handle, event.id))
+            await _TOMBSTONES.delete(store, _key(handle, event.id))
     return True
 
 

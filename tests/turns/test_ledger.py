@@ -74,7 +74,7 @@ def test_an_unavailable_ledger_reports_nothing_as_handled() -> None:
 
 @pytest.mark.certifies(91)
 @pytest.mark.parametrize("value", [b"", b"\xff", b"{}", b'{"turn_id": "\xff"}', b"[" * 9999])
-def test_a_corrupt_row_counts_as_not_handled(value: bytes) -> None:
+def test_a_corrupt_row_still_counts_as_handled(value: bytes) -> None:
     async def play(bench: Bench) -> None:
         await record(bench.ledger, "A", "B")
         (key,) = [
@@ -83,7 +83,7 @@ def test_a_corrupt_row_counts_as_not_handled(value: bytes) -> None:
             if b'"A"' in entry.value
         ]
         await bench.client.store.put(LEDGER, key, value)
-        assert list(await bench.ledger.worked("dev", ["A", "B"])) == ["B"]
+        assert list(await bench.ledger.worked("dev", ["A", "B", "C"])) == ["A", "B"]
 
     on_a_bench(play)
 

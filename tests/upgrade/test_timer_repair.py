@@ -27,7 +27,7 @@ from crewlet.node.tasks.owner import EXPIRED
 from crewlet.node.tasks.upgrade import evidence
 from crewlet.node.tasks.upgrade import timers as repair
 from crewlet.node.tasks.upgrade.scheduler import scheduler_ran_until
-from crewlet.node.timer_rows import TIMERS, Timer, decoded, key_of
+from crewlet.node.timer_rows import ROWS, TIMERS, Timer, key_of
 from crewlet.turns.cancelled import note_cancelled
 from crewlet.turns.ledger import Ledger, begun_key
 from tests.broker.real import connected
@@ -99,7 +99,7 @@ class Rows:
         return (await self.store.writes(names.LEASES, resource.replace(":", ".")))[-1].at
 
     async def live(self):
-        return {decoded(entry).id for entry in await self.store.list(TIMERS)}
+        return {ROWS.codec.decode(entry.value).id for entry in await self.store.list(TIMERS)}
 
     async def may_read(self, bucket, key):
         """The values that the key has now, or will have when the later ones expire."""
@@ -180,7 +180,9 @@ async def write_expiries(rows, suffix=""):
 async def check_weeks(rows, waiting):
     assert await rows.live() == waiting
     for key in await rows.store.names(TIMERS, ""):
-        assert {decoded(one).id for one in await rows.may_read(TIMERS, key)} <= waiting
+        assert {
+            ROWS.codec.decode(one.value).id for one in await rows.may_read(TIMERS, key)
+        } <= waiting
     for id in (*CANCELLED, "lost", "released"):
         assert not any(b"due_at" in one.value for one in await rows.may_read(TASKS, event_id(id)))
     assert (await rows.tasks.get(event_id("cancelled today"))).cancelled

@@ -5,9 +5,9 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import datetime
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias, TypeVar
 
 import msgspec
 import structlog
@@ -17,7 +17,10 @@ from actors.fleet.lease import Fence
 from actors.retry import retry_until_answered
 from crewlet.agents.conversation.rows import Row
 from crewlet.broker.coordination.store import Bucket, Conflict, Store, Unwritten
+from crewlet.broker.coordination.unreadable import DECODE_ERRORS, report
 from crewlet.errors import StoreUnavailable
+
+T = TypeVar("T")
 
 PART_BYTES: Final = 256 * 1024
 """Rows share a connection with lease renewals, which should not wait behind a large message."""
@@ -30,7 +33,7 @@ LOST: Final = b"null"
 log = structlog.get_logger(__name__)
 
 
-class _Parts(Struct, frozen=True, tag_field="row", tag="parts"):
+class Parts(Struct, frozen=True, tag_field="row", tag="parts"):
     """Stands for a large value. It is written after its parts."""
 
     hashes: tuple[str, ...]
@@ -41,7 +44,7 @@ class _Started(Struct, frozen=True):
 
 
 _START: Final = re.compile(rb'{"row": ?"start"')
-_PARTS: Final = b'{"row":"parts"'
+PARTS_START: Final = b'{"row":"parts"'
 _decoder: Final[msgspec.json.Decoder[Row]] = msgspec.json.Decoder(Row)
 
 Numbered: TypeAlias = list[tuple[int, Row]]
@@ -76,12 +79,20 @@ class FencedValues:
         self._bucket = bucket
         self._fence = fence
 
-    async def read(self, key: str) -> bytes | None:
+    async def read(self, key: str, decode: Callable[[bytes], T]) -> T | bytes | None:
         """The value, or None if there is none. It is LOST if its parts have expired."""
-        entry = await self._store.get(self._bucket, key)
-        if entry is None or not entry.value.startswith(_PARTS):
-            return None if entry is None else entry.value
-        hashes = msgspec.json.decode(entry.value, type=_Parts).hashes
+        if (entry := await self._store.get(self._bucket, key)) is None:
+            return None
+        try:
+            value = await self._whole(key, entry.value)
+            return LOST if value == LOST else decode(value)
+        except DECODE_ERRORS as error:
+            raise report(self._store, self._bucket, entry, error) from None
+
+    async def _whole(self, key: str, value: bytes) -> bytes:
+        if not value.startswith(PARTS_START):
+            return value
+        hashes = msgspec.json.decode(value, type=Parts).hashes
         parts = [await self.read_part(f"{key}-{one}") for one in hashes]
         return LOST if None in parts else b"".join(filter(None, parts))
 
@@ -95,7 +106,7 @@ class FencedValues:
             parts = parts_of(value)
             for part in parts:
                 await self.create(f"{key}-{digest_of(part)}", part)
-            value = msgspec.json.encode(_Parts(tuple(map(digest_of, parts))))
+            value = msgspec.json.encode(Parts(tuple(map(digest_of, parts))))
             free = False
         rows = Unwritten({key: value}) if free else {key: value}
         await retry_until_answered(

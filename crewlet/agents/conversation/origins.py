@@ -1,6 +1,6 @@
 """Finds a turn's log. A colleague's answer or the end of a run belongs to the turn that caused it.
 
-That turn leaves a small row, `HANDLE.DIGEST`, when it asks or is suspended.
+That turn leaves a small row when it asks or is suspended.
 """
 
 from __future__ import annotations
@@ -9,18 +9,16 @@ from collections.abc import Collection
 from datetime import datetime, timedelta
 from typing import Final
 
-import msgspec
 from msgspec import Struct, structs
 
 from crewlet.agents.conversation.log_store import digest_of, encoded
 from crewlet.agents.insiders import RUN_EVENTS
-from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Entry, Store
+from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
 from crewlet.broker.coordination.sweep import Rule, erase_ended
+from crewlet.broker.coordination.table import Codec, Row, StoreTable, json_of
 from crewlet.events import types
 from crewlet.turns.context import conversation_in, log_of_event
 from crewlet.turns.contract.turn import Turn
-
-ORIGINS: Final = Bucket("origins", log=OWNERSHIP)
 
 KEPT: Final = timedelta(days=30)
 """The least time. A row stays for as long as its run or its question is open."""
@@ -36,9 +34,18 @@ class Origin(Struct, frozen=True):
     at: datetime | None = None
 
 
+ORIGINS: Final = StoreTable[Origin](
+    Bucket("origins", log=OWNERSHIP),
+    "{handle}.{cause}",
+    Codec(encoded, json_of(Origin).decode),
+    until="its work has ended",
+    erasure="no_text",
+)
+
+
 async def save_origin(store: Store, handle: str, cause: str, origin: Origin, at: datetime) -> None:
     """`cause` is the id of a channel or of a suspended turn. Raises StoreUnavailable."""
-    await store.put(ORIGINS, _key(handle, cause), encoded(structs.replace(origin, at=at)))
+    await ORIGINS.put(store, _key(handle, cause), structs.replace(origin, at=at))
 
 
 async def origin_of(store: Store, turn: Turn, *, insiders: bool = False) -> Origin:
@@ -58,22 +65,17 @@ async def origin_of(store: Store, turn: Turn, *, insiders: bool = False) -> Orig
 
 async def saved_origin(store: Store, handle: str, cause: str) -> Origin | None:
     """Raises StoreUnavailable."""
-    entry = await store.get(ORIGINS, _key(handle, cause))
-    return None if entry is None else msgspec.json.decode(entry.value, type=Origin)
+    return await ORIGINS.get(store, _key(handle, cause))
 
 
 async def erase_ended_origins(store: Store, open_ids: Collection[str], now: datetime) -> None:
     """Raises StoreUnavailable."""
     digests = set(map(_digest, open_ids))
 
-    async def is_open(entry: Entry) -> bool:
-        return entry.key.partition(".")[2] in digests
+    async def is_open(row: Row[Origin]) -> bool:
+        return row.key.partition(".")[2] in digests
 
-    await erase_ended(store, Rule(ORIGINS, KEPT, _saved_at, is_open), now)
-
-
-def _saved_at(entry: Entry) -> datetime | None:
-    return msgspec.json.decode(entry.value, type=Origin).at
+    await erase_ended(store, Rule(ORIGINS, KEPT, lambda one: one.at, is_open), now)
 
 
 def _key(handle: str, cause: str) -> str:

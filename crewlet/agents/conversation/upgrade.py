@@ -10,7 +10,6 @@ import msgspec
 import structlog
 from msgspec import structs
 
-from crewlet.agents.conversation.log_store import encoded
 from crewlet.agents.conversation.origins import ORIGINS, Origin
 from crewlet.agents.conversation.rows import Start
 from crewlet.agents.conversation.transcripts.interrupted import Copies, ids_in
@@ -18,6 +17,7 @@ from crewlet.agents.conversation.transcripts.segments import PARTS, Segments
 from crewlet.broker.coordination.archive import OPEN_TURNS, TRANSCRIPTS, Archive
 from crewlet.broker.coordination.plain_archive import archive_of
 from crewlet.broker.coordination.store import CONVERSATIONS
+from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.broker.upgrade import Step, Upgrade
 
 AT_ONCE: Final = 16
@@ -44,7 +44,7 @@ async def _move_origin(store: Archive, now: datetime, key: str) -> None:
     except msgspec.MsgspecError as error:
         log.warning("origin_unreadable", key=key, error=str(error))
         return
-    await store.put(ORIGINS, key.replace(".origin.", ".", 1), encoded(origin))
+    await ORIGINS.put(store, key.replace(".origin.", ".", 1), origin, check=False)
     await store.erase(CONVERSATIONS, key, entry.revision)
 
 
@@ -62,7 +62,7 @@ async def _copy_unfinished(store: Archive, key: str) -> None:
             starts = [row for _, row in turn.decoded() if isinstance(row, Start)]
             if all(one.answer is not None for start in starts for one in start.earlier):
                 return
-    except msgspec.MsgspecError as error:
+    except UnreadableRow as error:
         log.warning("conversation_log_unreadable", key=key, error=str(error))
 
 

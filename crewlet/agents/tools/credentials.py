@@ -6,10 +6,9 @@ import asyncio
 import importlib
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
-from crewlet.broker.coordination.store import TOOL_LOGINS, Store
-from crewlet.broker.coordination.table import TEXT, StoreTable
+from crewlet.broker.coordination.store import Store
 from crewlet.company.secret import Secret
 
 if TYPE_CHECKING:
@@ -18,11 +17,6 @@ if TYPE_CHECKING:
 HeaderValue: TypeAlias = Callable[[Secret], Awaitable[str]]
 """Gives the text of a value in `headers`. It is called for each request, so that a token in it can
 be renewed. It may raise SeatBlocked."""
-
-LOGINS: Final = StoreTable(
-    TOOL_LOGINS, "{key}", TEXT, until="for good", erasure="no_text", backup="never"
-)
-"""OAuth tokens stay out of a backup, which leaves the machine: a new login is cheap."""
 
 
 class Credentials:

@@ -12,7 +12,7 @@ import msgspec
 from mcp.client.oauth import InMemoryOAuthStore, StoreKey
 from msgspec import Struct
 
-from crewlet.agents.tools.credentials import LOGINS
+from crewlet.agents.tools.login_rows import LOGINS
 from crewlet.broker.coordination.store import Store
 from crewlet.broker.coordination.table import Row
 from crewlet.common import redaction

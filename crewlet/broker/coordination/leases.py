@@ -17,6 +17,8 @@ from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.coordination.store import LEASES, Conflict, Entry, Store, Watch, lease_key
 from crewlet.broker.coordination.store import Heard as EntryListener
+from crewlet.broker.coordination.table import StoreTable
+from crewlet.broker.coordination.unreadable import report
 from crewlet.errors import StoreUnavailable
 
 log = structlog.get_logger(__name__)
@@ -36,14 +38,14 @@ class _Row(Struct, frozen=True, kw_only=True):
     about: Mapping[str, str] = field(default_factory=dict)
 
 
-_ROW: Final = msgspec.json.Decoder(_Row)
+ROWS: Final = StoreTable(LEASES, "{kind}.{name}", _Row, until="for good", erasure="no_text")
 
 
 class BucketLeases:
     """Implements `actors.fleet.lease.LeaseStore` on the coordination store.
 
     When in doubt, ownership does not change. An unconfirmed write grants no lease. An unreadable
-    row counts as owned: it is not reported, and a write that assumes it is absent raises
+    row counts as owned: it is not returned, and a write that assumes it is absent raises
     LeaseConflict.
     """
 
@@ -54,7 +56,7 @@ class BucketLeases:
         """The lease according to the leader, or None if it is absent or unreadable."""
         with _lease_errors():
             entry = await self._store.get(LEASES, lease_key(resource))
-        return None if entry is None else lease_of(entry)
+        return None if entry is None else self._lease_in(entry)
 
     async def is_current(self, mailbox: Mailbox, epoch: int) -> bool:
         """Whether the lease of the mailbox's seat has this epoch."""
@@ -68,14 +70,14 @@ class BucketLeases:
         with _lease_errors():
             for kind in (*_HELD, NODE):
                 entries = await self._store.list(LEASES, _prefix(kind))
-                found += [lease for entry in entries if (lease := lease_of(entry)) is not None]
+                found += [lease for entry in entries if (lease := self._lease_in(entry))]
         return found
 
     async def nodes(self) -> Sequence[Lease]:
         """The node rows that can be read, without the cost of reading every seat's row."""
         with _lease_errors():
             entries = await self._store.list(LEASES, _prefix(NODE))
-        return [lease for entry in entries if (lease := lease_of(entry)) is not None]
+        return [lease for entry in entries if (lease := self._lease_in(entry))]
 
     async def write(self, lease: Lease) -> Lease:
         """Write the lease if `lease.revision` is still current, else raise LeaseConflict."""
@@ -100,10 +102,15 @@ class BucketLeases:
             if entry.gone:
                 log.error("lease_row_deleted", key=entry.key)
                 heard(_gone(entry))
-            elif (lease := lease_of(entry)) is not None:
+            elif (lease := self._lease_in(entry)) is not None:
                 heard(lease)
 
         return self._watch(on_entry)
+
+    def _lease_in(self, entry: Entry) -> Lease | None:
+        if (lease := lease_of(entry)) is None:
+            report(self._store, LEASES, entry, ValueError())
+        return lease
 
     async def _watch(self, on_entry: EntryListener) -> Watch:
         with _lease_errors():
@@ -131,16 +138,15 @@ def _value(lease: Lease) -> bytes:
 
 
 def lease_of(entry: Entry) -> Lease | None:
-    """Decode a lease, ignoring unknown fields. An unreadable row is logged and gives None."""
+    """Decode a lease, ignoring unknown fields. An unreadable row gives None."""
     kind, _, name = entry.key.partition(".")
     resource = f"{kind}:{name}"
     try:
         lease_key(resource)
-        row = _ROW.decode(entry.value)
+        row = ROWS.codec.decode(entry.value)
         stored = msgspec.structs.asdict(row)
         return Lease(resource=resource, revision=entry.revision, **stored)
-    except (ValueError, RecursionError) as error:  # msgspec's errors are ValueErrors
-        log.error("lease_row_unreadable", key=entry.key, error=str(error))
+    except (ValueError, RecursionError):  # msgspec's errors are ValueErrors
         return None
 
 

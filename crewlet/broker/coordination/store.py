@@ -5,15 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
-from typing import Final, Generic, Protocol, TypeVar, runtime_checkable
+from typing import Final, Protocol, runtime_checkable
 
-import msgspec
-from msgspec import UNSET, Struct, UnsetType
+from msgspec import Struct
 
 from actors.fleet.lease import NODE, SEAT, WORKER, Fence
-from crewlet.errors import CrewletError, StoreUnavailable
-
-T = TypeVar("T")
+from crewlet.errors import CrewletError
 
 _KEY: Final = re.compile(r"[A-Za-z0-9_=-]+(\.[A-Za-z0-9_=-]+)*")
 _TOKEN: Final = re.compile(r"[A-Za-z0-9_=-]+")
@@ -241,50 +238,6 @@ async def delete_unchanged(store: Store, bucket: Bucket, key: str, revision: int
         await store.delete_if(bucket, key, revision)
     elif (entry := await store.get(bucket, key)) is not None and entry.revision == revision:
         await store.delete(bucket, key)
-
-
-class Updated(Struct, Generic[T], frozen=True):
-    """Result of `update_row`. `revision` is the row's current one, or 0 if there is no row."""
-
-    value: T
-    revision: int
-    written: bool
-
-
-async def update_row(
-    store: Store,
-    bucket: Bucket,
-    key: str,
-    change: Callable[[Entry | None], tuple[T, bool]],
-    *,
-    tries: int,
-    what: str,
-    known: Entry | UnsetType | None = UNSET,
-) -> Updated[T]:
-    """Read a row, change it and write it as JSON; start again if another write came first.
-
-    `change` gets the row (None if absent) and returns the new value and whether to write it.
-    `known` is a row that the caller has already read; it replaces the first read.
-
-    Raises StoreUnavailable after `tries` conflicts, naming `what`. StoreUnavailable from the
-    store is not retried, because the write may have been applied.
-    """
-    for _ in range(tries):
-        entry = await store.get(bucket, key) if known is UNSET else known
-        known = UNSET
-        value, write = change(entry)
-        if not write:
-            return Updated(value, 0 if entry is None else entry.revision, written=False)
-        encoded = msgspec.json.encode(value)
-        try:
-            if entry is None:
-                revision = await store.create(bucket, key, encoded)
-            else:
-                revision = await store.update(bucket, key, encoded, entry.revision)
-        except Conflict:
-            continue
-        return Updated(value, revision, written=True)
-    raise StoreUnavailable(f"could not update {what}: too many concurrent changes; try again")
 
 
 @lru_cache(maxsize=8192)

@@ -9,12 +9,16 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing, suppress
 from datetime import datetime, timedelta
-from typing import Final, Protocol, runtime_checkable
+from typing import Any, Final, Generic, Protocol, TypeVar, runtime_checkable
 
 from msgspec import Struct
 
 from crewlet.broker.coordination.archive import Archive, KeepsReplaced, Write, discard
 from crewlet.broker.coordination.store import Bucket, Conflict, Entry, Store
+from crewlet.broker.coordination.table import Row, StoreTable
+from crewlet.broker.coordination.unreadable import UnreadableRow
+
+T = TypeVar("T")
 
 BATCH: Final = 2_000
 """Rows of one erasure. The leases share their log, and wait for it."""
@@ -34,47 +38,54 @@ class Ordered(Protocol):
         """The values in the order of their writes, perhaps also replaced ones."""
 
 
-class Rule(Struct, frozen=True):
+class Rule(Struct, Generic[T], frozen=True):
     """A row lasts for `kept` from its time, and then for as long as it `is_needed`.
 
-    `time_of` returns None for a row that it cannot read. That goes with the rows after it."""
+    One without a time goes with the rows after it. The table has its bucket to itself."""
 
-    bucket: Bucket
+    table: StoreTable[T]
     kept: timedelta
-    time_of: Callable[[Entry], datetime | None]
-    is_needed: Callable[[Entry], Awaitable[bool]]
+    time_of: Callable[[T], datetime | None]
+    is_needed: Callable[[Row[T]], Awaitable[bool]]
 
 
-async def erase_ended(store: Store, rule: Rule, now: datetime) -> int:
+async def erase_ended(store: Store, rule: Rule[Any], now: datetime) -> int:
     """Return how many rows went. Raises StoreUnavailable, and may then be repeated."""
     count = 0
     while True:
         needed, ended = await _old_rows(store, rule, now)
-        await _erase(store, rule.bucket, needed, ended)
+        await _erase(store, rule.table.bucket, needed, ended)
         count += len(ended)
         if len(ended) < MOST:
             return count
 
 
-async def first_row(store: Store, bucket: Bucket) -> Entry | None:
-    """The row with the earliest write. Raises StoreUnavailable."""
-    async with aclosing(_oldest_first(store, bucket)) as entries:
-        return await anext(entries, None)
+async def first_row(store: Store, table: StoreTable[T]) -> Row[T] | None:
+    """The row with the earliest write, if it is readable. Raises StoreUnavailable."""
+    async with aclosing(_oldest_first(store, table.bucket)) as entries:
+        entry = await anext(entries, None)
+    return None if entry is None else table.if_readable(store, entry)
 
 
 async def _old_rows(
-    store: Store, rule: Rule, now: datetime
+    store: Store, rule: Rule[Any], now: datetime
 ) -> tuple[list[Entry], list[tuple[str, int]]]:
     """The needed rows, and the keys and revisions of the others, up to the first young row."""
     needed: dict[str, Entry] = {}
     ended: list[tuple[str, int]] = []
-    async with aclosing(_oldest_first(store, rule.bucket)) as entries:
+    async with aclosing(_oldest_first(store, rule.table.bucket)) as entries:
         async for entry in entries:
-            if (at := rule.time_of(entry)) is None:
-                continue
-            if abs(now - at) < rule.kept or len(ended) == MOST:
-                break
-            if at > now or await rule.is_needed(entry):  # a wrong clock must not stop each sweep
+            try:
+                row = rule.table.decode(store, entry)
+                if (at := rule.time_of(row.value)) is None:
+                    continue
+                if abs(now - at) < rule.kept or len(ended) == MOST:
+                    break
+                # A wrong clock must not stop each sweep.
+                is_needed = at > now or await rule.is_needed(row)
+            except UnreadableRow:
+                is_needed = True
+            if is_needed:
                 needed[entry.key] = entry
             else:
                 ended.append((entry.key, entry.revision))

@@ -39,6 +39,7 @@ class Codec(Struct, Generic[T], frozen=True):
 
 
 TEXT: Final = Codec[str](str.encode, bytes.decode)
+BYTES: Final = Codec[bytes](bytes, bytes)
 
 MARK: Final = Codec[bool](lambda _: b"{}", lambda _: True)
 """For a row that only has to exist."""

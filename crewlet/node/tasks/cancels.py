@@ -11,27 +11,23 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final
 
-import msgspec
-import structlog
-from msgspec import Struct, structs
+from msgspec import Struct
 
 from actors.fleet.lease import SeatLease
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.errors import StoreUnavailable
 from crewlet.turns.attempt import STOPPED
 from crewlet.turns.ledger import Result
 
 CANCELS: Final = Bucket("cancels", log=OWNERSHIP)
 
-_TOMBSTONES: Final = structs.replace(CANCELS, age_s=24 * 3600.0)
 
 KEPT: Final = timedelta(hours=1)
 """Covers a send, a release or the end of a run that is still on its way to the inbox."""
 
 SAME_TASK: Final = timedelta(days=6)
 """An id is free for a new task after seven days at the earliest."""
-
-log = structlog.get_logger(__name__)
 
 
 class Cancel(Struct, frozen=True):
@@ -50,6 +46,13 @@ class Cancel(Struct, frozen=True):
         return Result(STOPPED, reason=f"cancelled by {self.by}" if self.by else "cancelled")
 
 
+ROWS: Final = StoreTable(
+    CANCELS, "{handle}.{event}", Cancel, until="its task has ended", erasure="no_text"
+)
+
+_TOMBSTONES: Final = ROWS.aged(24 * 3600.0)
+
+
 class SeatCancels:
     """`rows` are by the ids of the tasks' events. Methods raise StoreUnavailable.
 
@@ -60,6 +63,7 @@ class SeatCancels:
         self.lease = lease
         self.fence = None if lease is None else lease.fence
         self.rows: dict[str, Cancel] = {}
+        self.unreadable: set[str] = set()
         self.unfinished: set[str] = set()
         """The cancels whose tasks may still lack their result, or have something open."""
         self.changed = asyncio.Event()
@@ -73,31 +77,36 @@ class SeatCancels:
             if self.is_current:
                 return
             prefix = f"{self.handle}."
-            for entry in await self._store.list(CANCELS, prefix):
-                try:
-                    cancel = msgspec.json.decode(entry.value, type=Cancel)
-                except msgspec.MsgspecError:
-                    log.error("cancel_unreadable", key=entry.key)
+            for key, row in (await ROWS.by_key(self._store, prefix)).items():
+                if row is None:
+                    self.unreadable.add(key.removeprefix(prefix))
                 else:
-                    self.remember(entry.key.removeprefix(prefix), cancel)
+                    self.remember(key.removeprefix(prefix), row.value)
             self.is_current = True
+
+    async def read_again(self, tasks: set[str]) -> None:
+        """Raise UnreadableRow while the cancel of one of these tasks cannot be read."""
+        for task in self.unreadable & tasks:
+            if cancel := await ROWS.get(self._store, f"{self.handle}.{task}"):
+                self.remember(task, cancel)
+            self.unreadable.discard(task)
 
     async def store(self, task: str, cancel: Cancel) -> None:
         """Write the row, which counts here from `remember` on. Raises Fenced too."""
-        key, value = f"{self.handle}.{task}", msgspec.json.encode(cancel)
+        key = f"{self.handle}.{task}"
         try:
             with suppress(Conflict):
                 if self.fence is None:
-                    await self._store.create(CANCELS, key, value)
+                    await ROWS.write(self._store, key, cancel)
                 else:
-                    await self._store.record(CANCELS, {key: value}, self.fence)
+                    await self._store.record(CANCELS, {key: ROWS.codec.encode(cancel)}, self.fence)
         except StoreUnavailable:
             self.is_current = False  # the row may be stored
             self.changed.set()
             raise
 
     async def remove(self, task: str) -> None:
-        await self._store.delete(_TOMBSTONES, f"{self.handle}.{task}")
+        await _TOMBSTONES.delete(self._store, f"{self.handle}.{task}")
         self.rows.pop(task, None)
         self.unfinished.discard(task)
 
@@ -113,5 +122,5 @@ class SeatCancels:
 
 async def forget_seat(store: Store, handle: str) -> None:
     """Delete the cancels of a retired seat, whose messages are gone."""
-    for entry in await store.list(CANCELS, f"{handle}."):
-        await store.delete(_TOMBSTONES, entry.key)
+    for key in await ROWS.keys(store, f"{handle}."):
+        await _TOMBSTONES.delete(store, key)

@@ -269,7 +269,9 @@ class TaskOwner:
     async def _drop(self, seat: SeatCancels, work: PendingTurn) -> None:
         for message in work.messages:
             await seat.remove_if_outdated(message.id, event_of(message).timestamp)
-            event_ids = await self._tasks_of(seat.handle, message) if seat.rows else set()
+            has_cancels = seat.rows or seat.unreadable
+            event_ids = await self._tasks_of(seat.handle, message) if has_cancels else set()
+            await seat.read_again(event_ids)
             if event_ids and event_ids <= seat.rows.keys():
                 if message.id not in event_ids:  # else it would count as unheard, and be sent again
                     await self._record(seat, [message.id])

@@ -22,6 +22,7 @@ from crewlet.common.task_status import DelayedTask, TaskStatus
 from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.events import Event
 from crewlet.events.ids import named_id
+from crewlet.node import timer_rows
 from crewlet.node.dead_letters import summary_of
 from crewlet.node.letter_marks import take
 from crewlet.node.open_work import messages_in
@@ -47,7 +48,7 @@ from crewlet.node.tasks.state import (
 from crewlet.node.tasks.steps import steps_of
 from crewlet.node.tasks.sweep import Sweeps, erase_covered_values
 from crewlet.node.tasks.timers import Timers
-from crewlet.node.timer_rows import TIMERS, Timer, decoded, key_of
+from crewlet.node.timer_rows import Timer, key_of
 from crewlet.turns.ledger import Result
 from crewlet.turns.runs.store import RunStore
 
@@ -135,9 +136,8 @@ class Tasks:
 
     async def _messages_for(self, handle: str) -> AsyncGenerator[Event]:
         """The seat's delayed tasks, and then its inbox, which one of them may enter meanwhile."""
-        for entry in await self._host.store.list(TIMERS, key_of("due", handle, "")):
-            if (timer := decoded(entry)) is not None:
-                yield timer.event
+        for timer in await timer_rows.ROWS.values(self._host.store, key_of("due", handle, "")):
+            yield timer.event
         async for _, event in messages_in(self._host.broker, topics.inbox_of(handle)):
             yield event
 

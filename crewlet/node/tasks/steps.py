@@ -6,8 +6,9 @@ from collections.abc import Collection
 from datetime import datetime
 
 from crewlet.broker.coordination.plain_archive import archive_of
-from crewlet.broker.coordination.store import Entry, Store
+from crewlet.broker.coordination.store import Store
 from crewlet.broker.coordination.sweep import Rule, erase_ended
+from crewlet.broker.coordination.table import Row
 from crewlet.common.task_status import StepStatus
 from crewlet.events.bodies.tasks import TaskRef
 from crewlet.events.ids import is_named
@@ -43,27 +44,21 @@ class EndedSteps:
         self._last_read: tuple[str, TaskRow | None] = ("", None)
 
     async def erase(self) -> None:
-        rule = Rule(STEPS.bucket, KEPT, self._written_at, self._is_entry_needed)
+        rule = Rule(STEPS, KEPT, lambda step: step.at, self._is_needed)
         await erase_ended(self._store, rule, self._now)
 
     async def erase_of(self, handle: str, event_id: str) -> None:
         """For a task that has lasted long, whose steps a sweep has moved behind younger ones."""
         for row in await STEPS.readable(self._store, task_prefix(handle, event_id)):
-            if row.value.at + KEPT <= self._now and not await self._is_needed(row.key, row.value):
+            if row.value.at + KEPT <= self._now and not await self._is_needed(row):
                 await STEPS.discard(self._store, row.key, row.revision)
 
-    def _written_at(self, entry: Entry) -> datetime:
-        """An unreadable row fails the sweep, because its task may still need it."""
-        return STEPS.decode(self._store, entry).value.at
-
-    async def _is_entry_needed(self, entry: Entry) -> bool:
-        return await self._is_needed(entry.key, STEPS.decode(self._store, entry).value)
-
-    async def _is_needed(self, key: str, step: StepRow) -> bool:
+    async def _is_needed(self, row: Row[StepRow]) -> bool:
+        step = row.value
         if step.task in self._open_ids:
             return True
         if not is_named(step.task):
             return False
         if self._last_read[0] != step.task:  # the steps of a task mostly lie side by side
             self._last_read = (step.task, await self._rows.get(step.task))
-        return is_row_of(self._last_read[1], task_of(key, step.task))
+        return is_row_of(self._last_read[1], task_of(row.key, step.task))

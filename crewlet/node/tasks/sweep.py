@@ -16,8 +16,7 @@ import structlog
 
 from crewlet.agents.conversation import origins
 from crewlet.agents.conversation.transcripts.sweeper import erase_ended_turns
-from crewlet.broker.coordination.archive import discard
-from crewlet.broker.coordination.store import CHANNELS, LEDGER, RUNS, TASKS, Entry, Store
+from crewlet.broker.coordination.store import CHANNELS, RUNS, Store
 from crewlet.broker.coordination.sweep import (
     Rule,
     erase_covered,
@@ -25,19 +24,21 @@ from crewlet.broker.coordination.sweep import (
     erase_ended,
     first_row,
 )
+from crewlet.broker.coordination.table import Row
 from crewlet.common.chores import Chore
 from crewlet.events.ids import is_named
+from crewlet.node import task_rows, timer_rows
 from crewlet.node.open_work import OpenWork, open_work
 from crewlet.node.task_ids import KEPT
-from crewlet.node.task_rows import TaskRows, decoded_row
+from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.cancels import CANCELS
 from crewlet.node.tasks.host import TaskHost
 from crewlet.node.tasks.owner import OUTAGES
 from crewlet.node.tasks.steps import EndedSteps
-from crewlet.node.timer_rows import TIMERS, decoded
+from crewlet.node.timer_rows import TIMERS
 from crewlet.turns.cancelled import erase_cancelled
-from crewlet.turns.inquiry_store import InquiryStore
-from crewlet.turns.ledger import decoded_worked, message_of
+from crewlet.turns.inquiry_store import LINKS, InquiryStore
+from crewlet.turns.ledger import WORKED, Worked, message_of
 from crewlet.turns.reflect_outbox import UNSENT, erase_unsent
 
 EVERY: Final = timedelta(hours=6)
@@ -100,9 +101,8 @@ async def _sweep_if_overdue(host: TaskHost) -> None:
     first = None
     with suppress(*OUTAGES):  # a broker that has stopped first is no news
         async with asyncio.timeout(PROBE_S):
-            first = await first_row(host.store, LEDGER)
-    at = None if first is None else _worked_at(first)
-    if at is not None and at + OVERDUE < host.clock.now():
+            first = await first_row(host.store, WORKED)
+    if first is not None and first.value.completed_at + OVERDUE < host.clock.now():
         async with asyncio.timeout(AT_STOP_S):
             await sweep(host)
 
@@ -112,7 +112,7 @@ async def sweep(host: TaskHost) -> None:
     now = host.clock.now()
     await erase_covered_values(host.store)
     await _delete_returned_timers(host)
-    links = await InquiryStore(host.store).links()
+    links = await LINKS.readable(host.store)
     work = await open_work(host.broker, host.open_ids())
     await _EndedWork(host, work, now).erase(links)
     await erase_unsent(host.store, work.ids, now - KEPT)
@@ -126,11 +126,10 @@ async def sweep(host: TaskHost) -> None:
 async def _delete_returned_timers(host: TaskHost) -> None:
     """A covered timer returns if no node runs on the last day of its tombstone."""
     rows = TaskRows(host.store, host.clock)
-    for entry in await host.store.list(TIMERS, "due."):
-        if (timer := decoded(entry)) is not None:
-            row = await rows.get(timer.event_id)
-            if row is not None and row.cancelled:
-                await host.timers.delete_unchanged(entry)
+    for timer in await timer_rows.ROWS.readable(host.store, "due."):
+        row = await rows.get(timer.value.event_id)
+        if row is not None and row.cancelled:
+            await host.timers.delete_unchanged(timer)
 
 
 class _EndedWork:
@@ -147,11 +146,13 @@ class _EndedWork:
         self._tasks: set[str] = set()
         """The tasks that have lost a row of the ledger, and may still have their own."""
 
-    async def erase(self, links: Sequence[Entry]) -> None:
+    async def erase(self, links: Sequence[Row[list[str]]]) -> None:
         store = self._store
-        await erase_ended(store, Rule(LEDGER, KEPT, _worked_at, self._needs_record), self._now)
+        records = Rule(WORKED, KEPT, lambda one: one.completed_at, self._needs_record)
+        await erase_ended(store, records, self._now)
         await InquiryStore(store).erase_ended(links, self._work.ids)
-        await erase_ended(store, Rule(TASKS, KEPT, _sent_at, self._needs_row), self._now)
+        tasks = Rule(task_rows.ROWS, KEPT, lambda one: one.at, self._needs_row)
+        await erase_ended(store, tasks, self._now)
         await self._erase_rows_of(list(self._tasks))
         await self._steps.erase()
         for handle, task in self._late:
@@ -160,15 +161,14 @@ class _EndedWork:
     async def _erase_rows_of(self, tasks: Collection[str]) -> None:
         """A row that was written late, or was once needed, lies behind younger ones."""
         for task in tasks:
-            entry = await self._store.get(TASKS, task)
-            if entry is None or (at := _sent_at(entry)) is None or self._now < at + KEPT:
+            entry = await task_rows.ROWS.read(self._store, task)
+            if entry is None or (at := entry.value.at) is None or self._now < at + KEPT:
                 continue
             if not await self._needs_row(entry):
-                await discard(self._store, TASKS, task, entry.revision)
+                await task_rows.ROWS.discard(self._store, task, entry.revision)
 
-    async def _needs_record(self, entry: Entry) -> bool:
-        worked = decoded_worked(entry)
-        assert worked is not None, "it has a time"
+    async def _needs_record(self, entry: Row[Worked]) -> bool:
+        worked = entry.value
         message = message_of(worked.event_id)
         if message in self._work.ids:
             return True
@@ -179,9 +179,8 @@ class _EndedWork:
         since = self._work.waiting_since.get(entry.key.partition(".")[0])
         return since is not None and since <= worked.completed_at
 
-    async def _needs_row(self, entry: Entry) -> bool:
-        row = decoded_row(entry)
-        assert row is not None, "it has a time"
+    async def _needs_row(self, entry: Row[TaskRow]) -> bool:
+        row = entry.value
         self._tasks.discard(entry.key)
         if entry.key in self._work.ids:
             return True
@@ -190,13 +189,3 @@ class _EndedWork:
         if row.replayed or (row.at is not None and row.at + KEPT + EVERY < self._now):
             self._late.append((row.handle, entry.key))
         return False
-
-
-def _worked_at(entry: Entry) -> datetime | None:
-    worked = decoded_worked(entry)
-    return None if worked is None else worked.completed_at
-
-
-def _sent_at(entry: Entry) -> datetime | None:
-    row = decoded_row(entry)
-    return None if row is None else row.at

@@ -22,9 +22,6 @@ from crewlet.turns.runs.store import RunStore, StoredRun
 RUN: Final = "run"
 """The name of the hold on a seat with a run in progress."""
 
-TRIES: Final = 16
-"""The limit on conflicting writes for one change."""
-
 log = structlog.get_logger(__name__)
 
 
@@ -85,24 +82,24 @@ class ActiveRuns:
         writes based on earlier reads fail.
         """
 
-        def apply(stored: StoredRun | None) -> tuple[Run, bool]:
-            if stored is None:
+        def apply(run: Run | None) -> Run:
+            if run is None:
                 self._cache[handle].pop(run_id, None)
                 raise NoRun(f"there is no run {run_id!r} of {handle}; `crewlet run ls {handle}`")
-            try:
-                run = step(stored.run, given)
-            except IllegalInput:
-                self.remember(stored)
-                raise
-            return run, touch or run != stored.run
+            return step(run, given)
 
-        tries = TRIES
         if (cached := self._cache[handle].get(run_id)) is not None:
-            tries -= 1
             with suppress(IllegalInput, Conflict):  # the cached row may be stale
-                run, write = apply(cached)
-                return self.remember(await self._store.write(cached, run)) if write else cached
-        return self.remember(await self._store.update(handle, run_id, apply, tries))
+                run = apply(cached.run)
+                if run == cached.run and not touch:
+                    return cached
+                return self.remember(await self._store.write(cached, run))
+        try:
+            return self.remember(await self._store.update(handle, run_id, apply, touch=touch))
+        except IllegalInput:
+            if (stored := await self._store.get(handle, run_id)) is not None:
+                self.remember(stored)
+            raise
 
     async def update_hold(self, handle: str) -> None:
         """Set or lift the hold to match the seat's runs. TimeoutError if the seat does not

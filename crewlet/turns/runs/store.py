@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Sequence
+from typing import Final
 
-import msgspec
-import structlog
 from msgspec import Struct
 
-from crewlet.broker.coordination.store import RUNS, Entry, Store, update_row
+from crewlet.broker.coordination.store import RUNS, Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.errors import CrewletError
 from crewlet.turns.runs.state_machine import Run
 
-log = structlog.get_logger(__name__)
+ROWS: Final = StoreTable(
+    RUNS, "{handle}.{digest}", Run, until="its retention has passed", erasure="delete"
+)
 
 
 class HoldsReply(CrewletError):
@@ -37,44 +39,33 @@ class RunStore:
         self._store = store
 
     async def get(self, handle: str, run_id: str) -> StoredRun | None:
-        """The row, or None if it is absent or unreadable."""
-        entry = await self._store.get(RUNS, key_of(handle, run_id))
-        return None if entry is None else _decoded(entry)
+        row = await ROWS.read(self._store, key_of(handle, run_id))
+        return None if row is None else StoredRun(row.value, row.revision)
 
     async def list(self, handle: str = "") -> Sequence[StoredRun]:
-        """The rows of one seat or of all seats, oldest first."""
-        entries = await self._store.list(RUNS, f"{handle}." if handle else "")
-        stored = [found for entry in entries if (found := _decoded(entry)) is not None]
+        """The rows of one seat, or the readable ones of all seats; oldest first."""
+        rows = await (
+            ROWS.rows(self._store, f"{handle}.") if handle else ROWS.readable(self._store)
+        )
+        stored = (StoredRun(row.value, row.revision) for row in rows)
         return sorted(stored, key=lambda one: (one.run.opened_at, one.run.run_id))
 
     async def create(self, run: Run) -> StoredRun:
         """Create the row. Raises Conflict if it exists."""
-        key = key_of(run.handle, run.run_id)
-        return StoredRun(run, await self._store.create(RUNS, key, msgspec.json.encode(run)))
+        return await self.write(StoredRun(run, 0), run)
 
     async def write(self, before: StoredRun, run: Run) -> StoredRun:
         """Replace the row. Raises Conflict if it has changed since `before` was read."""
         key = key_of(run.handle, run.run_id)
-        value = msgspec.json.encode(run)
-        return StoredRun(run, await self._store.update(RUNS, key, value, before.revision))
+        return StoredRun(run, await ROWS.write(self._store, key, run, before.revision))
 
     async def update(
-        self,
-        handle: str,
-        run_id: str,
-        change: Callable[[StoredRun | None], tuple[Run, bool]],
-        tries: int,
+        self, handle: str, run_id: str, change: Callable[[Run | None], Run], *, touch: bool
     ) -> StoredRun:
-        """`update_row` for one run. `change` gets None if the row is absent or unreadable."""
-        updated = await update_row(
-            self._store,
-            RUNS,
-            key_of(handle, run_id),
-            lambda entry: change(None if entry is None else _decoded(entry)),
-            tries=tries,
-            what=f"run {run_id} of {handle}",
-        )
-        return StoredRun(updated.value, updated.revision)
+        """`StoreTable.change` for one run."""
+        row = await ROWS.change(self._store, key_of(handle, run_id), change, None, touch=touch)
+        assert row.value is not None
+        return StoredRun(row.value, row.revision)
 
     async def delete(self, stored: StoredRun) -> None:
         """Delete a row whose end was published. Raises HoldsReply if it has an untaken reply."""
@@ -83,18 +74,9 @@ class RunStore:
             raise HoldsReply(f"run {run.run_id} of {run.handle} has a reply that was not taken")
         if not run.told:
             raise ValueError(f"run {run.run_id} of {run.handle} is not over")
-        await self._store.delete(RUNS, key_of(run.handle, run.run_id))
+        await ROWS.delete(self._store, key_of(run.handle, run.run_id))
 
 
 def key_of(handle: str, run_id: str) -> str:
     """The store key of a run. Run ids are arbitrary text, so they are hashed."""
     return f"{handle}.{hashlib.sha256(run_id.encode()).hexdigest()[:32]}"
-
-
-def _decoded(entry: Entry) -> StoredRun | None:
-    """Decode a row. An unreadable one, perhaps from a later version, is logged and skipped."""
-    try:
-        return StoredRun(msgspec.json.decode(entry.value, type=Run), entry.revision)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        log.error("run_row_unreadable", key=entry.key, error=str(error))
-        return None

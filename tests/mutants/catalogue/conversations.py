@@ -158,15 +158,15 @@ def store_outage_abandons_the_turn(patch: Patches) -> None:
 )
 def unreadable_rate_drops_everything(patch: Patches) -> None:
     """While the store is unavailable, the rate limiter drops every notification of the company."""
-    counts = RateLimiter._count
+    counts = RateLimiter._admit
 
-    async def closed(valve: RateLimiter, key: str, limit: int, second: int) -> bool:
+    async def closed(valve: RateLimiter, agent_id: str, limit: int, wake: str, at: Any) -> bool:
         try:
-            return await counts(valve, key, limit, second)
+            return await counts(valve, agent_id, limit, wake, at)
         except StoreUnavailable:
             return False
 
-    patch.set(RateLimiter, "_count", closed)
+    patch.set(RateLimiter, "_admit", closed)
 
 
 @TIER.fault(
@@ -195,8 +195,10 @@ def a_wake_counts_in_every_pass(patch: Patches) -> None:
     """Each retry of a partly failed delivery counts against the rate limit of its other seats."""
     lets = RateLimiter._admit
 
-    async def forgetful(valve: RateLimiter, key: str, limit: int, wake: str, at: datetime) -> bool:
-        return await lets(valve, key, limit, f"{wake}-{at.timestamp():.0f}", at)
+    async def forgetful(
+        valve: RateLimiter, agent_id: str, limit: int, wake: str, at: datetime
+    ) -> bool:
+        return await lets(valve, agent_id, limit, f"{wake}-{at.timestamp():.0f}", at)
 
     patch.set(RateLimiter, "_admit", forgetful)
 

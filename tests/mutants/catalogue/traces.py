@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+from typing import Any
 
 from crewlet.features.monitoring.telemetry.tracing import EventIds
 from crewlet.storage.event_store.custody import Custody
@@ -31,7 +32,8 @@ def random_span_ids(patch: Patches) -> None:
 def unclaimed_batch(patch: Patches) -> None:
     """Every node that receives a batch inserts it, so a repeated batch is counted twice."""
 
-    async def always(self: Custody, id: str) -> bool:
-        return True
+    async def always(self: Custody, batch: Any) -> None:
+        await self._record.insert([bytes(event) for event in batch.events])
+        await self._staging.remove(batch.id)
 
-    patch.set(Custody, "_owns", always)
+    patch.set(Custody, "_resolve", always)

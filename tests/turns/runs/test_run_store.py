@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from crewlet.broker.coordination.store import RUNS, Conflict, Store
+from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.testing import MemoryBroker, run_virtual
 from crewlet.turns.runs.state_machine import (
     Asked,
@@ -99,11 +100,13 @@ def test_only_a_finished_run_can_be_deleted() -> None:
     in_memory(play)
 
 
-def test_an_unreadable_run_row_is_skipped() -> None:
+def test_an_unreadable_run_fails_only_the_listing_of_its_seat() -> None:
     async def play(backend: Store) -> None:
         await backend.put(RUNS, key_of("dev", "r0"), b'{"state": "dreaming"}')
         store = RunStore(backend)
         await store.create(a_run("r1"))
-        assert [kept.run.run_id for kept in await store.list("dev")] == ["r1"]
+        assert [kept.run.run_id for kept in await store.list()] == ["r1"]
+        with pytest.raises(UnreadableRow):
+            await store.list("dev")
 
     in_memory(play)

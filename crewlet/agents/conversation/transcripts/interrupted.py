@@ -10,16 +10,22 @@ from collections.abc import Collection
 from datetime import datetime, timedelta
 from typing import Final
 
-from crewlet.agents.conversation.log_store import LOST, FencedValues, encoded
+from crewlet.agents.conversation.log_store import FencedValues, encoded
 from crewlet.agents.conversation.rows import Events
 from crewlet.agents.conversation.transcripts.segments import Segments
-from crewlet.agents.conversation.transcripts.span import Span, span_decoder
+from crewlet.agents.conversation.transcripts.span import STORED, Span, span_decoder
 from crewlet.broker.coordination.archive import OPEN_TURNS, Archive
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket
+from crewlet.broker.coordination.table import BYTES, StoreTable
 
 INTERRUPTED: Final = Bucket("interrupted", log=OWNERSHIP)
 
 _ROWS: Final = ".rows"
+_COPY: Final = "{handle}.{short}.{rest}.{turn}" + _ROWS
+COPIES: Final = StoreTable(INTERRUPTED, _COPY, STORED, until="its work has ended", erasure="delete")
+COPY_PARTS: Final = StoreTable(
+    INTERRUPTED, _COPY + "-{part}", BYTES, until=COPIES.until, erasure="delete"
+)
 
 MARGIN: Final = timedelta(hours=1)
 """A sweep may not have seen the messages of a turn that began just before or during it."""
@@ -38,8 +44,9 @@ class Copies:
     async def read(self) -> list[Span]:
         """The oldest turn first."""
         keys = await self._store.names(INTERRUPTED, f"{self._key}.")
-        values = [await self._values.read(key) for key in keys if key.endswith(_ROWS)]
-        found = [span_decoder.decode(one) for one in values if one is not None and one != LOST]
+        keys = [key for key in keys if key.endswith(_ROWS)]
+        values = [await self._values.read(key, span_decoder.decode) for key in keys]
+        found = [one for one in values if isinstance(one, Span)]
         self._known = sorted(found, key=_order)
         return self._known
 

@@ -50,7 +50,7 @@ async def logs_page(
         if (is_new and len(rows) == limit) or (rows and searched > SEARCHED * limit):
             return sorted(rows, key=_by_time, reverse=True), str(store.place_of(entry.revision) + 1)
         if is_new:
-            label = segment_of(entry).label
+            label = segment_of(store, entry).label
             rows.append(LogRow(label.conversation, label.at))
     return sorted(rows, key=_by_time, reverse=True), ""
 
@@ -82,7 +82,7 @@ async def conversations_by_digest(transcripts: Transcripts, handle: str, digest:
         if (span := await open_span(store, key, position)) is not None:
             found.add(span.conversation)
     folded = await store.list(TRANSCRIPTS, prefix)
-    return found | {segment_of(entry).label.conversation for entry in folded}
+    return found | {segment_of(store, entry).label.conversation for entry in folded}
 
 
 async def turns_page(

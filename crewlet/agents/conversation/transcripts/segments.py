@@ -16,6 +16,8 @@ from crewlet.agents.conversation.log_store import PART_BYTES, encoded, parts_of
 from crewlet.agents.conversation.transcripts.span import Span
 from crewlet.broker.coordination.archive import TRANSCRIPTS, Archive
 from crewlet.broker.coordination.store import Entry
+from crewlet.broker.coordination.table import BYTES, Codec, StoreTable
+from crewlet.broker.coordination.unreadable import DECODE_ERRORS, report
 
 PARTS: Final = "parts"
 
@@ -50,9 +52,26 @@ class Segment(Struct, frozen=True):
     data: bytes = b""
 
 
-def segment_of(entry: Entry) -> Segment:
-    line, _, data = entry.value.partition(b"\n")
-    return Segment(msgspec.json.decode(line, type=Label), entry.revision, data)
+def _split(value: bytes) -> tuple[Label, bytes]:
+    line, _, data = value.partition(b"\n")
+    return msgspec.json.decode(line, type=Label), data
+
+
+_FORM: Final = Codec(lambda segment: b"%s\n%s" % (encoded(segment[0]), segment[1]), _split)
+_KEPT: Final = "the logs' retention has passed"
+
+SEGMENTS: Final = StoreTable(
+    TRANSCRIPTS, "{handle}.{short}.{rest}", _FORM, until=_KEPT, erasure="delete"
+)
+SEGMENT_PARTS: Final = StoreTable(
+    TRANSCRIPTS, "{handle}." + PARTS, BYTES, until=_KEPT, erasure="delete"
+)
+"""All conversations of a seat share this key, so its values are found by `Label.parts`."""
+
+
+def segment_of(store: Archive, entry: Entry) -> Segment:
+    label, data = SEGMENTS.decode(store, entry).value
+    return Segment(label, entry.revision, data)
 
 
 class Segments:
@@ -65,14 +84,14 @@ class Segments:
 
     async def last(self) -> Segment | None:
         entry = await self._store.get(TRANSCRIPTS, self._key)
-        return None if entry is None else segment_of(entry)
+        return None if entry is None else segment_of(self._store, entry)
 
     async def back_from(self, segment: Segment | None) -> AsyncIterator[Segment]:
         """The segment and those before it that have not expired."""
         while segment is not None:
             yield segment
             entry = await self._at(self._key, segment.label.previous)
-            segment = None if entry is None else segment_of(entry)
+            segment = None if entry is None else segment_of(self._store, entry)
 
     async def rows_of(self, segment: Segment) -> Span | None:
         """None if its parts have expired."""
@@ -83,8 +102,12 @@ class Segments:
                 return None
             parts.append(part.value)
         data = b"".join(parts)
-        text = await asyncio.to_thread(zlib.decompress, data) if label.parts else None
-        rows = _rows.decode(text or zlib.decompress(data))
+        try:
+            text = await asyncio.to_thread(zlib.decompress, data) if label.parts else None
+            rows = _rows.decode(text or zlib.decompress(data))
+        except (zlib.error, *DECODE_ERRORS) as error:
+            entry = Entry(self._key, _FORM.encode((label, segment.data)), segment.revision)
+            raise report(self._store, TRANSCRIPTS, entry, error) from None
         return Span(
             conversation=label.conversation, log_id=label.log_id, first=label.first, rows=rows
         )
@@ -100,12 +123,11 @@ class Segments:
         else:
             age = until - now
         store = self._store
-        bucket = replace(TRANSCRIPTS, age_s=age.total_seconds())
         text = msgspec.json.encode(turn.rows)
         large = len(text) > PART_BYTES
         data = await asyncio.to_thread(zlib.compress, text) if large else zlib.compress(text)
         parts = parts_of(data) if len(data) > PART_BYTES else []
-        lasting = replace(bucket, age_s=(age + LEAST_AGE).total_seconds())
+        lasting = replace(TRANSCRIPTS, age_s=(age + LEAST_AGE).total_seconds())
         places = [store.place_of(await store.put(lasting, self._parts_key, one)) for one in parts]
         continues = after is not None and after.label.log_id == turn.log_id
         label = Label(
@@ -118,10 +140,10 @@ class Segments:
             previous=store.place_of(after.revision) if after and continues else 0,
             parts=tuple(places),
         )
-        value = b"%s\n%s" % (encoded(label), b"" if parts else data)
-        if after is None:
-            return Segment(label, await store.create(bucket, self._key, value))
-        return Segment(label, await store.update(bucket, self._key, value, after.revision))
+        table = SEGMENTS.aged(age.total_seconds())
+        value = label, b"" if parts else data
+        revision = 0 if after is None else after.revision
+        return Segment(label, await table.write(store, self._key, value, revision))
 
     async def _at(self, key: str, place: int) -> Entry | None:
         entry = await self._store.following(TRANSCRIPTS, key, place) if place else None

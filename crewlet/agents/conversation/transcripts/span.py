@@ -1,4 +1,4 @@
-"""Consecutive rows of a log, and how they are cut into turns. No I/O."""
+"""Consecutive rows of a log, and how they are cut into turns."""
 
 from __future__ import annotations
 
@@ -12,7 +12,16 @@ import msgspec
 from msgspec import Raw, Struct
 from msgspec.structs import replace
 
-from crewlet.agents.conversation.log_store import Numbered, decoded, started_at
+from crewlet.agents.conversation.log_store import (
+    PARTS_START,
+    Numbered,
+    Parts,
+    decoded,
+    encoded,
+    started_at,
+)
+from crewlet.broker.coordination.archive import OPEN_TURNS
+from crewlet.broker.coordination.table import BYTES, Codec, StoreTable
 
 _END: Final = re.compile(rb'{"row": ?"end"')
 
@@ -52,6 +61,20 @@ class Span(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 span_decoder: Final = msgspec.json.Decoder(Span)
+
+
+def _span_or_parts(value: bytes) -> Span | Parts:
+    return msgspec.json.decode(value, type=Parts if value.startswith(PARTS_START) else Span)
+
+
+STORED: Final = Codec[Span | Parts](encoded, _span_or_parts)
+
+_OPEN: Final = "{handle}.{short}.{rest}.{position}"
+OPEN: Final = StoreTable(OPEN_TURNS, _OPEN, STORED, until="it is folded", erasure="delete")
+OPEN_PARTS: Final = StoreTable(
+    OPEN_TURNS, _OPEN + "-{part}", BYTES, until="it is folded", erasure="delete"
+)
+"""`FencedValues` reads and writes these two."""
 
 
 def raw(values: Iterable[bytes]) -> tuple[Raw, ...]:

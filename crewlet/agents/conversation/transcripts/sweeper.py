@@ -8,7 +8,7 @@ from datetime import datetime
 from functools import partial
 from typing import Final
 
-from crewlet.agents.conversation.log_store import LOST, FencedValues
+from crewlet.agents.conversation.log_store import FencedValues
 from crewlet.agents.conversation.transcripts.interrupted import erase_ended_copies, ids_in
 from crewlet.agents.conversation.transcripts.service import Transcripts
 from crewlet.agents.conversation.transcripts.span import Span, span_decoder
@@ -76,5 +76,5 @@ async def open_logs(store: Archive, prefix: str) -> dict[str, int]:
 
 
 async def open_span(store: Archive, key: str, position: int) -> Span | None:
-    value = await FencedValues(store, OPEN_TURNS).read(f"{key}.{position}")
-    return None if value is None or value == LOST else span_decoder.decode(value)
+    value = await FencedValues(store, OPEN_TURNS).read(f"{key}.{position}", span_decoder.decode)
+    return value if isinstance(value, Span) else None

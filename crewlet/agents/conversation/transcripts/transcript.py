@@ -15,7 +15,6 @@ from actors.failpoints import reached
 from actors.fleet.lease import Fence
 from actors.ports import Clock
 from crewlet.agents.conversation.log_store import (
-    LOST,
     FencedValues,
     Numbered,
     digest_of,
@@ -134,16 +133,15 @@ class Transcript:
         ended_at: datetime | None = None
         while known or listed:
             key = f"{self.key}.{self.last + 1}"
-            value = await self._open.read(key)
-            if value is not None and value != LOST:
-                span = span_decoder.decode(value)
+            span = await self._open.read(key, span_decoder.decode)
+            if isinstance(span, Span):
                 ended_at = span.ended_at or ended_at
                 known = joined(known, span)
                 self.last = known.last
                 self._last_key = key
             elif later := [one for one in listed if one > self.last + 1]:
                 self.last = later[0] - 1  # the rows before them have expired
-            elif value is None:
+            elif span is None:
                 break
             else:
                 known = None

@@ -27,6 +27,7 @@ from crewlet.agents.conversation.transcripts.span import Span, raw
 from crewlet.agents.conversation.transcripts.transcript import Keeping, Transcript
 from crewlet.broker.coordination.plain_archive import archive_of
 from crewlet.broker.coordination.store import CONVERSATIONS, Entry, Store
+from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.broker.upgrade import Step, Upgrade
 
 READ_AHEAD: Final = 16
@@ -59,7 +60,7 @@ class OldLog:
         return span if rows else None
 
     async def value_at(self, position: int) -> bytes | None:
-        return await self._rows.read(f"{self.prefix}{position}")
+        return await self._rows.read(f"{self.prefix}{position}", bytes)
 
     async def scan(self, first: int) -> AsyncIterator[bytes]:
         """Read the encoded rows up to the first gap."""
@@ -134,7 +135,7 @@ async def _move(keeping: Keeping, entry: Entry) -> None:
             await _Moved(keeping, handle, old, latest).refold()  # the sweeper erases open rows
             if last := await store.get(CONVERSATIONS, f"{old.prefix}{latest.last}"):
                 await store.erase(CONVERSATIONS, old.prefix, last.revision)
-    except msgspec.MsgspecError as error:  # it must not keep the node from starting
+    except (msgspec.MsgspecError, UnreadableRow) as error:  # the node must still start
         log.warning("conversation_log_unreadable", key=entry.key, error=str(error))
         return
     await store.erase(CONVERSATIONS, entry.key, entry.revision)

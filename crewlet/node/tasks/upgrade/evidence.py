@@ -8,24 +8,24 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
-import msgspec
 from msgspec import structs
 
 from crewlet import topics
 from crewlet.broker.coordination.archive import KeepsReplaced
-from crewlet.broker.coordination.store import LEDGER, TASKS, Bucket, Entry
+from crewlet.broker.coordination.store import TASKS, Bucket
+from crewlet.broker.coordination.table import Row
 from crewlet.broker.peeking import PeeksFurther
 from crewlet.broker.port import CompanyBroker, Waiting
 from crewlet.errors import CorruptEvent
 from crewlet.events import decode
 from crewlet.events.bodies.tasks import expiry_of
-from crewlet.node.task_rows import TaskRow, decoded_row
+from crewlet.node.task_rows import TaskRow
 from crewlet.node.tasks.cancels import CANCELS
 from crewlet.node.tasks.owner import EXPIRED
 from crewlet.node.tasks.upgrade.returned import MARGIN, Evidence
 from crewlet.node.timer_rows import Timer
 from crewlet.turns.cancelled import CANCELLED
-from crewlet.turns.ledger import Ledger, Worked, begun_key, ledger_key
+from crewlet.turns.ledger import WORKED, Ledger, begun_key, ledger_key
 
 MOST_PEEKED: Final = 100
 
@@ -66,9 +66,9 @@ class EvidenceReader:
                     return True
         return False
 
-    async def completed(self, known: Evidence, timer: Timer, row: Entry | None) -> Evidence:
+    async def completed(self, known: Evidence, timer: Timer, row: Row[TaskRow] | None) -> Evidence:
         """Return `known` with the task's `row`, and with the fields of the timer's kind."""
-        known = structs.replace(known, row=decoded_row(row))
+        known = structs.replace(known, row=None if row is None else row.value)
         if timer.kind == "due":
             return structs.replace(known, renewed_at=await self._renewed_at(timer, known.row))
         is_standing = not known.is_deleted and not known.is_cancelled
@@ -113,14 +113,14 @@ class EvidenceReader:
                 self._oldest[handle] = (oldest, is_whole)
             return self._oldest[handle]
 
-    async def _expired_before_sent(self, timer: Timer, row: Entry | None) -> bool:
+    async def _expired_before_sent(self, timer: Timer, row: Row[TaskRow] | None) -> bool:
         if row is None:
             return False
-        result = await self._store.get(LEDGER, ledger_key(timer.handle, timer.event_id))
+        result = await WORKED.read(self._store, ledger_key(timer.handle, timer.event_id))
         if result is None or result.revision > row.revision:
             return False
         # A task that expires at its release gets its result a moment before its row.
-        expired_at = _expired_at(result)
+        expired_at = result.value.completed_at if result.value.result == EXPIRED else None
         writes = await self._store.writes(TASKS, timer.event_id) if expired_at else ()
         return expired_at is not None and bool(writes) and expired_at + MARGIN < writes[0].at
 
@@ -133,11 +133,3 @@ def _has_task(messages: Sequence[Waiting], timer: Timer) -> bool:
             if task.id == timer.event_id and expiry_of(task) == timer.at:
                 return True
     return False
-
-
-def _expired_at(result: Entry) -> datetime | None:
-    try:
-        worked = msgspec.json.decode(result.value, type=Worked)
-    except msgspec.MsgspecError:
-        return None
-    return worked.completed_at if worked.result == EXPIRED else None

@@ -5,6 +5,7 @@ A timer goes after its task's row, so the next run repeats a step that was cut.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
@@ -12,13 +13,16 @@ import structlog
 
 from crewlet.broker.coordination.archive import KeepsReplaced
 from crewlet.broker.coordination.store import TASKS, Entry
+from crewlet.broker.coordination.table import Row
+from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.broker.upgrade import Step, Upgrade
-from crewlet.node.task_rows import decoded_row
+from crewlet.node import task_rows, timer_rows
+from crewlet.node.task_rows import TaskRow
 from crewlet.node.tasks.cancels import CANCELS
 from crewlet.node.tasks.upgrade.evidence import EvidenceReader
 from crewlet.node.tasks.upgrade.returned import Evidence, Verdict, verdict_of
 from crewlet.node.tasks.upgrade.scheduler import scheduler_ran_until
-from crewlet.node.timer_rows import TIMERS, Timer, decoded
+from crewlet.node.timer_rows import TIMERS, Timer
 from crewlet.turns.cancelled import CANCELLED
 
 AT_ONCE: Final = 64
@@ -54,8 +58,13 @@ class _Repair:
 
     async def check(self, key: str, count: int) -> None:
         entry, is_deleted = await self._last_value(key, count)
-        if entry is None or (timer := decoded(entry)) is None:
+        if entry is None or (found := timer_rows.ROWS.if_readable(self._store, entry)) is None:
             return
+        with suppress(UnreadableRow):  # without the evidence, the timer stays
+            await self._check(found, is_deleted)
+
+    async def _check(self, entry: Row[Timer], is_deleted: bool) -> None:
+        timer = entry.value
         known = Evidence(
             kind=timer.kind,
             at=timer.at,
@@ -66,14 +75,14 @@ class _Repair:
         )
         if timer.kind == "due" and timer.at > self._now and not (is_deleted or known.is_cancelled):
             return  # common case: only a cancel ends a task before its time
-        row = await self._store.get(TASKS, timer.event_id)
+        row = await task_rows.ROWS.read(self._store, timer.event_id)
         verdict = verdict_of(await self._reader.completed(known, timer, row))
         if verdict is Verdict.WAITS:
             return
         if verdict is Verdict.LOST_SEND:
             log.error("task_was_lost", seat=timer.handle, id=timer.id, note="send it again")
         await self._remove_row(timer, row)
-        await self._store.erase(TIMERS, key, entry.revision)
+        await self._store.erase(TIMERS, entry.key, entry.revision)
         self.removed += not is_deleted
 
     async def _last_value(self, key: str, count: int) -> tuple[Entry | None, bool]:
@@ -84,12 +93,12 @@ class _Repair:
         values = [entry for entry in entries if not entry.gone]
         return (values[-1], entries[-1].gone) if values else (None, False)
 
-    async def _remove_row(self, timer: Timer, entry: Entry | None) -> None:
+    async def _remove_row(self, timer: Timer, entry: Row[TaskRow] | None) -> None:
         """A row that says `delayed`, now or later, would turn each new task with its id away."""
-        if entry is None or (row := decoded_row(entry)) is None or timer.kind != "due":
+        if entry is None or timer.kind != "due":
             return
         # The row of a release or of a newer task stays. Older values beneath it could return.
-        is_of_this_timer = row.due_at == timer.at
+        is_of_this_timer = entry.value.due_at == timer.at
         through = entry.revision if is_of_this_timer else entry.revision - 1
         await self._store.erase(TASKS, entry.key, through)
 

@@ -1,0 +1,13 @@
+"""The table of the tool servers' OAuth tokens, apart from the slow import of `mcp`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from crewlet.broker.coordination.store import TOOL_LOGINS
+from crewlet.broker.coordination.table import TEXT, StoreTable
+
+LOGINS: Final = StoreTable(
+    TOOL_LOGINS, "{key}", TEXT, until="for good", erasure="no_text", backup="never"
+)
+"""They stay out of a backup, which leaves the machine: a new login is cheap."""
