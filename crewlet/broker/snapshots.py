@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import Annotated, Final, Protocol, runtime_checkable
+from typing import Annotated, Any, Final, Protocol, runtime_checkable
 
 from msgspec import Meta, Struct
 
-from crewlet.broker.coordination.store import Bucket
+from crewlet.broker.coordination.table import StoreTable
 
 STAGED: Final = "restore"
 """The folder in a data folder whose streams the next start puts into an empty broker."""
@@ -41,13 +41,13 @@ class HasSnapshots(Protocol):
         folder: Path,
         *,
         events: bool,
-        forget: Sequence[tuple[Bucket, str]],
+        tables: Sequence[StoreTable[Any]],
         missing: dict[str, str] | None = None,
     ) -> AsyncGenerator[StreamCopy]:
         """Copy one stream after the other into `folder`. Raises Unavailable and OSError.
 
         With `missing`, a stream that cannot be copied is left out, and its error is added there.
-        A restore leaves out the keys of `forget`, each a bucket and a prefix that ends in a dot."""
+        Each of the `tables` says what becomes of its rows; all other messages are copied."""
 
 
 def file_of(folder: Path, stream: str) -> Path:

@@ -21,6 +21,7 @@ from crewlet.agents.threads import ReadThread
 from crewlet.agents.tools.caller import Scope
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.coordination.store import Store
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.queue import Publisher
 from crewlet.common.chores import Chore, Chores
@@ -281,6 +282,7 @@ class Host:
     settings: NodeSettings
     broker: CompanyBroker
     store: Store
+    tables: Callable[[], Sequence[StoreTable[Any]]]
     queue: Publisher
     clock: Clock
     fleet: Fleet

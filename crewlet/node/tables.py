@@ -11,6 +11,7 @@ from crewlet.broker.coordination.table import TABLES, StoreTable
 LAZY: Final = (
     "agents.tools.login_rows",
     "features.knowledge.skills.ageing",
+    "features.landing.stalls.survey",
     "features.supervision.report.sender",
     "web.api.repeats",
     "web.api.sign_in",

@@ -21,6 +21,8 @@ from crewlet.broker.jetstream.snapshot_file import Chunk
 from crewlet.broker.settings import StreamSettings
 from crewlet.broker.snapshots import PLAN, STAGED, Plan
 from crewlet.errors import BrokerRefused
+from crewlet.node.tables import all_tables
+from crewlet.storage.statelog.retention.rows import RETENTION
 from tests.broker.cluster import Cluster, answered, client_of
 from tests.broker.real import started
 
@@ -45,9 +47,11 @@ async def running(data):
         await broker.stop()
 
 
-async def stage(broker, data, forget=(), **more):
+async def stage(broker, data, **more):
     (folder := data / STAGED).mkdir(parents=True)
-    streams = [one async for one in broker.snapshot(folder, events=True, forget=forget, **more)]
+    streams = [
+        one async for one in broker.snapshot(folder, events=True, tables=all_tables(), **more)
+    ]
     plan = Plan(created=datetime.now(UTC), streams=tuple(streams))
     (folder / PLAN).write_bytes(msgspec.json.encode(plan))
 
@@ -109,9 +113,10 @@ async def test_a_restore_that_was_cut_off_goes_on_and_has_the_waiting_mail(tmp_p
         for mailbox in (INBOX, SHARED):
             await broker.ensure(mailbox)
             await broker.publish(mailbox.topic, b"waits", message_id="1")
-        for key in ("dev", "gone.a"):
-            await broker.store.put(PAUSES, key, b"paused")
-        await stage(broker, tmp_path / "new", forget=[(PAUSES, "gone.")])
+        await broker.store.put(PAUSES, "dev", b"paused")
+        for key in ("floor.log", "position.log.n1"):
+            await broker.store.put(RETENTION, key, b"{}")
+        await stage(broker, tmp_path / "new")
     whole = restore.Restore._restore
 
     async def cut_off(self, stream, *rest):
@@ -127,6 +132,7 @@ async def test_a_restore_that_was_cut_off_goes_on_and_has_the_waiting_mail(tmp_p
         for mailbox in (INBOX, SHARED):
             assert [one.body for one in await broker.peek(mailbox, 10)] == [b"waits"]
         assert [one.key for one in await broker.store.list(PAUSES)] == ["dev"]
+        assert [one.key for one in await broker.store.list(RETENTION)] == ["floor.log"]
     assert not (tmp_path / "new" / STAGED).exists()
 
 

@@ -13,6 +13,7 @@ from crewlet.broker.jetstream import snapshots
 from crewlet.broker.jetstream.names import AGENT
 from crewlet.broker.jetstream.snapshots import OWNERSHIP
 from crewlet.broker.snapshots import file_of
+from crewlet.node.tables import all_tables
 from tests.guards.virtual import virtual
 
 PIECES = (b"first piece", b"second piece")
@@ -80,7 +81,7 @@ class Server:
 
 
 async def copied(server, folder, missing=None):
-    copies = snapshots.snapshot(server, folder, events=False, forget=(), missing=missing)
+    copies = snapshots.snapshot(server, folder, events=False, tables=all_tables(), missing=missing)
     return [file_of(folder, copy.stream).read_bytes() async for copy in copies]
 
 

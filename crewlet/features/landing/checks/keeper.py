@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import TypeAlias
 from weakref import WeakValueDictionary
@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from actors.fleet.lease import Fence, Fenced
 from crewlet.broker.coordination.store import LEASES, Conflict, lease_key
+from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.errors import StoreUnavailable
 from crewlet.features.landing.checks.bases import Base, Bases
 from crewlet.features.landing.checks.effects import carry_out
@@ -74,11 +75,12 @@ class Keeper:
     async def load(self) -> None:
         for id in await self.store.listed(self.seat):
             async with self._lock(id):
-                row = await self.store.get(id)
-                if row is not None and row.is_open and row.seat == self.seat:
-                    self.rows[id] = row
-                else:
-                    await self._forget(id)
+                with suppress(UnreadableRow):  # it stays listed, and each input for it fails
+                    row = await self.store.get(id)
+                    if row is not None and row.is_open and row.seat == self.seat:
+                        self.rows[id] = row
+                    else:
+                        await self._forget(id)
 
     async def load_unmerged(self, id: str) -> None:
         async with self._lock(id):

@@ -24,9 +24,10 @@ from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.links import Link
 from crewlet.features.landing.forge.posts import Wordings
 from crewlet.features.landing.forge.round import Round
+from crewlet.features.landing.polling.cursors import Cursor
 from crewlet.features.landing.polling.deliveries import EDITED_AT, Delivery, seconds
 from crewlet.features.landing.polling.failures import ThreadFailures
-from crewlet.features.landing.polling.poller import ENTRIES_PER_SAVE, Cursor, NotYet, Thread
+from crewlet.features.landing.polling.poller import ENTRIES_PER_SAVE, NotYet, Thread
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.features.work.tracker.items import OPEN_STATES

@@ -17,8 +17,7 @@ from msgspec import Struct
 from actors.ports import Clock
 from crewlet.broker.coordination.store import Store
 from crewlet.broker.coordination.table import StoreTable
-from crewlet.features.landing.polling.cursors import POLLS, cursor_key
-from crewlet.features.landing.polling.cursors import Cursor as Cursor
+from crewlet.features.landing.polling.cursors import POLLS, Cursor, cursor_key
 from crewlet.features.landing.polling.deliveries import Delivery, seconds
 from crewlet.features.landing.polling.failures import ThreadFailures
 from crewlet.features.landing.polling.history import Histories, read_issue

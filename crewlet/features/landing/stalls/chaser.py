@@ -8,14 +8,12 @@ from contextlib import aclosing, suppress
 from datetime import datetime
 from typing import Final
 
-import msgspec
 import structlog
 
 from actors.fleet.lease import SeatLease
 from crewlet.agents.conversation.rows import Events
 from crewlet.agents.conversation.transcripts.listing import turns_back
 from crewlet.agents.conversation.transcripts.service import Transcripts
-from crewlet.broker.coordination.store import CONFIG
 from crewlet.features.landing.stalls import questions, rules, survey
 from crewlet.features.landing.stalls.rules import Chase
 from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
@@ -37,8 +35,8 @@ async def sweep(host: Host, started: datetime, lease: SeatLease) -> None:
     items = (await survey.open_items(host)).items
     for progress in items:
         await _withdraw_moot(host, progress)
-    if await host.store.get(CONFIG, survey.CHASED_FROM) is None:
-        await host.store.put(CONFIG, survey.CHASED_FROM, msgspec.json.encode(started))
+    if await survey.CHASED_FROM.get(host.store) is None:
+        await survey.CHASED_FROM.put(host.store, "", started, check=False)
     elif host.company().approvals.stalled_after_s and (first := await _due(host, items)):
         await asyncio.sleep(CONFIRM_S)
         for chase in await _due(host, (await survey.open_items(host)).items):

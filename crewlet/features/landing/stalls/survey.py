@@ -7,13 +7,13 @@ from collections.abc import Sequence, Set
 from datetime import datetime
 from typing import Final, TypeVar
 
-import msgspec
 from msgspec import Struct
 
 from actors.admin import Refused
 from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.broker.coordination.store import CONFIG
+from crewlet.broker.coordination.table import StoreTable
 from crewlet.broker.letter_reads import letter_heads
 from crewlet.company import Company
 from crewlet.errors import CrewletError
@@ -34,8 +34,10 @@ from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 
 UNREADABLE: Final = (BrokerError, CrewletError, Refused, TimeoutError)
 
-CHASED_FROM: Final = "stalls.from"
-"""The row with the time at which the company first ran a version that chases."""
+CHASED_FROM: Final = StoreTable(
+    CONFIG, "stalls.from", datetime, until="for good", erasure="no_text"
+)
+"""The time at which the company first ran a version that chases."""
 
 IDLE_SEATS: Final = 256
 """Seats without items or messages whose state is read too. A company may have 10,000."""
@@ -69,7 +71,7 @@ async def facts_about(host: Host, items: Sequence[OpenItem]) -> Facts:
     agents = [seat.handle for seat in company.agents()]
     with_mail = {handle for handle in agents if topics.inbox_of(handle) in filled}
     wanted = {*with_mail, *(one.item.assignee for one in items), *agents[:IDLE_SEATS]}
-    start = await host.store.get(CONFIG, CHASED_FROM)
+    start = await CHASED_FROM.get(host.store)
     runs = await host.runs.all() if items else ()
     runs = [run for run in runs if company.seat(run.handle)]  # a removed seat moves no item
     pending = await _pending(host, runs) if items else {}
@@ -79,7 +81,7 @@ async def facts_about(host: Host, items: Sequence[OpenItem]) -> Facts:
     return Facts(
         company=company,
         now=now,
-        chased_from=now if start is None else msgspec.json.decode(start.value, type=datetime),
+        chased_from=start or now,
         seats=await states_of(host, (handle for handle in agents if handle in wanted)),
         with_mail=with_mail,
         pending=_of_landings(landings, with_mail) | pending,

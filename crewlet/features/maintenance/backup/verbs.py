@@ -23,7 +23,7 @@ from crewlet.events.bodies import BackupRequested
 from crewlet.features.maintenance.retention.keepers import NodeRetention
 from crewlet.framework.feature import Host
 from crewlet.framework.operation import Rows, Verbs, this_node
-from crewlet.storage.statelog.retention.rows import OF_NODES, LastBackup, now_us
+from crewlet.storage.statelog.retention.rows import LastBackup, now_us
 
 if TYPE_CHECKING:
     from crewlet.storage.statelog.retention.backup import BackedUpDay, BackedUpLog, BackedUpSchedule
@@ -180,7 +180,7 @@ class Backups:
                     missing[f"the events of {path.stem}"] = str(error)
             if isinstance(host.broker, HasSnapshots):
                 copies = host.broker.snapshot(
-                    folder, events=args.events, forget=OF_NODES, missing=missing
+                    folder, events=args.events, tables=host.tables(), missing=missing
                 )
                 async with contextlib.aclosing(copies):
                     async for copy in copies:

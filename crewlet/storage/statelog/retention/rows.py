@@ -16,9 +16,6 @@ from crewlet.storage.statelog.trim import Floor, NodePosition
 RETENTION: Final = Bucket("retention")
 """Created on first use. Rows never expire: a node that is switched off still holds the trim."""
 
-OF_NODES: Final = ((RETENTION, "position."), (RETENTION, "hold."))
-"""The rows that describe the nodes' copies. A restore leaves them out, since those are gone."""
-
 
 class Hold(Struct, frozen=True, kw_only=True):
     """Stops the trim while `node` adopts a copy. It lapses at `until_us`."""
