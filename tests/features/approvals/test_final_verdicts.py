@@ -5,6 +5,7 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
+from crewlet.agents.asked_calls import AskedCalls
 from crewlet.agents.handler import Agent
 from crewlet.agents.tools.toolbox import Toolbox
 from crewlet.company import parse_company
@@ -73,6 +74,17 @@ def test_the_verdict_counts_and_a_new_call_needs_none(board, handler, answer, ma
     on_nodes(test, turn=handler(), company=COMPANY + SOON)
 
 
+def test_a_message_does_not_release_the_call_that_waits(board):
+    async def test(node):
+        run_id = await ask_and_edit(node, board)
+        await say(node, "any news?")
+        await node.ask("run.answer", handle="dev", run_id=run_id, text="no")
+        await asyncio.sleep(5)
+        assert board.effects == []
+
+    on_nodes(test, turn=code, company=COMPANY)
+
+
 @pytest.mark.slow
 def test_a_refusal_that_is_read_days_later_releases_nothing(board):
     async def test(node):
@@ -86,3 +98,15 @@ def test_a_refusal_that_is_read_days_later_releases_nothing(board):
         assert board.effects == []
 
     on_nodes(test, turn=model(), company=COMPANY)
+
+
+def test_a_request_whose_log_has_no_note_of_it_counts_too(board, monkeypatch):
+    monkeypatch.setattr(AskedCalls, "has", lambda *_: False)
+
+    async def test(node):
+        run_id = await ask_and_edit(node, board)
+        await node.ask("run.answer", handle="dev", run_id=run_id, text="no")
+        await asyncio.sleep(5)
+        assert board.effects == []
+
+    on_nodes(test, turn=code, company=COMPANY)
