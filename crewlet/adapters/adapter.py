@@ -11,14 +11,16 @@ from typing import Any, ClassVar
 import msgspec
 
 from actors.tasks import cancel_and_wait
-from crewlet.adapters.endings import SLIP_ATTEMPTS, NoAnswer
+from crewlet.adapters.endings import NoAnswer
 from crewlet.adapters.run import FrameworkRun, Waits
+from crewlet.adapters.watch import install, watching
 from crewlet.agents.briefing import briefing_for
 from crewlet.agents.conversation.compaction import halve_earlier
+from crewlet.agents.few_attempts import FEW_ATTEMPTS, has_own_attempts
 from crewlet.agents.loop import PHASE, outcome_for
 from crewlet.agents.models.exceptions import classified
+from crewlet.agents.models.thinking import without_thinking
 from crewlet.agents.safety_stop import unless_stopped
-from crewlet.agents.services import agents_of
 from crewlet.agents.session import AgentSession, agent_session
 from crewlet.errors import ConfigError
 from crewlet.turns.contract.turn import Abandon, Ack, Nak, Outcome, Suspend, Turn, state_of
@@ -28,6 +30,10 @@ class Adapter(ABC):
     """A handler."""
 
     name: ClassVar[str]
+
+    def __init__(self, stream: bool) -> None:
+        self._streams = stream
+        install()
 
     @cached_property
     def _untagged(self) -> set[str]:
@@ -77,7 +83,8 @@ class Adapter(ABC):
 
     async def _until_stopped(self, run: FrameworkRun) -> object:
         """A stop cancels the framework at once, except that it waits for a seat's tool."""
-        working = asyncio.create_task(self.drive(run))
+        with watching(run.watch):
+            working = asyncio.create_task(self.drive(run))
         stopping = asyncio.create_task(run.turn.stopping())
         try:
             await asyncio.wait((working, stopping), return_when=asyncio.FIRST_COMPLETED)
@@ -99,14 +106,15 @@ class Adapter(ABC):
             return await _without_answer(run, ending)
         if not run.meter.has_failed:
             return None
-        if (found := classified(error)).cause == "unknown":
+        found = classified(error)
+        if found.cause == "unknown" and not found.is_invalid:
             await run.session.log.refused(found.kind)
             return None
         if found.kind == "declined":
             return await _without_answer(run, NoAnswer("declined", found.reason))
         run.phase.fail(found.kind, found.reason)
         await run.session.log.refused(found.kind)
-        return outcome_for(found)
+        return outcome_for(run.turn, found)
 
 
 async def _without_answer(run: FrameworkRun, ending: NoAnswer) -> Outcome:
@@ -116,22 +124,19 @@ async def _without_answer(run: FrameworkRun, ending: NoAnswer) -> Outcome:
         run.phase.fail("declined", ending.reason)
         await run.session.log.refused(ending.kind)
         return Abandon(ending.reason)
+    if ending.kind == "broken":
+        run.phase.fail("broken", ending.reason)
+        return Nak(ending.reason)
     run.phase.fail("no_reply", ending.reason)
     if ending.kind == "slip":
         slips = await run.slipped(ending.reason)
         # A replay of the dead letter goes on with the same log, and gets as many attempts.
-        if slips % SLIP_ATTEMPTS or _has_own_attempts(run.turn):
+        if slips % FEW_ATTEMPTS or has_own_attempts(run.turn):
             return Nak(ending.reason)
     state_of(run.turn).guard = "max_iter"
     if ending.kind == "limit" and run.session.wrote:
         return Abandon(ending.reason)
     return Nak(ending.reason, retry=False)
-
-
-def _has_own_attempts(turn: Turn) -> bool:
-    agents = agents_of(turn)
-    seat = None if agents is None else agents.company().seat(turn.seat.handle)
-    return seat is not None and seat.sets_attempts
 
 
 def refuse_options(options: Collection[str], own: Iterable[str]) -> None:
@@ -141,7 +146,7 @@ def refuse_options(options: Collection[str], own: Iterable[str]) -> None:
 
 def _as_text(output: object) -> str:
     if output is None or isinstance(output, str):
-        return output or ""
+        return without_thinking(output or "")
     return msgspec.json.encode(output, enc_hook=_dumped).decode()
 
 

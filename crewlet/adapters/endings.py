@@ -3,28 +3,51 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal, TypeAlias, assert_never
 
+from crewlet.agents.models.ending import Ending
+from crewlet.agents.models.finish import broken_off, finish_of
 from crewlet.turns.contract.outcomes import raised
 
-Kind: TypeAlias = Literal["blocked", "declined", "limit", "slip"]
+Kind: TypeAlias = Literal["blocked", "declined", "limit", "slip", "broken"]
 """`blocked` by a guardrail, `declined` by the model or its provider, or at a `limit` of the run.
-Only a `slip` of the model is tried again: a guardrail may give way, and the others would recur."""
-
-SLIP_ATTEMPTS: Final = 3
+Only a `slip` of the model and an answer that is `broken` are tried again: a guardrail may give way,
+and the others would recur."""
 
 CUT: Final = "the model's answer was cut off at its length limit"
 EMPTY: Final = "the answer is empty"
-
-CUT_REASONS: Final = ("length", "max_tokens")
-DECLINED_REASONS: Final = ("content_filter", "refusal", "safety")
+CUT_CALL: Final = "the model's call was cut off, or is no valid JSON"
 
 
 class NoAnswer(Exception):
-    def __init__(self, kind: Kind, reason: str) -> None:
+    """`request` is what the request counts that this error has ended, if it has ended one."""
+
+    def __init__(self, kind: Kind, reason: str, request: Ending | None = None) -> None:
         super().__init__(reason)
         self.kind = kind
         self.reason = reason
+        self.request = request
+
+
+def check_answer(reason: str | None, *, has_calls: bool) -> None:
+    """Raise NoAnswer unless the framework may get an answer with this finish reason.
+
+    Prose that is cut or declined passes, because the agent's own code may deal with it."""
+    match finish := finish_of(reason):
+        case "broken":
+            raise NoAnswer("broken", broken_off(reason))
+        case "declined" if has_calls:
+            raise declined(reason)
+        case "cut" if has_calls:  # LangChain completes half a call's JSON
+            raise NoAnswer("slip", CUT_CALL)
+        case "whole" | "cut" | "declined":
+            return
+        case _:
+            assert_never(finish)
+
+
+def declined(reason: str | None) -> NoAnswer:
+    return NoAnswer("declined", f"the model declined to answer: {reason}")
 
 
 def by_class(error: Exception, kinds: Mapping[str, Kind | None]) -> NoAnswer | None:

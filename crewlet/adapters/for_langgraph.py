@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import uuid
 from collections.abc import Coroutine, Mapping
 from contextlib import aclosing
+from functools import reduce
 from typing import Any, Final
 
 from langchain_core import messages as lc
@@ -16,8 +18,9 @@ from langgraph.constants import TAG_NOSTREAM
 from langgraph.pregel import Pregel
 
 from crewlet.adapters.adapter import Adapter
-from crewlet.adapters.endings import DECLINED_REASONS, Kind, NoAnswer, by_class
+from crewlet.adapters.endings import CUT_CALL, Kind, NoAnswer, by_class, check_answer
 from crewlet.adapters.run import FrameworkRun, Message
+from crewlet.agents.models.finish import REASONS, deciding, finish_of
 from crewlet.agents.models.reply import Call, Usage, count_at
 from crewlet.agents.models.words import Words
 from crewlet.errors import ConfigError, SeatBlocked
@@ -35,8 +38,10 @@ _ENDINGS: Final[Mapping[str, Kind]] = {
     "LengthFinishReasonError": "slip",
 }
 
-_FINISH_KEYS: Final = ("normalized_finish_reason", "finish_reason", "stop_reason")
-"""Not every integration of a provider sets the first."""
+_FINISH_KEYS: Final = ("normalized_finish_reason", "finish_reason", "stop_reason", "stopReason")
+"""Not every integration of a provider sets the first. It is `other` for an unknown word."""
+
+_REASON: Final = re.compile("|".join([*sorted(REASONS, key=len, reverse=True), ".+"]), re.I)
 
 _TOOL_KEYS: Final = ("tools", "functions", "toolConfig")
 
@@ -45,7 +50,7 @@ class LangGraph(Adapter):
     name = "langgraph"
 
     def __init__(self, build: Any, config: Mapping[str, Any], stream: bool) -> None:
-        self._streams = stream
+        super().__init__(stream)
         if not isinstance(build, Pregel) and not callable(build):
             raise ConfigError(
                 f"expected a compiled graph or a function that builds one from a list of tools, "
@@ -90,7 +95,7 @@ class LangGraph(Adapter):
             last = reporter.answers[answer]
             run.check_finish(_finish_reason(last))
             if last.invalid_tool_calls:
-                raise NoAnswer("slip", "the model's call was cut off, or is no valid JSON")
+                raise NoAnswer("slip", CUT_CALL)
         return state.get("structured_response", answer)
 
     def ending_of(self, error: Exception) -> NoAnswer | None:
@@ -146,6 +151,8 @@ class _Reporter(BaseCallbackHandler):
         _from_thread(
             self._loop, self._run.meter.end(run_id, usage, calls=calls, written=_text_of(response))
         )
+        if answer is not None:
+            check_answer(_finish_reason(answer), has_calls=calls)
 
     def on_llm_error(
         self, error: BaseException, *, run_id: Any, response: Any = None, **_: Any
@@ -211,7 +218,12 @@ class _Drafter(BaseCallbackHandler):
 
 
 def _finish_reason(answer: Any) -> str:
-    return str(next(filter(None, map(answer.response_metadata.get, _FINISH_KEYS)), "")).lower()
+    """LangChain joins the reasons of a stream's pieces, as in `lengthlength`."""
+    stated = [str(one) for one in map(answer.response_metadata.get, _FINISH_KEYS) if one]
+    known = [one for one in stated if "other" not in one] or stated
+    words = _REASON.findall(known[0]) if known else []
+    is_joined = all(word.lower() in REASONS for word in words)
+    return reduce(deciding, words, "") if is_joined else known[0]
 
 
 def _text_of(response: Any) -> str:
@@ -260,7 +272,7 @@ async def _log(run: FrameworkRun, one: Any) -> None:
     if isinstance(one, lc.ToolMessage):
         await run.returned(one.tool_call_id, str(one.text), failed=one.status == "error")
     elif isinstance(one, lc.AIMessage) and (
-        one.tool_calls or _finish_reason(one) not in DECLINED_REASONS
+        one.tool_calls or finish_of(_finish_reason(one)) != "declined"
     ):
         calls = [
             Call(call["id"], call["name"], json.dumps(call["args"])) for call in one.tool_calls

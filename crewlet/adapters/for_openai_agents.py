@@ -22,8 +22,9 @@ from agents import (
 from agents.models import get_default_model
 
 from crewlet.adapters.adapter import Adapter, refuse_options
-from crewlet.adapters.endings import CUT, Kind, NoAnswer, by_class
+from crewlet.adapters.endings import CUT, Kind, NoAnswer, by_class, check_answer, declined
 from crewlet.adapters.run import FrameworkRun, Message
+from crewlet.agents.models.finish import finish_of
 from crewlet.agents.models.openai import responses
 from crewlet.agents.models.reply import Call, Json, Usage
 from crewlet.agents.models.streams import Listener
@@ -54,7 +55,7 @@ class OpenAiAgents(Adapter):
         options: Mapping[str, Any],
         stream: bool,
     ) -> None:
-        self._streams = stream
+        super().__init__(stream)
         if not isinstance(agent, Agent):
             raise ConfigError(f"expected an agents.Agent, not {type(agent).__name__}")
         refuse_options(options, _OWN)
@@ -179,6 +180,7 @@ class _Reporter(RunHooks[Any]):
         tools = [(one.description, one.params_json_schema) for one in _functions(agent)]
         sent = [system_prompt, *input_items, *tools]
         self._limit = agent.model_settings.resolve(self._config.model_settings).max_tokens
+        self._run.watch.reason = ""
         await self._run.before_request(self, name, sent, self._limit)
 
     async def on_llm_end(self, context: Any, agent: Any, response: Any) -> None:
@@ -194,11 +196,17 @@ class _Reporter(RunHooks[Any]):
         text = "".join(ItemHelpers.extract_text(one) or "" for one in output)
         written = text + "".join(call.arguments for call in calls)
         await self._run.meter.end(self, usage, calls=bool(calls), written=written)
-        self.is_cut = not calls and _is_cut(response, self._limit)
+        reason = self._run.watch.reason
+        check_answer(reason, has_calls=bool(calls))
+        if finish_of(reason) == "declined" and text:  # else the SDK raises its own error
+            raise declined(reason)
+        is_cut = finish_of(reason) == "cut" or _is_cut(response, self._limit)
+        self.is_cut = is_cut and not calls
         await self._run.answered(text, calls, response.to_input_items())
 
 
 def _is_cut(response: Any, limit: int | None) -> bool:
+    """Tell it without the finish reason, which is known only for the `openai` package."""
     if response.response_id:  # only the Responses API gives one
         return any(getattr(one, "status", "") == "incomplete" for one in response.output)
     # The SDK drops the finish reason of a chat completion. Some providers count reasoning

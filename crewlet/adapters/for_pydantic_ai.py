@@ -12,9 +12,10 @@ from pydantic_ai.agent import AbstractAgent
 from pydantic_ai.capabilities import AbstractCapability, ReinjectSystemPrompt
 
 from crewlet.adapters.adapter import Adapter, refuse_options
-from crewlet.adapters.endings import DECLINED_REASONS, Kind, NoAnswer, by_class
+from crewlet.adapters.endings import Kind, NoAnswer, by_class, check_answer
 from crewlet.adapters.run import FrameworkRun, Message
-from crewlet.agents.models.reply import Call, Usage
+from crewlet.agents.models.finish import finish_of
+from crewlet.agents.models.reply import Call, Failed, Usage
 from crewlet.agents.models.streams import Listener
 from crewlet.errors import ConfigError
 from crewlet.turns.contract.tool import Tool as SeatTool
@@ -43,7 +44,7 @@ class PydanticAi(Adapter):
         options: Mapping[str, Any],
         stream: bool,
     ) -> None:
-        self._streams = stream
+        super().__init__(stream)
         if not isinstance(agent, AbstractAgent):
             raise ConfigError(f"expected a pydantic_ai.Agent, not {type(agent).__name__}")
         refuse_options(options, ("user_prompt", "message_history", "conversation", "usage"))
@@ -67,14 +68,17 @@ class PydanticAi(Adapter):
                 deps=None if self._deps is None else self._deps(run.turn),
                 **options,
             )
+        except (NoAnswer, Failed) as error:  # no hook reports an error inside a stream
+            await run.meter.fail(_KEY, error)
+            raise
         except Exception as error:
-            run.meter.note_stop(error, _KEY)  # no hook reports an error inside a stream
+            run.meter.note_stop(error, _KEY)
             raise
         finally:
             if (usage := reporter.usage) is not None:
                 run.meter.add_rest(run.meter.model, usage.input_tokens, usage.output_tokens)
         await _log_results(run, result.all_messages())
-        run.check_finish(result.response.finish_reason)
+        run.check_finish(_finish_reason(result.response))
         return result.output
 
     def ending_of(self, error: Exception) -> NoAnswer | None:
@@ -105,10 +109,14 @@ class _Reporter(AbstractCapability[Any]):
             Call(one.tool_call_id, one.tool_name, one.args_as_json_str())
             for one in response.tool_calls
         ]
-        written = (response.text or "") + "".join(call.arguments for call in calls)
+        written = "".join(
+            [response.thinking or "", response.text or "", *(c.arguments for c in calls)]
+        )
         await self._run.meter.end(_KEY, usage, calls=bool(calls), written=written)
+        reason = _finish_reason(response)
+        check_answer(reason, has_calls=bool(calls))
         (native,) = parts.ModelMessagesTypeAdapter.dump_python([response], mode="json")
-        if calls or response.finish_reason not in DECLINED_REASONS:
+        if finish_of(reason) != "declined":
             await self._run.answered(response.text or "", calls, native)
         return response
 
@@ -142,6 +150,15 @@ class _StreamingReporter(_Reporter):
                 case parts.PartStartEvent(part=parts.ThinkingPart()):
                     self._words.thought()
             yield event
+
+
+def _finish_reason(response: Any) -> str:
+    """pydantic-ai has none for a word that it does not know, and `error` for many others."""
+    stated = (response.provider_details or {}).get("finish_reason")
+    if response.finish_reason is None:
+        return str(stated or ("" if response.state == "complete" else response.state))
+    is_named = response.finish_reason == "error" and finish_of(stated) == "broken"
+    return str(stated if is_named else response.finish_reason)
 
 
 async def _log_results(run: FrameworkRun, messages: Sequence[Any]) -> None:

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from functools import partial
 
+import structlog
+
+from crewlet.adapters.endings import NoAnswer
+from crewlet.adapters.watch import Watch
 from crewlet.agents.models.ending import Ending, was_sent
 from crewlet.agents.models.exceptions import has_stop_body, safety_stop_in
 from crewlet.agents.models.model import OUTPUT_TOKENS
@@ -15,11 +19,15 @@ from crewlet.errors import TurnStopped
 from crewlet.turns.contract.phases import Phase
 from crewlet.turns.contract.turn import Turn, state_of
 
+log = structlog.get_logger(__name__)
+
 
 class Meter:
     """A `key` names a request from `begin` to `end` or `fail`; several may be open."""
 
-    def __init__(self, turn: Turn, phase: Phase) -> None:
+    def __init__(self, turn: Turn, phase: Phase, watch: Watch) -> None:
+        self._watch = watch
+        self._has_warned = False
         self._turn = turn
         self._phase = phase
         self._open: dict[object, Payment] = {}
@@ -69,7 +77,16 @@ class Meter:
             self._failed = False
             stop_reason = "tool_use" if calls else "end"
             size = len(written.encode(errors="replace"))
+            if not usage.input_tokens:
+                size = max(size, self._watch.take_uncounted_bytes())
+                self._warn_of_estimate()
             await payment.end(Ending(usage=usage, output_bytes=size, stop_reason=stop_reason))
+
+    def _warn_of_estimate(self) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            hint = "an estimate is charged, which misses hidden reasoning; have the server send it"
+            log.warning("model_usage_missing", seat=self._turn.seat.handle, hint=hint)
 
     async def fail(
         self, key: object, error: BaseException | None = None, written: str = ""
@@ -80,7 +97,10 @@ class Meter:
             self._failed = True
             size = len(written.encode(errors="replace"))
             is_cut = size > 0 or was_sent(error)
-            await payment.end(Ending(output_bytes=size, is_cut=is_cut, error_kind="exception"))
+            ending = error.request if isinstance(error, NoAnswer) else None
+            await payment.end(
+                ending or Ending(output_bytes=size, is_cut=is_cut, error_kind="exception")
+            )
 
     async def close(self) -> None:
         self._closed = True

@@ -15,9 +15,10 @@ from typing import Any, Final
 
 from msgspec import Struct, structs
 
-from crewlet.adapters.endings import CUT, CUT_REASONS, DECLINED_REASONS, EMPTY, NoAnswer
+from crewlet.adapters.endings import CUT, EMPTY, declined
 from crewlet.adapters.inner_calls import InnerCalls
 from crewlet.adapters.meter import Meter
+from crewlet.adapters.watch import Watch, watching
 from crewlet.agents import prompt
 from crewlet.agents.briefing import Briefing, keep_system, keep_tools
 from crewlet.agents.builtin_tools import definition_of
@@ -26,9 +27,11 @@ from crewlet.agents.conversation.memory.log_state import calls_of, shortened, to
 from crewlet.agents.conversation.memory.situation import news
 from crewlet.agents.conversation.rows import MARK
 from crewlet.agents.long_results import READ_MORE
+from crewlet.agents.models.finish import finish_of
 from crewlet.agents.models.reply import Call, Json, decoded
 from crewlet.agents.models.roles import alternating
 from crewlet.agents.models.schemas import fitted
+from crewlet.agents.models.thinking import without_thinking
 from crewlet.agents.models.words import Audience, Words
 from crewlet.agents.session import STORED_RESULT_CHARS, AgentSession, remarks_on
 from crewlet.turns.contract.decision import Parked
@@ -86,7 +89,8 @@ class FrameworkRun:
         self.session = session
         self.phase = phase
         self.tools = [_fitted(tool) for tool in briefing.tools]
-        self.meter = Meter(turn, phase)
+        self.watch = Watch()
+        self.meter = Meter(turn, phase, self.watch)
         self.inner_calls = InnerCalls(session.log)
         self.halt: Exception | None = None
         self.calling = asyncio.Lock()
@@ -180,7 +184,7 @@ class FrameworkRun:
 
     async def answered(self, text: str, calls: Sequence[Call], native: object) -> None:
         """Log an answer of the model. `native` is made of JSON's types."""
-        message: Json = {"role": "assistant", "content": text or None}
+        message: Json = {"role": "assistant", "content": without_thinking(text) or None}
         if calls:
             message["tool_calls"] = [
                 {
@@ -191,7 +195,7 @@ class FrameworkRun:
                 for call in calls
             ]
             message[MARK] = {self._framework: native}
-        if text or calls:
+        if message["content"] or calls:
             await self._log.append(message, with_next=not calls)
 
     async def returned(self, call_id: str, text: str, *, failed: bool = False) -> None:
@@ -210,7 +214,8 @@ class FrameworkRun:
                 self.raise_if_halted()
                 if any(tool.writes and tool.name == call.name for tool in self.tools):
                     await self.inner_calls.begin(key, call)
-                result = await self.session.call(call)
+                with watching(None):  # a tool's own requests are not the framework's
+                    result = await self.session.call(call)
                 if isinstance(result, Parked):
                     await self.inner_calls.end(key, None)
                     raise Waits(result.run_id)
@@ -224,10 +229,10 @@ class FrameworkRun:
         return text
 
     def check_finish(self, reason: str | None) -> None:
-        """Take the finish reason of the last answer. Raises NoAnswer."""
-        if reason in DECLINED_REASONS:
-            raise NoAnswer("declined", f"the model declined to answer: {reason}")
-        self._remark = CUT if reason in CUT_REASONS else ""
+        """Take the finish reason of the last answer, after `check_answer`. Raises NoAnswer."""
+        if finish_of(reason) == "declined":
+            raise declined(reason)
+        self._remark = CUT if finish_of(reason) == "cut" else ""
 
     async def finish(self, answer: str) -> Ack:
         state_of(self.turn).remark = self._remark or ("" if answer.strip() else EMPTY)

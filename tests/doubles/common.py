@@ -48,6 +48,7 @@ class Asked:
     tools: list = field(default_factory=list)
     messages: list = field(default_factory=list)
     may_call: bool = True
+    is_streamed: bool = False
 
     @property
     def tokens(self):

@@ -33,7 +33,8 @@ def _asked(path, headers, body):
     for pattern, protocol in PATHS.items():
         if found := re.search(pattern, path):
             model = next(filter(None, found.groups()), None) or body["model"]
-            return Asked(protocol, model, body, dict(headers))
+            is_streamed = bool(body.get("stream") or re.search(r":stream|-stream$", path))
+            return Asked(protocol, model, body, dict(headers), is_streamed=is_streamed)
     return None
 
 
@@ -166,7 +167,7 @@ def _offered(name, tools):
 
 
 def _encoded(path, asked, whole):
-    if not (asked.body.get("stream") or re.search(r":stream|-stream$", path)):
+    if not asked.is_streamed:
         return httpx.Response(200, json=whole)
     events = PROTOCOLS[asked.protocol].events(asked, whole)
     if path.endswith("-stream"):

@@ -99,6 +99,28 @@ def test_a_streamed_call_is_read_and_its_result_is_accepted(server):
     play(f"{server[0]}, max_completion_tokens: 40, {forced}", test)
 
 
+@pytest.mark.certifies(3102)
+@pytest.mark.parametrize("stream", ["true", "false"])
+def test_its_healthy_endings_are_whole_and_its_cut_is_a_cut(server, stream):
+    def ending(more):
+        found = []
+
+        async def test(ask, chain, phase):
+            reply = await ask(HELLO, ())
+            found.extend([reply.finish_reason, reply.text])
+
+        play(f"{server[0]}, stream: {stream}, {more}", test)
+        return found
+
+    def grammar(**more):
+        return f"extra_body: '{json.dumps({'grammar': 'root ::= [Y][e][s][.][N][o]', **more})}'"
+
+    for api in ("chat", "responses"):
+        assert ending(f"api: {api}, {grammar()}") == ["stop", "Yes.No"]
+    assert ending(grammar(stop=["."])) == ["stop", "Yes"]
+    assert ending(f"max_completion_tokens: 1, {grammar()}")[0] == "length"
+
+
 def test_the_context_size_comes_from_the_list_and_from_an_overflow(server):
     async def listed(ask, chain, phase):
         assert chain.context_tokens == CONTEXT_TOKENS

@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
-from crewlet.agents.models.errors import FIX_LONG
+from crewlet.agents.models.finish import deciding
 from crewlet.agents.models.openai.wire import (
     IMAGES,
     Choice,
@@ -29,8 +29,6 @@ CACHED: Final = {"cache_control": {"type": "ephemeral"}}
 _LEAST_BUDGET: Final = 1024
 _BUDGETS: Final = {"minimal": _LEAST_BUDGET, "low": 2048, "medium": 8192, "high": 24_576}
 """Thinking tokens for each effort, for the models before 4.6."""
-
-_FINISH_REASONS: Final = {"max_tokens": "length", "refusal": "content_filter"}
 
 
 def request(
@@ -166,7 +164,11 @@ class _Assembly:
                         block["citations"] = [*(block.get("citations") or ()), piece]
             case "message_delta":
                 counts = {key: n for key, n in (event.get("usage") or {}).items() if n is not None}
+                stop = deciding(self._message.get("stop_reason"), event["delta"].get("stop_reason"))
                 self._message |= event["delta"] | {"usage": self._message.get("usage", {}) | counts}
+                self._message["stop_reason"] = stop
+                self.is_complete = bool(stop)
+            case "message_stop":
                 self.is_complete = True
 
     def _pass_on(self, block: Json, key: str, piece: str) -> None:
@@ -198,10 +200,6 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
     if not isinstance(blocks, list):
         return no_answer(found, settings)
     usage = usage_in(counts)
-    if stop == "model_context_window_exceeded":
-        return ModelError(
-            "too_long", "the answer filled the model's context", FIX_LONG, usage=usage
-        )
     uses = [one for one in blocks if one["type"] == "tool_use"]
     is_plain = all(one["type"] in ("text", "tool_use") for one in blocks)
     details = found.get("stop_details") or {}
@@ -213,7 +211,7 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
         if is_plain
         else [without(one, "input") if one["type"] == "tool_use" else one for one in blocks],
     )
-    choice = Choice(message, _FINISH_REASONS.get(str(stop), "stop"))
+    choice = Choice(message, str(stop or ""))
     return Completion((choice,), usage, category=details.get("category") or "")
 
 

@@ -21,6 +21,7 @@ from crewlet.agents.models.connections import Connections, too_large
 from crewlet.agents.models.ending import Arrival, was_sent
 from crewlet.agents.models.errors import FIX_KEY, FIX_WORKSPACE, naming_the_tool
 from crewlet.agents.models.exceptions import classified
+from crewlet.agents.models.finish import STREAM_ENDED
 from crewlet.agents.models.openai.wire import Completion, normalised
 from crewlet.agents.models.parts import thinking_budget
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json, ModelError, ModelReply, Usage
@@ -217,7 +218,7 @@ class BaseClient(ABC):
                 arrival.add_counts(found)
             if found is not None or assembly.is_complete or not events:
                 return self._read(assembly.whole() if found is None else found, settings)
-            error = ModelError("outage", "the endpoint's stream ended before the answer")
+            error = ModelError("outage", STREAM_ENDED)
         except asyncio.CancelledError:
             if arrival is not None and assembly.is_complete:
                 whole = self._read(assembly.whole(), settings)

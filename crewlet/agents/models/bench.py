@@ -9,8 +9,11 @@ from msgspec import Struct
 from crewlet.agents.models.reply import ModelError
 from crewlet.turns.outage import FIRST_S, LONGEST_ASKED_S, LONGEST_FREE_S, LONGEST_SETUP_S
 
-FALLS_BACK: Final = ("outage", "setup", "rejected")
+FALLS_BACK: Final = ("outage", "setup", "broken", "rejected")
 """The kinds of error after which the next model is asked."""
+
+OF_ONE_REQUEST: Final = ("broken", "rejected")
+"""The kinds that say nothing about the model's next request."""
 
 
 class Benched(Struct, frozen=True):
@@ -43,9 +46,10 @@ def chain_error(errors: list[tuple[str, ModelError]]) -> ModelError:
     reason = "; ".join(f"{name}: {error.reason}" for name, error in errors)
     fix = "; ".join(f"{name}: {error.fix}" for name, error in errors if error.fix)
     waits = [error.retry_after_s for _, error in errors if error.kind == "outage"]
-    kinds = [error.kind for _, error in errors if error.kind != "setup"]
-    if kinds[:1] == ["rejected"]:
-        return ModelError("rejected", reason, fix)
+    usable = [error for _, error in errors if error.kind != "setup"]
+    if usable and usable[0].kind in OF_ONE_REQUEST:
+        is_invalid = all(error.is_invalid for error in usable)  # else another model may recover
+        return ModelError(usable[0].kind, reason, fix, is_invalid=is_invalid)
     if not waits:
         secrets = dict.fromkeys(name for _, error in errors for name in error.secrets)
         return ModelError("setup", reason, fix, secrets=tuple(secrets))

@@ -11,7 +11,7 @@ from typing import Final
 import httpx
 from msgspec import structs
 
-from crewlet.agents.models.bench import FALLS_BACK, Benched, benched, chain_error
+from crewlet.agents.models.bench import FALLS_BACK, OF_ONE_REQUEST, Benched, benched, chain_error
 from crewlet.agents.models.messages import RequestSize
 from crewlet.agents.models.model import Model, error_kind_of
 from crewlet.agents.models.reply import Json, ModelError, ModelReply
@@ -152,7 +152,7 @@ class ModelChain:
                 if self._may_be_too_long(turn, model, error, RequestSize.of(messages, tools)):
                     return structs.replace(error, try_smaller=True)
                 # Seats with other tools may share this chain.
-                if error.kind != "rejected" and error.cause != "tools":
+                if error.kind not in OF_ONE_REQUEST and error.cause != "tools":
                     self._benched[model] = benched(self._benched.get(model), error, clock())
             errors.append((model.spec.name, error))
             if model.spec.name:

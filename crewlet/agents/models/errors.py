@@ -174,6 +174,7 @@ def trouble(
     if 300 <= status < 400:
         return ModelError("setup", f"{prefix}: a redirect", "correct `base_url`")
     error = _classified(status, prefix, _read_body(body), settings)
+    error = structs.replace(error, is_invalid=error.kind == "rejected" and status < 500)
     wait_s = retry_after_s(headers.get("retry-after", ""), now)
     if wait_s is None and (wait_ms := retry_after_s(headers.get("retry-after-ms", ""), now)):
         wait_s = wait_ms / 1000

@@ -6,6 +6,7 @@ import json
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
+from crewlet.agents.models.finish import deciding, finish_of
 from crewlet.agents.models.openai.wire import (
     IMAGES,
     Choice,
@@ -28,8 +29,6 @@ _SIGNATURE: Final = "thoughtSignature"
 
 _BUDGETS: Final = {"none": 0, "minimal": 1024, "low": 1024, "medium": 8192}
 """Thinking tokens for each effort, for the models before 3."""
-
-_FILTERED: Final = ("SAFETY", "RECITATION", "BLOCKLIST", "PROHIBITED_CONTENT", "SPII")
 
 
 def request(
@@ -135,12 +134,13 @@ class _Assembly:
 
     @property
     def is_complete(self) -> bool:
-        return "finishReason" in self._candidate or bool(_blocked(self._response))
+        return bool(self._candidate.get("finishReason") or _blocked(self._response))
 
     def add(self, event: Json) -> None:
         self._response |= event
         for candidate in (event.get("candidates") or ())[:1]:
-            self._candidate |= candidate
+            stop = deciding(self._candidate.get("finishReason"), candidate.get("finishReason"))
+            self._candidate |= candidate | {"finishReason": stop}
             for part in candidate.get("content", {}).get("parts", ()):
                 self._pass_on(part)
                 if self._parts and set(part) == set(self._parts[-1]) == {"text"}:
@@ -170,18 +170,15 @@ def _blocked(response: Json) -> str:
 
 
 def read_completion(found: Json, settings: Collection[str] = ()) -> Completion | ModelError:
-    """Read a response as a chat completion.
-
-    An answer that broke off, as with MALFORMED_FUNCTION_CALL, is empty, and gets another round.
-    """
+    """Read a response as a chat completion."""
     usage = usage_in(found.get("usageMetadata"))
     candidate = (found.get("candidates") or [{}])[0]
-    stop = candidate.get("finishReason", "STOP")
-    if _blocked(found) or stop.endswith(_FILTERED):
+    stop = candidate.get("finishReason")
+    if _blocked(found) or finish_of(stop) == "declined":
         return Completion((Choice(finish_reason="content_filter"),), usage)
     if not candidate:
         return no_answer(found, settings)
-    parts = candidate.get("content", {}).get("parts", []) if stop in ("STOP", "MAX_TOKENS") else []
+    parts = candidate.get("content", {}).get("parts", [])
     parts = [part for part in parts if part != {"text": ""}]
     calls = [part[_CALL] for part in parts if _CALL in part]
     kept = [
@@ -194,7 +191,7 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
         ),
         reasoning_items=kept if any(set(part) != {"text"} for part in parts) else None,
     )
-    return Completion((Choice(message, "length" if stop == "MAX_TOKENS" else "stop"),), usage)
+    return Completion((Choice(message, stop),), usage)
 
 
 def usage_in(counts: object) -> Usage:

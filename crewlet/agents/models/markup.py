@@ -1,4 +1,4 @@
-"""Reads markup that a server left in a model's text: reasoning and tool calls."""
+"""Reads the tool calls that a server has left in a model's text."""
 
 from __future__ import annotations
 
@@ -9,8 +9,6 @@ from typing import Final
 
 from crewlet.agents.models.reply import Json, decoded
 
-THINKING_OPEN = "<think>"
-THINKING_CLOSE = "</think>"
 _MARKS: Final = ("<tool_call>", "[TOOL_CALLS]", "<|python_tag|>", "<|tool_call|>")
 _CALL_STARTS: Final = (*_MARKS, "<function=", "<function_calls>", "<invoke name=", "<|tool_call")
 _ANY_MARK: Final = "|".join(map(re.escape, _MARKS))
@@ -30,15 +28,6 @@ _FIRST_KEY: Final = re.compile(
 _FIRST_WORD: Final = re.compile(r"[\w-]*")
 _CALL_HEAD: Final = 100
 """So many characters tell a call from other text that begins like one."""
-
-
-def without_reasoning(text: str) -> str:
-    """Remove a leading `<think>` block. Some chat templates supply the opening tag themselves."""
-    text = text.strip()
-    if text.startswith(THINKING_OPEN):
-        return text.partition(THINKING_CLOSE)[2].strip()
-    before, closed, after = text.partition(f"\n{THINKING_CLOSE}\n")
-    return after.strip() if closed and THINKING_OPEN not in before else text
 
 
 def calls_in(text: str, names: Collection[str]) -> list[Json]:

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 Json: TypeAlias = dict[str, Any]
 
-ErrorKind: TypeAlias = Literal["outage", "setup", "declined", "too_long", "rejected"]
+ErrorKind: TypeAlias = Literal["outage", "setup", "declined", "too_long", "broken", "rejected"]
 
 RETRY_AFTER_S: Final = 5.0
 """The delay if the endpoint sends no Retry-After."""
@@ -69,13 +69,15 @@ class ModelError(Struct, frozen=True):
     - `setup`: every request fails until the key, the credit or a setting is corrected.
     - `declined`: the model or a filter refuses this content.
     - `too_long`: the messages exceed the model's context.
+    - `broken`: the answer has ended, but its end does not say that it is whole.
     - `rejected`: any other failure of this request.
 
     `category` is the vendor's word for why it declined. `timed_out`: the answer did not arrive
     whole, so the vendor may still bill it. `context_tokens` is the context size that the error
     states. `cause` says what a refusal points at; with `unknown`, `kind` is only a guess.
     `try_smaller`: the request's size may be the cause, so shorten the conversation if possible,
-    then ask again. `secrets` name the keys that were refused.
+    then ask again. `secrets` name the keys that were refused. `is_invalid`: the provider has
+    rejected the request itself, with a status of 4xx.
     """
 
     kind: ErrorKind
@@ -89,6 +91,7 @@ class ModelError(Struct, frozen=True):
     context_tokens: int = 0
     try_smaller: bool = False
     secrets: tuple[str, ...] = ()
+    is_invalid: bool = False
 
     @property
     def is_safety_stop(self) -> bool:

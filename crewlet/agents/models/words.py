@@ -12,9 +12,10 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-from crewlet.agents.models.markup import THINKING_CLOSE, THINKING_OPEN, begins_call
+from crewlet.agents.models.markup import begins_call
 from crewlet.agents.models.reply import REPLY_TOOL
 from crewlet.agents.models.streams import Listener
+from crewlet.agents.models.thinking import Thinking
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.outsiders import serves_outsider
 
@@ -55,22 +56,27 @@ class Words(Listener):
         self._untagged = untagged
         self._names = names
         self._shows_prose = not (has_tools and serves_outsider(audience.turn))
-        self._prose = _Prose(names, model in untagged or bool(_OPENS_THINKING_ITSELF.search(model)))
+        thinks = model in untagged or bool(_OPENS_THINKING_ITSELF.search(model))
+        self._thinking = Thinking(is_expected=thinks)
+        self._prose = _Prose(names)
+        self._has_text = False
         self._reply: _ReplyText | None = None
         self._has_spoken = False
 
     def text(self, piece: str) -> None:
         if not self._shows_prose:
             return
-        shown = self._prose.feed(piece)
-        if self._prose.was_thinking:
-            self._prose.was_thinking = False
+        self._has_text |= bool(piece)
+        said = self._thinking.feed(piece)
+        if self._thinking.was_untagged:
             self._untagged.add(self._model)
+            self._prose = _Prose(self._names)
             self._withdraw()
-        self._say(shown)
+        self._say(self._prose.feed(said))
 
     def thought(self) -> None:
-        self._prose.expect_no_thinking()
+        if not self._has_text:  # the server sends the thinking apart from the text
+            self._thinking.is_expected = False
 
     def arguments(self, call: object, name: str, piece: str) -> None:
         if name != REPLY_TOOL or name not in self._names:
@@ -98,42 +104,27 @@ class Words(Listener):
 
 
 class _Prose:
-    """Passes a text on, without a leading thinking block and up to a line that begins a call.
+    """Passes a text on, up to a line that begins a call."""
 
-    `was_thinking` is set if the text so far has turned out to be thinking."""
-
-    def __init__(self, names: Collection[str], is_thinking: bool) -> None:
-        self.was_thinking = False
+    def __init__(self, names: Collection[str]) -> None:
         self._names = names
-        self._is_thinking = is_thinking
         self._held = ""
-        self._is_new = True
-        self._has_shown = False
-        self._may_close = True
         self._is_at_line_start = True
         self._has_ended = False
-
-    def expect_no_thinking(self) -> None:
-        """The server sends the thinking apart from the text."""
-        if self._is_new:
-            self._is_thinking = False
 
     def feed(self, piece: str) -> str:
         if self._has_ended or not piece:
             return ""
-        self._is_new = False
-        if not (self._is_thinking or self._is_at_line_start or "\n" in piece):
+        if not (self._is_at_line_start or "\n" in piece):
             return piece
         self._held += piece
         shown: list[str] = []
-        while self._held and self._step(shown):
+        while self._held and self._advance(shown):
             pass
         return "".join(shown)
 
-    def _step(self, shown: list[str]) -> bool:
+    def _advance(self, shown: list[str]) -> bool:
         """Decide about the start of the held text. False if that needs more text."""
-        if self._is_thinking:
-            return self._skip_thinking()
         if self._is_at_line_start:
             return self._judge_line(shown)
         line, end, self._held = self._held.partition("\n")
@@ -141,34 +132,14 @@ class _Prose:
         self._is_at_line_start = bool(end)
         return True
 
-    def _skip_thinking(self) -> bool:
-        _, closed, rest = self._held.partition(THINKING_CLOSE)
-        self._held = rest if closed else self._held[-len(THINKING_CLOSE) :]
-        self._is_thinking = not closed
-        self._may_close = False
-        return bool(closed)
-
     def _judge_line(self, shown: list[str]) -> bool:
         start = self._held.lstrip()
         shown.append(self._held.removesuffix(start))
         self._held = start
-        closing = f"{THINKING_CLOSE}\n"
-        if not self._has_shown and start.startswith(THINKING_OPEN):
-            self._is_thinking = True
-            return True
-        if self._may_close and start.startswith(closing):
-            self.was_thinking = True
-            self._is_thinking = True
-            self._has_shown = False
-            shown.clear()
-            return True
-        if THINKING_OPEN.startswith(start) or closing.startswith(start):
-            return False
         is_call = begins_call(start, self._names)
         if is_call is None:
             return False
         self._has_ended = is_call
-        self._has_shown = True
         self._is_at_line_start = False
         return not is_call
 

@@ -97,7 +97,7 @@ def test_an_error_that_concerns_no_message_is_a_wrong_setup(answer: Response, fi
         (error(200, "slow down", code=429), Unavailable, "slow down"),
         (raw({"choices": None, "error": {"message": "full", "code": "503"}}), Unavailable, "full"),
         (raw({"detail": "the server is overloaded"}), Unavailable, "overloaded"),
-        (completion({"content": "First, sto"}, "error"), Unavailable, "the endpoint failed"),
+        (completion({"content": "First, sto"}, "error"), Nak, "finish reason is 'error'"),
         (raw({"choices": [{"error": {"code": 502, "message": "gone"}}]}), Unavailable, "gone"),
         (raw({"choices": []}), Unavailable, "without an answer"),
         (Response("<html>Wait</html>"), Unavailable, "without an answer"),

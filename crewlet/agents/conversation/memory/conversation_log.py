@@ -137,7 +137,7 @@ class ConversationLog:
         """Note that a request failed, so that later turns do not repeat what may have caused it.
 
         `blocked` is for a guardrail, which may object to any text of the turn."""
-        if kind not in ("outage", "setup", self.state.refused):
+        if kind not in ("outage", "setup", "broken", self.state.refused):
             await self.write(Note(key=REFUSED, text=kind))
 
     async def end(

@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from crewlet.agents.models.errors import cut, error_inside
+from crewlet.agents.models.finish import finish_of
 from crewlet.agents.models.openai.wire import (
     IMAGES,
     REASONING_ITEMS,
@@ -118,7 +119,7 @@ class _Assembly:
         elif kind == "response.output_item.done":
             self._items.append(event["item"])
         elif kind in ("response.completed", "response.incomplete", "response.failed"):
-            self._response = event["response"]
+            self._response = {"status": kind.removeprefix("response.")} | event["response"]
             self.is_complete = True
         elif kind == "error":
             self._response = {"status": "failed", "error": event}
@@ -143,8 +144,8 @@ def assembly(listener: Listener) -> _Assembly:
 
 def read_completion(found: Json, settings: Collection[str] = ()) -> Completion | ModelError:
     """Read a response with status 200 as a chat completion."""
-    if found.get("status") in ("failed", "cancelled"):
-        return error_inside(found.get("error"), settings, 400 if found.get("error") else 502)
+    if found.get("error") and found.get("status") in ("failed", "cancelled"):
+        return error_inside(found["error"], settings)
     output = found.get("output")
     if not isinstance(output, list):
         return no_answer(found, settings)
@@ -192,8 +193,10 @@ def _passed_back(output: Sequence[Json], items: Sequence[_Item]) -> list[Json] |
 
 
 def _finish_reason(found: Json) -> str:
-    if found.get("status") != "incomplete":
-        return "stop"
+    """A response that is `incomplete` is never whole, whatever its details say."""
+    status = str(found.get("status") or "")
+    if status.lower() != "incomplete":
+        return status
     details = found.get("incomplete_details")
-    filtered = isinstance(details, dict) and details.get("reason") == "content_filter"
-    return "content_filter" if filtered else "length"
+    reason = str((details.get("reason") if isinstance(details, dict) else "") or "length")
+    return status if finish_of(reason) == "whole" else reason

@@ -8,16 +8,18 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
-from typing import Any, Final
+from typing import Any, Final, assert_never
 
 import msgspec
 from msgspec import Struct
 
-from crewlet.agents.models.errors import cut, error_inside
-from crewlet.agents.models.markup import calls_in, without_reasoning
+from crewlet.agents.models.errors import FIX_LONG, cut, error_inside
+from crewlet.agents.models.finish import CONTEXT_FULL, broken_off, deciding, finish_of
+from crewlet.agents.models.markup import calls_in
 from crewlet.agents.models.reply import Call, Json, ModelError, ModelReply, Usage, count_at, decoded
 from crewlet.agents.models.schemas import fitted
 from crewlet.agents.models.streams import Listener, extend
+from crewlet.agents.models.thinking import without_thinking
 from crewlet.company.model_names import family_of
 from crewlet.company.sections.endpoint import ModelEndpoint
 
@@ -84,7 +86,7 @@ class ModelMessage(Struct, frozen=True):
 
 
 class Choice(Struct, frozen=True):
-    """`finish_reason` is stop, tool_calls, length, content_filter or error."""
+    """`finish_reason` is the server's own word, in any of the APIs."""
 
     message: ModelMessage = ModelMessage()
     finish_reason: str | None = None
@@ -180,10 +182,13 @@ class _Assembly:
         for choice in (event.get("choices") or ())[:1]:
             delta = choice.get("delta") or choice.get("message") or {}
             self._choice["message"] = self._message
-            for key in ("finish_reason", "error"):
-                if choice.get(key):
-                    self._choice[key] = choice[key]
-                    self.is_complete = True
+            if choice.get("error"):
+                self._choice["error"] = choice["error"]
+                self.is_complete = True
+            if reason := choice.get("finish_reason"):
+                earlier = self._choice.get("finish_reason")
+                self._choice["finish_reason"] = deciding(earlier, str(reason))
+                self.is_complete = True
             self._add_delta(delta)
 
     def _add_delta(self, delta: Json) -> None:
@@ -252,8 +257,9 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
     except msgspec.ValidationError as error:
         reason = f"the endpoint's answer is not a chat completion: {cut(str(error))}"
         return ModelError("rejected", reason)
-    if choice.error or choice.finish_reason == "error":
-        return error_inside(choice.error or found.get("error"), settings, 502)
+    is_whole = finish_of(choice.finish_reason) == "whole"
+    if stated := choice.error or (None if is_whole else found.get("error")):
+        return error_inside(stated, settings, 502)
     counts = found.get("usage")
     usage = usage_in(counts, "prompt_tokens", "completion_tokens")
     return Completion((choice,), usage, reported_cost(counts))
@@ -313,11 +319,9 @@ def no_answer(found: Json, settings: Collection[str]) -> ModelError:
 def normalised(completion: Completion, names: Collection[str], nth: int) -> ModelReply | ModelError:
     """Convert the first choice. `names` are the offered tools, `nth` numbers generated ids."""
     choice = completion.choices[0]
-    if reason := refusal(choice):
-        category = "content_filter" if choice.finish_reason == "content_filter" else ""
-        category = completion.category or category
-        return ModelError("declined", reason, usage=completion.usage, category=category)
-    text = without_reasoning(_text(choice.message.content))
+    if (error := _failure(completion)) is not None:
+        return error
+    text = without_thinking(_text(choice.message.content)).strip()
     made = choice.message.tool_calls or ()
     if not made and (written := calls_in(text, names)):
         text = ""
@@ -333,7 +337,7 @@ def normalised(completion: Completion, names: Collection[str], nth: int) -> Mode
         message.pop("reasoning", None)  # vLLM and OpenRouter send the same text under both names
     if calls:
         message["tool_calls"] = list(map(_passed_back, calls.values(), made))
-    is_cut = choice.finish_reason in ("length", "model_length", "max_tokens")
+    is_cut = finish_of(choice.finish_reason) == "cut"
     return ModelReply(
         message=message,
         text=text,
@@ -363,13 +367,25 @@ def _passed_back(call: Call, made: ToolCall) -> Json:
     return {"id": call.id, "type": "function", "function": function, **extra}
 
 
-def refusal(choice: Choice) -> str:
-    """Return the reason if the model declined, or else ''."""
-    if choice.message.refusal:
-        return f"the model declines: {cut(choice.message.refusal)}"
-    if choice.finish_reason == "content_filter":
-        return "the model declines: its content filter stopped the answer"
-    return ""
+def _failure(completion: Completion) -> ModelError | None:
+    """None if the answer is whole, or is cut and may be asked for in fewer words."""
+    choice = completion.choices[0]
+    usage = completion.usage
+    finish = finish_of(choice.finish_reason)
+    if choice.message.refusal or finish == "declined":
+        why = cut(choice.message.refusal or "its content filter stopped the answer")
+        category = completion.category or ("content_filter" if finish == "declined" else "")
+        return ModelError("declined", f"the model declines: {why}", usage=usage, category=category)
+    match finish:
+        case "cut" if choice.finish_reason == CONTEXT_FULL:
+            reason = "the answer filled the model's context"
+            return ModelError("too_long", reason, FIX_LONG, usage=usage)
+        case "whole" | "cut":
+            return None
+        case "broken":
+            return ModelError("broken", broken_off(choice.finish_reason), usage=usage)
+        case _:
+            assert_never(finish)
 
 
 def text_of(function: Function) -> str:

@@ -1,0 +1,205 @@
+"""Watches the requests that a framework's run makes with the `openai` package.
+
+No hook of a framework is enough. OpenAI Agents drops the finish reason of a chat completion, none
+can tell `[DONE]` from a stream that was closed, and a graph gives no access to its models' options.
+So two methods of the package's clients are wrapped. Outside a run they do what they did before.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import aclosing, contextmanager
+from contextvars import ContextVar
+from functools import cache, partial, wraps
+from importlib.util import find_spec
+from types import ModuleType
+from typing import Any, Final
+
+from msgspec import structs
+
+from crewlet.adapters.endings import NoAnswer
+from crewlet.agents.models.ending import Arrival
+from crewlet.agents.models.finish import STREAM_ENDED, broken_off, finish_of
+from crewlet.agents.models.openai import responses, wire
+from crewlet.agents.models.reply import Failed, Json, ModelError
+from crewlet.agents.models.streams import EventReader, Listener, mended, object_in
+
+_APIS: Final = {wire.PATH: wire, responses.PATH: responses}
+_OPTIONS: Final = "stream_options"
+
+
+class Watch:
+    """What the requests of one run have shown beyond what its framework reports.
+
+    `reason` is the finish reason of the latest answer."""
+
+    def __init__(self) -> None:
+        self.reason = ""
+        self._uncounted_bytes = 0
+
+    def add(self, reason: str, arrival: Arrival) -> None:
+        self.reason = reason
+        if not arrival.usage.input_tokens:
+            self._uncounted_bytes += arrival.whole("").output_bytes
+
+    def take_uncounted_bytes(self) -> int:
+        """The output, with its reasoning, that has come without usage since the last call."""
+        taken, self._uncounted_bytes = self._uncounted_bytes, 0
+        return taken
+
+
+_current: Final[ContextVar[Watch | None]] = ContextVar("watch", default=None)
+
+
+@contextmanager
+def watching(watch: Watch | None) -> Iterator[None]:
+    """Report the requests of the block and of its tasks to `watch`. A broken answer raises
+    NoAnswer from the package's call, so that no framework acts on it."""
+    token = _current.set(watch)
+    try:
+        yield
+    finally:
+        _current.reset(token)
+
+
+@cache
+def install() -> None:
+    """It imports the package, which takes a second."""
+    if find_spec("openai") is None:
+        return
+    import openai
+
+    clients: tuple[Any, Any] = openai.OpenAI, openai.AsyncOpenAI
+    for client, asking in zip(clients, (_asking, _asking_async), strict=True):
+        client.request = asking(client.request, openai.APIStatusError)
+        client._process_response = _reading(client._process_response)
+
+
+# -- asking for usage -------------------------------------------------------------------
+
+
+def _with_usage(options: Any) -> Any:
+    """Return the options with `include_usage`; None if the request needs no change."""
+    body = options.json_data
+    if _current.get() is None or options.url != wire.PATH or not isinstance(body, dict):
+        return None
+    if not body.get("stream") or body.get(_OPTIONS):
+        return None
+    asked = copy.copy(options)
+    asked.json_data = body | {_OPTIONS: {"include_usage": True}}
+    return asked
+
+
+def _asking(request: Callable[..., Any], refusal: type[Exception]) -> Callable[..., Any]:
+    @wraps(request)
+    def ask(client: Any, cast_to: Any, options: Any, **more: Any) -> Any:
+        if (asked := _with_usage(options)) is not None:
+            with _unless_option_is_refused(refusal):
+                return request(client, cast_to, asked, **more)
+        return request(client, cast_to, options, **more)
+
+    return ask
+
+
+def _asking_async(request: Callable[..., Any], refusal: type[Exception]) -> Callable[..., Any]:
+    @wraps(request)
+    async def ask(client: Any, cast_to: Any, options: Any, **more: Any) -> Any:
+        if (asked := _with_usage(options)) is not None:
+            with _unless_option_is_refused(refusal):
+                return await request(client, cast_to, asked, **more)
+        return await request(client, cast_to, options, **more)
+
+    return ask
+
+
+@contextmanager
+def _unless_option_is_refused(refusal: type[Exception]) -> Iterator[None]:
+    """Some servers refuse the option. The agent must still work with those."""
+    try:
+        yield
+    except refusal as error:
+        if _OPTIONS not in str(error):
+            raise
+
+
+# -- reading the answer -----------------------------------------------------------------
+
+
+def _reading(process: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(process)
+    def read(client: Any, *, options: Any, response: Any, **more: Any) -> Any:
+        watch, api, body = _current.get(), _APIS.get(options.url), options.json_data
+        # A request for the background is answered before its model has begun.
+        if watch and api and isinstance(body, dict) and not body.get("background"):
+            _Answer(api, watch).follow(response, is_stream=bool(body.get("stream")))
+        return process(client, options=options, response=response, **more)
+
+    return read
+
+
+class _Answer:
+    """One response with status 200. The framework itself reports one that is only an error."""
+
+    def __init__(self, api: ModuleType, watch: Watch) -> None:
+        self._api = api
+        self._watch = watch
+        self._events = EventReader()
+        self._assembly = api.assembly(Listener())
+        self._arrival = Arrival()
+        self._is_judged = False
+
+    def follow(self, response: Any, *, is_stream: bool) -> None:
+        if is_stream:
+            response.iter_bytes = partial(self._chunks, response.iter_bytes)
+            response.aiter_bytes = partial(self._chunks_async, response.aiter_bytes)
+        elif response.is_closed:  # else the caller reads the body itself
+            self._arrival.add(found := object_in(response.content))
+            self._judge(found)
+
+    def _chunks(self, read: Callable[..., Iterator[bytes]], *size: Any) -> Iterator[bytes]:
+        for chunk in read(*size):
+            self._feed(chunk)
+            yield chunk
+        self._end()
+
+    async def _chunks_async(self, read: Callable[..., Any], *size: Any) -> AsyncIterator[bytes]:
+        async with aclosing(read(*size)) as chunks:
+            async for chunk in chunks:
+                self._feed(chunk)
+                yield chunk
+        self._end()
+
+    def _feed(self, chunk: bytes) -> None:
+        for event in self._events.feed(chunk):
+            self._arrival.add(event)
+            self._assembly.add(event)
+            # The package reads nothing after `[DONE]`. A chat's usage follows its finish reason.
+            is_last = self._api is responses and self._assembly.is_complete
+            if is_last or event.get("type") == "done":
+                self._judge_stream()
+
+    def _end(self) -> None:
+        self._feed(b"\n\n")
+        self._judge_stream()
+
+    def _judge_stream(self) -> None:
+        if self._is_judged:
+            return
+        self._is_judged = True
+        if not self._assembly.is_complete:
+            raise NoAnswer("broken", STREAM_ENDED, self._arrival.cut("broken"))
+        self._judge(mended(self._assembly.whole()))
+
+    def _judge(self, found: Json) -> None:
+        completion = self._api.read_completion(found)
+        if isinstance(completion, ModelError):
+            if found.get("choices"):  # no framework looks for an error beside a choice's text
+                raise Failed(completion)
+            return
+        reason = completion.choices[0].finish_reason or ""
+        if finish_of(reason) == "broken":
+            ending = self._arrival.cut("broken")
+            ending = structs.replace(ending, is_cut=not ending.usage.input_tokens)
+            raise NoAnswer("broken", broken_off(reason), ending)
+        self._watch.add(reason, self._arrival)

@@ -1,0 +1,22 @@
+"""Limits the attempts at a failure that is likely to recur, and is paid for each time."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from crewlet.agents.services import agents_of
+from crewlet.turns.contract.turn import Nak, Turn
+
+FEW_ATTEMPTS: Final = 3
+
+
+def has_own_attempts(turn: Turn) -> bool:
+    """Whether the file sets `retry.attempts` for the seat, which then counts instead."""
+    agents = agents_of(turn)
+    seat = None if agents is None else agents.company().seat(turn.seat.handle)
+    return seat is not None and seat.sets_attempts
+
+
+def after_invalid_request(turn: Turn, reason: str) -> Nak:
+    """A retry sends the same request. It helps only if a router then picks another server."""
+    return Nak(reason, retry=turn.attempt < FEW_ATTEMPTS or has_own_attempts(turn))
