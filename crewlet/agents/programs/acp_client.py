@@ -28,6 +28,7 @@ EXIT_S: Final = 2.0
 _TITLE: Final = re.compile(r"(?:(?:mcp[_.]+)?crewlet[_./:]+)?([\w-]+)")
 _ON_FILES: Final = ("read", "edit", "delete", "move", "search")
 _ERRORS: Final = {
+    "end_turn": "",
     "refusal": "the model refused to go on",
     "cancelled": "the agent cancelled its turn",
     "max_turn_requests": "the agent reached its limit on model requests",
@@ -137,7 +138,8 @@ async def converse(agent: Any, listener: Listener, task: dict[str, Any]) -> dict
     listener.is_prompted = True
     text = schema.TextContentBlock(type="text", text=task["text"])
     ended = await agent.prompt(session_id=session_id, prompt=[text])
-    return {"answer": listener.answer, "error": _ERRORS.get(ended.stop_reason, "")}
+    unknown = f"the agent ended its turn with the unknown reason {ended.stop_reason!r:.100}"
+    return {"answer": listener.answer, "error": _ERRORS.get(ended.stop_reason, unknown)}
 
 
 async def main(task: dict[str, Any]) -> int:

@@ -8,6 +8,7 @@ from typing import Final
 
 from crewlet.agents.conversation.rows import Output
 from crewlet.agents.gateway import providers
+from crewlet.agents.models.finish import finish_of
 from crewlet.agents.models.reply import Json, Usage, count_at
 from crewlet.agents.programs.preset import (
     Invocation,
@@ -108,6 +109,15 @@ def _lacks_tools(stdout: str) -> bool:
     return any(one.get("name") == "crewlet" and one.get("status") != "connected" for one in servers)
 
 
+def _unfinished(result: Json) -> str:
+    """Name the field by which a result without `is_error` is no whole answer, or return ''."""
+    for field, good in (("subtype", "success"), ("terminal_reason", "completed")):
+        if result.get(field) not in (None, good):
+            return f"its {field} is {result[field]!r:.100}"
+    stop = text_at(result, "stop_reason")
+    return "" if finish_of(stop) == "whole" else f"its stop_reason is {stop!r:.100}"
+
+
 def _report(stdout: str, stderr: str) -> Report | None:
     result = next((line for line in json_lines(stdout) if line.get("type") == "result"), None)
     if result is None:
@@ -118,6 +128,8 @@ def _report(stdout: str, stderr: str) -> Report | None:
         errors = result.get("errors")
         listed = "; ".join(map(str, errors)) if isinstance(errors, list) else ""
         text, error = "", text or listed or text_at(result, "subtype") or "an unnamed error"
+    elif ending := _unfinished(result):
+        text, error = "", f"the run did not finish: {ending}"
     cost = result.get("total_cost_usd")
     models = result.get("modelUsage")
     models = models if isinstance(models, dict) else {}

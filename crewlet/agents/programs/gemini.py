@@ -109,10 +109,11 @@ def _report(stdout: str, stderr: str) -> Report | None:
     models = models if isinstance(models, dict) else {}
     read = count_at(stats, "input_tokens")
     whole = count_at(stats, "total_tokens")
-    has_failed = result.get("status") == "error"
+    has_failed = result.get("status") != "success"
     gave_up = bool(error) and not has_failed
     if has_failed:
-        error = text_at(result, "error", "message") or error or "an unnamed error"
+        unnamed = f"the run has the status {result.get('status')!r:.100}"
+        error = text_at(result, "error", "message") or error or unnamed
     elif not (error or pieces or ends_at_result):
         error = NOT_SENT
     return Report(

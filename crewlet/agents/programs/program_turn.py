@@ -66,6 +66,8 @@ class ProgramTurn:
         self._tools = tools
         self._briefed: Briefing | None = None
         self._system = ""
+        self.was_rejected = False
+        """Whether the vendor has refused the work's request as invalid."""
 
     async def run(self) -> Outcome:
         session = await agent_session(self._turn, render=mail_text)
@@ -108,6 +110,9 @@ class ProgramTurn:
         if start is None or start.stage.name == "work":
             result = await self._work(session, phase, start)
             await _keep_out_refused(session, result)
+            self.was_rejected = (
+                isinstance(result, Reported) and refusal_in(result.report) == "rejected"
+            )
             outcome = self._outcome(result)
             known = result.session if isinstance(result, Reported) else None
         else:

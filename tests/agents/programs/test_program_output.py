@@ -69,6 +69,29 @@ def test_only_an_error_of_the_message_costs_an_attempt(name, message, status, ex
     assert type(outcome) is expected and message in outcome.reason
 
 
+@pytest.mark.quick
+@pytest.mark.certifies(3102)
+@pytest.mark.parametrize(
+    ("name", "field", "good", "bad"),
+    [
+        ("claude", "subtype", "success", "error_max_turns"),
+        ("claude", "terminal_reason", "completed", "aborted_streaming"),
+        ("claude", "stop_reason", "end_turn", "max_tokens"),
+        ("gemini", "status", "success", "cancelled"),
+    ],
+)
+def test_only_a_known_good_ending_gives_a_programs_answer(name, field, good, bad):
+    def report(value):
+        said = {"type": "message", "role": "assistant", "content": "Half", "delta": True}
+        result = {"type": "result", "is_error": False, "result": "Half", field: value}
+        return PRESETS[name].report(f"{json.dumps(said)}\n{json.dumps(result)}", "")
+
+    assert (report(good).answer, report(good).error) == ("Half", "")
+    for value in (bad, "a_new_word"):
+        outcome = outcome_for_error(name, PRESETS[name], report(value))
+        assert (report(value).answer, type(outcome), value in outcome.reason) == ("", Nak, True)
+
+
 @pytest.mark.parametrize("name", PRESETS)
 @pytest.mark.parametrize("text", ["", "Segmentation fault", '{"type": 1}\n[2]', '{"a": ' * 9999])
 def test_output_without_a_result_is_no_report(name, text):
