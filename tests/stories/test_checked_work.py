@@ -177,7 +177,7 @@ def test_the_unsaved_edits_of_a_person_survive(shop):
     assert item["state"] == "review"
     assert shop.git("auto", "cat h.txt; rm h.txt") == "mine"
     asked = shop.say(key, "yes")
-    assert "would be overwritten" in asked["check"]
+    assert "Move h.txt out of your checkout, and then approve." in asked["check"]
     shop.reaches(key, "done")
     assert shop.git("auto", "cat h.txt hello.txt; git checkout -q .") == "agent\nhello\nunsaved"
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import re
 from collections.abc import Awaitable, Callable
 from typing import Final
 
@@ -18,6 +17,7 @@ from crewlet.agents.workspaces.service import origin_of
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks.git.landing import land
 from crewlet.features.landing.checks.git.own_work import own_work
+from crewlet.features.landing.checks.git.refusals import refusal_of
 from crewlet.features.landing.checks.git.trial import Ran, Tips, Trials, named
 from crewlet.features.landing.checks.git.work import work_on
 from crewlet.features.landing.checks.judging.judge import Judge
@@ -234,7 +234,8 @@ class Merger:
                     await self.apply(inputs.Merged(merged, self._in_turn))
                     return merged
                 if tips.base == found.base:
-                    refusal = _refused(tips, error)
+                    url = (await self.trials.repository()).url
+                    refusal = refusal_of(error, url, tips.branch)
                     break
         await self.apply(inputs.Refused(self.row.head, refusal))
         return self.row.check or found
@@ -302,14 +303,3 @@ def _is_flaky(found: Finding, earlier: Finding | None) -> bool:
         return False
     is_mended = earlier.reason == "base" and earlier.base != found.base
     return (earlier.head, earlier.settings) == (found.head, found.settings) and not is_mended
-
-
-def _refused(tips: Tips, error: GitFailed) -> str:
-    """The server's own words come first. If there are none, git's are kept."""
-    said = re.split(r"\nTo .+\n! |\nAborting", error.said)[0]
-    reason = one_line(said, SAID_CHARS)
-    return (
-        f"Not merged: the repository refused ({reason}). Remove the cause, or "
-        f"merge {tips.branch} yourself, and then say yes. A protected branch needs pull "
-        "requests: set `workspace.forge`."
-    )

@@ -1,0 +1,35 @@
+"""Tells a person why the repository has refused a merge, and what removes that cause."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed, folder_of
+from crewlet.features.landing.checks.machine.verdict import one_line
+from crewlet.turns.contract.branch import listed, shown
+
+_IN_THE_WAY: Final = re.compile(
+    r"(?ms)^(Your local changes|The following untracked)[^\n]* would be \w+ by merge:\n"
+    r"(.+?)\n(?:Please |Merge with )"
+)
+_REMEDIES: Final = {
+    "Your local changes": "Commit or stash {}",
+    "The following untracked": "Move {} out of your checkout",
+}
+
+
+def refusal_of(error: GitFailed, url: str, branch: str) -> str:
+    """The server's own words come first. If there are none, git's are kept."""
+    said = re.split(r"\nTo .+\n! |\nAborting", error.said)[0]
+    start = f"Not merged: the repository refused ({one_line(said, SAID_CHARS)})."
+    steps = [
+        _REMEDIES[kind].format(listed([shown(name) for name in names.split("\n")]))
+        for kind, names in _IN_THE_WAY.findall(error.said)
+    ]
+    if steps:
+        return f"{start} {'. '.join(steps)}, and then approve."
+    general = f"{start} Remove the cause, or merge {branch} yourself, and then approve."
+    if "[remote rejected]" in error.said and folder_of(url) is None:
+        return f"{general} A protected branch needs pull requests: set `workspace.forge`."
+    return general
