@@ -38,8 +38,9 @@ from crewlet.company.starter import scalar
 from crewlet.errors import SeatBlocked
 from crewlet.events import Event
 from crewlet.events.bodies import AccessRefused
+from crewlet.features.coding.tools.preparation import prepared
 from crewlet.features.coding.tools.shell import Shell, last_words, output_of
-from crewlet.features.landing.checks.git.trial import Trials, named, workspaces_of
+from crewlet.features.landing.checks.git.trial import Ran, Trials, named, workspaces_of
 from crewlet.features.landing.checks.turn.claims import has_checkout
 from crewlet.features.landing.polling import feature as polling
 from crewlet.features.landing.tool_trials.scope import operator_scope
@@ -51,7 +52,7 @@ from crewlet.node.doctor_connections import tool_servers
 from crewlet.node.verbs.answer import Awaited, progress_of
 from crewlet.testing.offline import offline as cut_off
 from crewlet.turns.attempt import Stopped
-from crewlet.turns.contract.turn import Misconfigured, Outcome, Turn
+from crewlet.turns.contract.turn import Misconfigured, Outcome, Turn, state_of
 from crewlet.turns.contract.workspace import Workspace
 from crewlet.turns.hooks import Call, TurnHooks
 
@@ -263,25 +264,42 @@ class _Probe:
             proposal = await asyncio.to_thread(_proposal_for, clone, workspace.base)
             for one in _advice(handle, self._company.workspaces[handle], proposal):
                 self._add(one)
-            await self._try_tools(turn, workspace, proposal.tools)
-            if spec.check:
-                self._add(await _check(turn, spec, workspace))
+            with TemporaryDirectory(prefix="crewlet-turn-", ignore_cleanup_errors=True) as home:
+                shell = Shell(turn, workspace.path, Path(home), workspace.cache)
+                await self._try(turn, spec, workspace, shell, proposal.tools)
         yield
 
-    async def _try_tools(self, turn: Turn, workspace: Workspace, tools: Iterable[str]) -> None:
+    async def _try(
+        self,
+        turn: Turn,
+        spec: WorkspaceSpec,
+        workspace: Workspace,
+        shell: Shell,
+        tools: Iterable[str],
+    ) -> None:
+        """The check runs `setup`. So the turn does too only if something fails without that."""
         handle = turn.seat.handle
-        with TemporaryDirectory(prefix="crewlet-turn-", ignore_cleanup_errors=True) as home:
-            shell = Shell(turn, workspace.path, Path(home), workspace.cache)
-            ended = await shell.run(_IN_USERS_SHELL, _COMMIT, timeout_s=WAIT_S)
-            if ended.code != 0:
-                said = last_words(output_of(ended), SHOWN_CHARS)
-                why = f"a shell cannot commit in the sandbox: {said}"
-                fix = "add the folder that it misses to `workspace.read`, or set SHELL to bash"
-                self._add(Finding("warning", f"git of {handle}", why, fix))
-            async for found in try_sandbox(shell, handle, self._company.workspaces[handle]):
-                self._add(found)
-            for tool in tools:
-                self._add(await _tool(shell, tool, f"{tool} of {handle}"))
+        state_of(turn).before_setup = None  # this node's caches are thrown away
+        trials = Trials(job_of(turn), spec)
+        ran = await trials.run_on_base(await trials.fetch(workspace.branch)) if spec.check else None
+        if ran is None or ran.in_setup or ran.timed_out:
+            await prepared(turn, shell)
+        ended = await shell.run(_IN_USERS_SHELL, _COMMIT, timeout_s=WAIT_S)
+        if ended.code != 0:
+            said = last_words(output_of(ended), SHOWN_CHARS)
+            why = f"a shell cannot commit in the sandbox: {said}"
+            fix = "add the folder that it misses to `workspace.read`, or set SHELL to bash"
+            self._add(Finding("warning", f"git of {handle}", why, fix))
+        async for found in try_sandbox(shell, handle, self._company.workspaces[handle]):
+            self._add(found)
+        for tool in tools:
+            found = await _tool(shell, tool, f"{tool} of {handle}")
+            if found.state != "ok" and spec.setup:  # which may install the tool
+                await prepared(turn, shell)
+                found = await _tool(shell, tool, f"{tool} of {handle}")
+            self._add(found)
+        if ran is not None:
+            self._add(_check(turn, spec, workspace, ran))
 
 
 def _proposal_for(clone: Path, base: str) -> Proposal:
@@ -324,9 +342,7 @@ async def _tool(shell: Shell, tool: str, check: str) -> Finding:
     return Finding("warning", check, f"in the sandbox: {said}", fix)
 
 
-async def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace) -> Finding:
-    trials = Trials(job_of(turn, is_trusted=True), spec)
-    ran = await trials.run_on_base(await trials.fetch(workspace.branch))
+def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace, ran: Ran) -> Finding:
     check = _CHECK.format(turn.seat.handle)
     lines = [line.rstrip()[:SHOWN_CHARS] for line in ran.output.split("\n") if line.strip()]
     output = "\n".join(lines[-SHOWN_LINES:]) or "no output"

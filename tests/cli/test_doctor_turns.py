@@ -65,6 +65,19 @@ def findings(folder, company, **variables):
     return {row["check"]: row for row in json.loads(done.stdout)}
 
 
+@pytest.mark.real
+@pytest.mark.certifies(3207)
+@pytest.mark.parametrize("check", [{"check": "cat made"}, {}], ids=["with a check", "without"])
+def test_doctor_runs_setup_once(tmp_path, origin, check):  # noqa: F811
+    setup = f"echo ran >> {tmp_path}/runs; touch made"
+    workspace = {"repo": "origin.git", "sandbox": "off", "setup": setup, **check}
+    dev = {"name": "dev", "handler": {"command": ["true"]}, "workspace": workspace}
+    rows = findings(tmp_path, {"roles": [dev]})
+    assert rows["turn of dev"]["state"] == "ok"
+    assert rows["check of dev"]["state"] == ("ok" if check else "warning")
+    assert (tmp_path / "runs").read_text() == "ran\n"
+
+
 @needs_bwrap
 @pytest.mark.real
 def test_doctor_tries_a_programs_budget_without_asking_its_vendor(tmp_path, origin):  # noqa: F811

@@ -16,7 +16,7 @@ from tests.guards.commands import ended
 from tests.guards.virtual import virtual
 
 TIPS = trial.Tips({"refs/heads/main": "m"}, "work", "main")
-TURN = Mock(timeout_s=600)
+TURN = Mock(timeout_s=600, deadline=None)
 
 
 def shell_with(*codes, differs=False):
@@ -33,6 +33,7 @@ def agents(monkeypatch, tmp_path):
     agents.workspaces.caches.open = lambda *_: nullcontext(tmp_path / "check")
     (tmp_path / "check.stamp").touch()
     monkeypatch.setattr(preparation, "agents_of", lambda turn: agents)
+    monkeypatch.setattr(preparation, "state_of", lambda turn: Mock(before_setup=None))
     monkeypatch.setattr(preparation, "activity", lambda *_: nullcontext())
     monkeypatch.setattr(turn_gateway, "fix_of_last_refusal", lambda turn: "")
     return agents
@@ -42,7 +43,11 @@ def agents(monkeypatch, tmp_path):
 def set_up(agents, tmp_path):
     (tmp_path / ".git").mkdir()
     workspace = SimpleNamespace(path=tmp_path, base="main", cache=tmp_path / "cache")
-    return lambda shell, *checkout: preparation.set_up(TURN, shell, workspace, "npm ci", *checkout)
+
+    async def run(shell, *checkout):
+        return (await preparation.set_up(TURN, shell, workspace, "npm ci", *checkout)).note
+
+    return run
 
 
 def checkout_with(*files, undone=()):
@@ -156,6 +161,8 @@ async def test_a_seat_starts_with_the_cache_of_its_base_or_else_the_default_bran
     monkeypatch.setattr(trial.Trials, "repository", AsyncMock(return_value=repository))
     monkeypatch.setattr(trial.Trials, "_shell", lambda *_: nullcontext(shell_with(0)))
     agents.workspaces.caches.path_of.return_value = tmp_path / "seat"
+    (tmp_path / "seat").mkdir()
+    (tmp_path / "seat.stamp").touch()
     (tmp_path / "seat.new/left_by_a_crash").mkdir(parents=True)
     job = Job(agents=agents, seat=TURN.seat, id="t", is_trusted=True)
     await trial.Trials(job, WorkspaceSpec(setup="npm ci", **spec)).start_seat_cache()

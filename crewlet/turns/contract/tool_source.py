@@ -36,6 +36,14 @@ class Previewing(Protocol):
 
 
 @runtime_checkable
+class Preparing(Protocol):
+    """An optional part of `ToolSource`, for a writing call that first needs something set up."""
+
+    async def prepare(self, turn: Turn, name: str) -> None:
+        """It may raise SeatBlocked. The call has not begun then, so a later attempt makes it."""
+
+
+@runtime_checkable
 class Screening(Protocol):
     """An optional part of `ToolSource`, for a tool of which only some calls need an approval."""
 

@@ -1,8 +1,8 @@
-"""A person sees what a turn does before its model is asked."""
+"""A person sees what a turn does between the requests of its model."""
 
 import pytest
 
-from tests.features.landing.checks.shop import running
+from tests.features.landing.checks.shop import running, work
 
 
 @pytest.mark.real
@@ -12,7 +12,10 @@ def test_why_and_the_terminal_name_a_long_setup(tmp_path):
     said = "runs `workspace.setup`"
     with running({"dev": {"setup": setup, "sandbox": "off"}}) as shop:
         later = []
-        key = shop.file("dev", lambda key: later.append(shop.why("dev")["working"]) or "Done.")
+        command, *_ = work("true")
+        key = shop.file(
+            "dev", command, lambda key: later.append(shop.why("dev")["working"]) or "Done."
+        )
         shop.wait(lambda: said in shop.why("dev").get("working", ""), 60)
         shop.wait(lambda: f"on {key}: it {said}" in shop.log.read_text())
         (tmp_path / "go").touch()

@@ -17,6 +17,7 @@ from crewlet.agents.turn_workspace import (
     enter_workspace,
     has_workspace,
     open_workspace,
+    require_sandbox,
     spec_of,
     with_note,
     workspace_for,
@@ -24,8 +25,9 @@ from crewlet.agents.turn_workspace import (
 from crewlet.company.sections.tool_settings import PRIVATE
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.coding.tools import briefing, offer
+from crewlet.features.coding.tools.lazy_setup import LazySetup
 from crewlet.features.coding.tools.loss import keep_loss
-from crewlet.features.coding.tools.preparation import set_up, try_sandbox
+from crewlet.features.coding.tools.preparation import prepared, try_sandbox
 from crewlet.features.coding.tools.shell import Shell
 from crewlet.features.coding.tools.workbench import Workbench
 from crewlet.framework.feature import Host, Parts
@@ -61,6 +63,8 @@ class Coding:
 
     def __init__(self) -> None:
         self._benches: dict[Path, Workbench] = {}
+        self._worked: dict[str, WorkspaceSpec] = {}
+        """The keys with which each seat's sandbox has started."""
 
     def enter(self, turn: Turn) -> AbstractAsyncContextManager[object] | None:
         spec = spec_of(turn)
@@ -86,6 +90,13 @@ class Coding:
         if spec is None or all(tool.name != name for tool in await self.tools(turn)):
             return ToolResult(f"This seat no longer has {name}.", failed=True)
         return await bench.call(name, arguments, spec)
+
+    async def prepare(self, turn: Turn, name: str) -> None:
+        spec = _spec_for_tools(turn)
+        workspace = open_workspace(turn)
+        bench = None if workspace is None else self._benches.get(workspace.path)
+        if spec is not None and bench is not None:
+            await bench.prepare(turn, name, spec)
 
     async def needs_approval(self, turn: Turn, name: str) -> bool:
         """On a forge, a push alone can run a new workflow with the team's secrets."""
@@ -139,17 +150,32 @@ class Coding:
                 await keep_loss(turn)
             with TemporaryDirectory(prefix="crewlet-turn-", ignore_cleanup_errors=True) as home:
                 shell = Shell(turn, workspace.path if workspace else Path(home), Path(home), cache)
-                await _prepare(turn, shell)
+                await self._try_sandbox(turn, shell)
                 agents = agents_of(turn)
                 if workspace is None or agents is None or agents.workspaces is None:
                     yield
                     return
-                bench = Workbench(agents.workspaces, workspace, shell, turn)
+                lazy = None
+                if not _needs_setup_at_once(turn):
+                    lazy = LazySetup(shell)
+                elif note := (await prepared(turn, shell)).note:
+                    state_of(turn).workspace = with_note(open_workspace(turn) or workspace, note)
+                bench = Workbench(agents.workspaces, workspace, shell, turn, lazy)
                 self._benches[workspace.path] = bench
                 try:
                     yield
                 finally:
                     del self._benches[workspace.path]
+
+    async def _try_sandbox(self, turn: Turn, shell: Shell) -> None:
+        """Raises SeatBlocked. A model waits for a run only if its keys are new to this node."""
+        spec = spec_of(turn) or WorkspaceSpec()
+        is_known = self._worked.get(turn.seat.handle) == spec
+        if is_known and runs_model(turn) and not spec.wrapper:  # an engine may stop at any time
+            require_sandbox(turn)
+        elif spec.is_closed:
+            await try_sandbox(turn, shell)
+            self._worked[turn.seat.handle] = spec
 
 
 @asynccontextmanager
@@ -175,19 +201,13 @@ async def _cache_for(turn: Turn) -> AsyncIterator[Path | None]:
         yield cache
 
 
-async def _prepare(turn: Turn, shell: Shell) -> None:
-    """Raises SeatBlocked."""
-    spec = spec_of(turn) or WorkspaceSpec()
-    workspace = open_workspace(turn)
-    if spec.is_closed:
-        await try_sandbox(turn, shell)
-    if workspace is None or not spec.setup:
-        return
+def _needs_setup_at_once(turn: Turn) -> bool:
+    """The node sees only a model's commands. A tool server in the checkout starts before them."""
+    from crewlet.agents.tools.folders import wants_checkout  # most seats have no server
+
     agents = agents_of(turn)
-    assert agents is not None and agents.workspaces is not None
-    checkout = agents.workspaces.checkout_of(workspace)
-    if note := await set_up(turn, shell, workspace, spec.setup, checkout):
-        state_of(turn).workspace = with_note(workspace, note)
+    seat = None if agents is None else agents.company().seat(turn.seat.handle)
+    return seat is None or _spec_for_tools(turn) is None or any(map(wants_checkout, seat.tools))
 
 
 def _spec_for_tools(turn: Turn) -> WorkspaceSpec | None:

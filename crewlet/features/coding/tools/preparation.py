@@ -1,4 +1,4 @@
-"""What happens before a turn in a closed sandbox: a trial of it, and `workspace.setup`."""
+"""Tries a turn's sandbox, and runs `workspace.setup` in its checkout."""
 
 from __future__ import annotations
 
@@ -9,18 +9,21 @@ from functools import partial
 from typing import Final
 
 import structlog
+from msgspec import Struct, structs
 
+from crewlet.agents.job import job_of
 from crewlet.agents.processes.run import Ended
 from crewlet.agents.services import agents_of
 from crewlet.agents.workspaces import toolchains
 from crewlet.agents.workspaces.caches import digest_of_packages
-from crewlet.agents.workspaces.checkout import SET_UP, Checkout
-from crewlet.agents.workspaces.tree import remove_tree
+from crewlet.agents.workspaces.checkout import SET_UP, Checkout, Fetched
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.tree import Damaged, remove_tree
 from crewlet.errors import SeatBlocked
 from crewlet.features.coding.tools.shell import Shell, last_words, output_of
 from crewlet.turns.context import activity
 from crewlet.turns.contract.branch import listed, shown
-from crewlet.turns.contract.turn import Turn
+from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.contract.workspace import Workspace
 
 TRIAL_S: Final = 300.0
@@ -30,7 +33,16 @@ SETUP_S: Final = 1800.0
 SHOWN_CHARS: Final = 300
 NOT_FOUND: Final = 127
 
+_RUNS_SETUP: Final = "runs `workspace.setup`, which may take minutes"
+
 log = structlog.get_logger(__name__)
+
+
+class SetUp(Struct, frozen=True):
+    """`note` is what the turn must know about a run of `setup`."""
+
+    note: str = ""
+    has_failed: bool = False
 
 
 async def try_sandbox(turn: Turn, shell: Shell) -> None:
@@ -47,10 +59,20 @@ async def try_sandbox(turn: Turn, shell: Shell) -> None:
         raise SeatBlocked(f"the sandbox does not start ({_last(ended)})", fix=fix)
 
 
+async def prepared(turn: Turn, shell: Shell) -> SetUp:
+    """Run `setup` in the turn's open workspace, if it is needed there. Raises SeatBlocked."""
+    job = job_of(turn)
+    if job.workspace is None or not job.spec.setup:
+        return SetUp()
+    assert job.agents is not None and job.agents.workspaces is not None
+    checkout = job.agents.workspaces.checkout_of(job.workspace)
+    return await set_up(turn, shell, job.workspace, job.spec.setup, checkout)
+
+
 async def set_up(
     turn: Turn, shell: Shell, workspace: Workspace, script: str, checkout: Checkout | None = None
-) -> str:
-    """Run the script until it has succeeded for the current packages. Return a note for the turn.
+) -> SetUp:
+    """Run the script until it has succeeded for the current packages.
 
     A first failure on the base raises SeatBlocked. Otherwise the turn may be able to mend it.
     With `checkout`, no push takes what the script has made or changed.
@@ -59,11 +81,12 @@ async def set_up(
     done = workspace.path / ".git" / f"{SET_UP}{digest}"
     packages = done / digest_of_packages(script, await checkout.files() if checkout else [])
     if packages.is_dir():
-        return ""
+        return SetUp()
     log.info("workspace_setup_started", seat=turn.seat.handle, path=str(workspace.path))
-    if checkout is not None:
-        await (await checkout.snapshot()).take()
-    with activity(turn, "runs `workspace.setup`, which may take minutes"):
+    with activity(turn, _RUNS_SETUP):
+        await _fill_cache(turn, workspace)
+        if checkout is not None:
+            await (await checkout.snapshot()).take()
         ended = await _run(turn, shell, workspace, script)
     undone = await (await checkout.snapshot()).restore() if checkout else []
     turn.checkpoint()
@@ -73,16 +96,52 @@ async def set_up(
                 remove_tree(done)
                 packages.mkdir(parents=True)
         names = listed([shown(name) for name in undone])
-        return names and f"What `workspace.setup` changed in {names} was undone."
-    how = "took too long" if ended.code is None else f"failed with exit {ended.code}"
-    problem = f"`workspace.setup` {how}: {_last(ended)}"
+        return SetUp(names and f"What `workspace.setup` changed in {names} was undone.")
     if done.is_dir():  # a script may work only in a new checkout
-        return f"The packages may be out of date, because {problem}"
+        return SetUp(f"The packages may be out of date, because {_problem(ended)}", has_failed=True)
     same = await shell.git("diff", "--quiet", f"origin/{workspace.base}...HEAD", timeout_s=TRIAL_S)
     if same.code == 1:
-        return f"On this branch, {problem}"
+        return SetUp(f"On this branch, {_problem(ended)}", has_failed=True)
+    if checkout is not None and await checkout.unpushed():
+        on_base = await _run_on_base(turn, workspace, checkout, script)
+        if on_base.code == 0:
+            works = f"It is `{script}`, and works on {workspace.base} without them."
+            return SetUp(f"With your edits, {_problem(ended)}\n{works}", has_failed=True)
+        ended = on_base
     lacking = checkout.unfilled.values() if checkout else ()
-    raise SeatBlocked(" ".join([problem, *lacking]), fix=_fix_for(turn, ended))
+    raise SeatBlocked(" ".join([_problem(ended), *lacking]), fix=_fix_for(turn, ended))
+
+
+async def _fill_cache(turn: Turn, workspace: Workspace) -> None:
+    fill = state_of(turn).before_setup
+    if fill is not None and workspace.cache is not None:
+        with suppress(SeatBlocked, GitFailed, Damaged, OSError):  # the turn's own run reports it
+            await fill()
+
+
+async def _run_on_base(turn: Turn, workspace: Workspace, edited: Checkout, script: str) -> Ended:
+    """Run the script in a checkout without the turn's edits, which is then deleted."""
+    job = job_of(turn)
+    assert job.agents is not None and job.agents.workspaces is not None
+    repository = await job.agents.workspaces.repository(job.spec)
+    base = workspace.base
+    origin = structs.replace(edited.origin, branch=base)
+    async with job.agents.workspaces.scratch(turn.seat.handle, repository) as folder:
+        path = folder / "checkout"
+        clean = Checkout(path, edited.clone, origin, repository.env, job.spec.is_closed)
+        await clean.create(Fetched(refs=await repository.fetch(), base=base, default=base))
+        (home := folder / "home").mkdir()
+        there = structs.replace(workspace, path=path, writable=(path,))
+        shell = Shell(structs.replace(job, workspace=there), path, home, workspace.cache)
+        with activity(turn, _RUNS_SETUP):
+            ended = await _run(turn, shell, there, script)
+    turn.checkpoint()
+    return ended
+
+
+def _problem(ended: Ended) -> str:
+    how = "took too long" if ended.code is None else f"failed with exit {ended.code}"
+    return f"`workspace.setup` {how}: {_last(ended)}"
 
 
 def _fix_for(turn: Turn, ended: Ended) -> str:
@@ -114,8 +173,11 @@ async def _run(turn: Turn, shell: Shell, workspace: Workspace, script: str) -> E
 
 
 def _half_of(turn: Turn) -> float:
-    """The turn's own timeout would cost an attempt."""
-    return turn.timeout_s / 2 or SETUP_S
+    """Half of the time that is left, because the turn's own timeout would cost an attempt."""
+    agents = agents_of(turn)
+    if turn.deadline is None or agents is None:
+        return turn.timeout_s / 2 or SETUP_S
+    return (turn.deadline - agents.clock.now()).total_seconds() / 2
 
 
 def _last(ended: Ended) -> str:

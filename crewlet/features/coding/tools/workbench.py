@@ -24,6 +24,7 @@ from crewlet.features.coding.tools import files, offer
 from crewlet.features.coding.tools.commit import commit_all
 from crewlet.features.coding.tools.files import Refusal
 from crewlet.features.coding.tools.kept_pointers import kept_pointers
+from crewlet.features.coding.tools.lazy_setup import LazySetup
 from crewlet.features.coding.tools.preview import changes_ci, preview_of
 from crewlet.features.coding.tools.search import FileSearch
 from crewlet.features.coding.tools.shell import COMMAND_BYTES, Shell, all_output, without_middle
@@ -46,8 +47,14 @@ class Workbench:
     """Makes one call at a time, so that no command changes a path after it was checked."""
 
     def __init__(
-        self, workspaces: Workspaces, workspace: Workspace, shell: Shell, turn: Turn
+        self,
+        workspaces: Workspaces,
+        workspace: Workspace,
+        shell: Shell,
+        turn: Turn,
+        setup: LazySetup | None = None,
     ) -> None:
+        self._setup = setup
         self._turn = turn
         self._workspaces = workspaces
         self._workspace = workspace
@@ -57,6 +64,12 @@ class Workbench:
         self._shown_tree = ""
         self._masked_lines: set[str] = set()
         """Lines that the model has seen with a hidden secret, and must not write to a file."""
+
+    async def prepare(self, turn: Turn, name: str, spec: WorkspaceSpec) -> None:
+        """Call it before each writing call. Raises SeatBlocked and what `Checkout` does."""
+        if self._setup is not None:
+            async with self._busy:
+                await self._setup.before(turn, name, spec)
 
     async def call(self, name: str, given: Mapping[str, Any], spec: WorkspaceSpec) -> ToolResult:
         try:
@@ -70,6 +83,8 @@ class Workbench:
             result = ToolResult(text, failed=True)
         except _REFUSALS as error:
             result = ToolResult(str(error), failed=True)
+        if self._setup is not None and (note := self._setup.take_note()):
+            result = structs.replace(result, text=f"{note}\n\n{result.text}")
         if files.HAS_SECRET in result.text:
             result = structs.replace(result, masked=lines_with_mask(result.uncut or result.text))
             self._masked_lines |= result.masked

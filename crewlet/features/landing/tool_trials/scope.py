@@ -14,6 +14,7 @@ from crewlet.agents.job import Job
 from crewlet.agents.services import AgentServices
 from crewlet.agents.tools.caller import Scope
 from crewlet.agents.tools.turn_call import sandbox_of_a_server
+from crewlet.agents.workspaces.checkout import SET_UP
 from crewlet.agents.workspaces.service import branch_of
 from crewlet.company import Seat
 from crewlet.errors import SeatBlocked
@@ -40,7 +41,8 @@ def _latest_checkout(job: Job) -> Path | None:
     url = workspaces.url_of(job.spec.repo)
     records = workspaces.records(job.seat.handle)
     present = (path for path, one in records.items() if one.origin.url == url and path.is_dir())
-    return max(present, key=lambda path: records[path].used, default=None)
+    ready = (path for path in present if not job.spec.setup or any(path.glob(f".git/{SET_UP}*")))
+    return max(ready, key=lambda path: records[path].used, default=None)
 
 
 @asynccontextmanager

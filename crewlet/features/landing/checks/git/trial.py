@@ -134,11 +134,11 @@ class Trials:
         return ran
 
     async def start_seat_cache(self) -> None:
-        """Make a seat's first cache a copy of the check's, so that packages are downloaded once."""
+        """Fill a seat's new cache from the check's, so that packages are downloaded once."""
         caches = self._workspaces.caches
         cache = caches.path_of(self._job.seat.handle, "seat")
         async with caches.locks[cache]:
-            if cache.exists():
+            if any(cache.iterdir()) or stamp_of(cache).read_bytes():
                 return
             repository = await self.repository()
             refs = await repository.fetch()
@@ -148,7 +148,10 @@ class Trials:
             copy = cache.with_suffix(".new")
             await asyncio.to_thread(remove_tree, copy)
             await self._copy_cache(tips, copy)
-            copy.rename(cache)
+            for part in list(copy.iterdir()):  # a sandbox may have mounted the folder itself
+                part.rename(cache / part.name)
+            copy.rmdir()
+            stamp_of(cache).write_text(tips.base)  # a `setup` may download nothing
 
     async def _discard_cache(self) -> bool:
         if not self._job.is_trusted:

@@ -5,7 +5,6 @@ The answer is a draft in the log until its verdict, so a turn that is run again 
 
 from __future__ import annotations
 
-from contextlib import suppress
 from datetime import timedelta
 
 import structlog
@@ -13,14 +12,13 @@ from msgspec import structs
 
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.conversation.turn_steps import CHECK
-from crewlet.agents.insiders import from_insiders
 from crewlet.agents.review import reviewed
 from crewlet.agents.session import agent_session
 from crewlet.agents.turn_workspace import has_sandbox
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.errors import CrewletError, SeatBlocked
+from crewlet.errors import CrewletError
 from crewlet.features.landing.checks import upgrade
 from crewlet.features.landing.checks.git.trial import Trials, workspaces_of
 from crewlet.features.landing.checks.git.work import work_on
@@ -54,9 +52,7 @@ class CheckedTurn:
         if not self._spec.check:
             return await self._recorded(turn)
         has_sandbox(self._spec)  # before a model is paid
-        if self._spec.setup and from_insiders(turn.events, self._host.company()):
-            with suppress(SeatBlocked, GitFailed, OSError):  # the turn's own `setup` reports it
-                await Trials(turn, self._spec).start_seat_cache()
+        state_of(turn).before_setup = Trials(turn, self._spec).start_seat_cache
         return await reviewed(self._with_new_deadline, turn, self._review, self._host.runs.programs)
 
     async def _with_new_deadline(self, turn: Turn) -> Outcome | Stopped:

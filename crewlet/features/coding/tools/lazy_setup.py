@@ -1,0 +1,37 @@
+"""Decides before which of a model's calls `workspace.setup` runs."""
+
+from __future__ import annotations
+
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.coding.tools import offer
+from crewlet.features.coding.tools.preparation import prepared
+from crewlet.features.coding.tools.shell import Shell
+from crewlet.turns.contract.turn import Turn
+
+
+class LazySetup:
+    """It runs before the first command or push. After a failure, an edit earns another try."""
+
+    def __init__(self, shell: Shell) -> None:
+        self._shell = shell
+        self._is_due = True
+        self._has_failed = False
+        self._note = ""
+
+    async def before(self, turn: Turn, tool: str, spec: WorkspaceSpec) -> None:
+        """Raises SeatBlocked, and is then still due."""
+        is_edit = offer.RULES.get(tool) == "edit"
+        # After an edit of `package.json`, `setup` would run a command that no person has approved.
+        if self._is_due and (not is_edit or "run" in spec.approve):
+            done = await prepared(turn, self._shell)
+            self._is_due = False
+            self._has_failed = done.has_failed
+            self._note = done.note
+        if is_edit and self._has_failed and "run" not in spec.approve:
+            self._is_due = True
+
+    def take_note(self) -> str:
+        """Return once what the model must know about the last run."""
+        note = self._note
+        self._note = ""
+        return note
