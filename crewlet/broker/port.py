@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
-from typing import Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from msgspec import Struct
 
@@ -18,6 +18,10 @@ Listen: TypeAlias = Callable[[str, bytes], None]
 
 Answer: TypeAlias = Callable[[bytes], Awaitable[bytes]]
 """Answers one request. An exception is logged, and the requester gets no reply."""
+
+
+COUNTED: Final = 1_000
+"""Newest dead letters whose causes the alarm tells apart."""
 
 
 class DeadLetter(Struct, frozen=True):

@@ -23,6 +23,7 @@ from crewlet.broker.letter_reads import (
     last_letter,
     letter_heads,
 )
+from crewlet.broker.port import COUNTED
 from crewlet.common.redaction import redacted
 from crewlet.company import Seat
 from crewlet.errors import CrewletError
@@ -54,9 +55,6 @@ PEEKED: Final = 200
 AT_A_TIME: Final = 20
 DESCRIBED: Final = 256
 """Mailboxes that are read, and seats that are described, in one step."""
-
-TOLD_APART: Final = 100
-"""The newest dead letters whose causes are compared with those that a person was told of."""
 
 COUNTED_ANSWERS: Final = 100
 MAX_REASON: Final = 300
@@ -221,7 +219,7 @@ class Survey:
         counts = await count_letters(broker)
         counted = counts, await last_letter(broker) if counts.by_seat else None
         if counted != self._counted:
-            self._dead = _summary(counts, await letter_heads(broker, TOLD_APART))
+            self._dead = _summary(counts, await letter_heads(broker, COUNTED))
             self._counted = counted
 
 
