@@ -88,6 +88,7 @@ class Provider:
 
 
 @pytest.mark.certifies(764)
+@pytest.mark.quick
 def test_the_callback_works_once_on_any_node_for_the_browser_that_began(monkeypatch, configure):
     provider = Provider(monkeypatch)
 
@@ -118,6 +119,7 @@ def test_the_callback_works_once_on_any_node_for_the_browser_that_began(monkeypa
 
 
 @pytest.mark.certifies(764)
+@pytest.mark.quick
 def test_a_wrong_token_or_an_unknown_account_gets_no_session(monkeypatch, configure):
     provider = Provider(monkeypatch)
 
@@ -197,6 +199,7 @@ def test_removing_a_disabled_person_does_not_let_them_join_again(monkeypatch, co
 
 
 @pytest.mark.certifies(764)
+@pytest.mark.quick
 def test_a_proxy_is_believed_only_with_its_secret(monkeypatch, configure):
     ada, proof = ("x-forwarded-email", "ada@example.com"), ("x-crewlet-proxy-secret", SECRET)
     pause = {"url": "/acts/seat.pause", "json": {"handle": "dev"}}

@@ -1,0 +1,151 @@
+"""A secret admits its holder only while its own row lasts, on each way in."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from actors.admin import Refused
+from actors.system import LoopClock
+from crewlet.broker.memory import MemoryBroker
+from crewlet.web.api import sockets, tokens
+from crewlet.web.api.authenticator import Authenticator
+from crewlet.web.api.guard import Login
+from crewlet.web.api.tokens import Holder
+from crewlet.web.artifacts.tickets import Tickets
+from tests.guards.virtual import virtual
+
+DAY_S = 24 * 3600
+
+
+async def two_nodes():
+    broker, clock = MemoryBroker(), LoopClock(asyncio.get_running_loop())
+    nodes = []
+    for id in ("n1", "n2"):
+        await (client := broker.client(id)).start()
+        login = Login(Authenticator(client.store, clock), "T")
+        tickets = Tickets(client.store, login, clock)
+        nodes.append(SimpleNamespace(login=login, auth=login.authenticator, tickets=tickets))
+    return nodes
+
+
+async def is_refused(call):
+    try:
+        await call
+    except Refused:
+        return True
+    return False
+
+
+async def open_socket(login, secret):
+    """Return the task that serves a socket, which ends with its close code."""
+    sent = []
+
+    async def receive():
+        return {"type": "websocket.connect"}
+
+    async def send(message):
+        sent.append(message)
+
+    async def serve():
+        scope = {"type": "websocket", "headers": [(b"authorization", f"Bearer {secret}".encode())]}
+        await sockets.Sockets(login, None, lambda *_: asyncio.Future())(scope, receive, send)
+        return sent[-1]["code"]
+
+    return asyncio.create_task(serve())
+
+
+@pytest.mark.parametrize("end", ["revoked", "replaced", "expired"])
+@virtual
+async def test_a_token_that_has_ended_admits_nothing(end):
+    near, far = await two_nodes()
+    grant, secret = await far.auth.tokens.create("ci", "operator", 100, "ann")
+    assert await near.auth.check(secret, "token") == grant == await near.login.confirmed(grant)
+    assert await near.auth.token(grant.id, fresh=True) == grant
+    ticket, _ = await near.tickets.create(grant, "report", 1, "")
+    socket = await open_socket(near.login, secret)
+    await asyncio.sleep(99)
+    assert not socket.done() and (await near.tickets.check(ticket)).artifact == "report"
+
+    if end == "expired":
+        await asyncio.sleep(1)
+    else:
+        assert await far.auth.revoke("ci") and not await far.auth.revoke("ci")
+    if end == "replaced":  # a leaked token is revoked, and its name is used again
+        _, new = await far.auth.tokens.create("ci", "operator", 100, "ann")
+        assert await near.auth.check(new, "token")
+        assert near.auth.stored(grant) == grant
+
+    assert not await near.auth.confirmed(grant) and not near.auth.valid(grant)
+    assert not await near.auth.check(secret, "token") and not await near.auth.token(grant.id)
+    for call in (near.login.current(grant), near.login.confirmed(grant), far.tickets.check(ticket)):
+        assert await is_refused(call)
+    assert await asyncio.wait_for(socket, 0.5) == sockets.POLICY_VIOLATION
+
+
+@virtual
+async def test_an_act_does_not_rely_on_a_copy_that_lags(monkeypatch):
+    near, far = await two_nodes()
+    heard = near.auth._heard
+    late = asyncio.get_running_loop().call_later
+    monkeypatch.setattr(near.auth, "_heard", lambda entry: late(1, heard, entry))
+    grant, secret = await far.auth.tokens.create("ci", "operator", 100, "ann")
+    assert await near.auth.check(secret, "token")
+    await far.auth.revoke("ci")
+    assert near.auth.valid(grant) and not await near.auth.token(grant.id, fresh=True)
+
+
+@virtual
+async def test_a_ticket_lasts_an_hour():
+    near, _ = await two_nodes()
+    grant, _ = await near.auth.tokens.create("ci", "viewer", DAY_S, "ann")
+    secret, _ = await near.tickets.create(grant, "report", 1, "")
+    await asyncio.sleep(3599)
+    assert await near.tickets.check(secret) and await is_refused(near.tickets.check(secret[1:]))
+    await asyncio.sleep(1)
+    assert await is_refused(near.tickets.check(secret))
+
+
+@pytest.mark.parametrize("invited", [True, False])
+@virtual
+async def test_only_an_invited_session_is_renewed_once_a_day_and_never_after_its_end(invited):
+    near, far = await two_nodes()
+    code = await near.auth.tokens.login_code("viewer", 60, "ann", invited=invited)
+    first, second = await asyncio.gather(near.auth.log_in(code), far.auth.log_in(code))
+    assert not (first and second)
+    grant, secret = first or second
+    assert await near.auth.check(secret, "session") and not await near.auth.renew(grant)
+    await asyncio.sleep(DAY_S + 1)
+    assert await near.auth.renew(grant) == invited
+    assert (near.auth.stored(grant).expires_at > grant.expires_at) == invited
+    await far.auth.revoke(grant.name)
+    for _ in range(2):
+        assert not await near.auth.renew(grant) and await far.auth.tokens.get(grant.name) is None
+        await asyncio.sleep(1)
+
+
+@virtual
+async def test_a_token_neither_outlives_its_maker_nor_makes_others_without_end():
+    near, _ = await two_nodes()
+    create = near.auth.tokens.create
+    grant = first = (await create("t", "admin", 100, "ann"))[0]
+    for number in range(tokens.MOST_MAKERS):
+        grant, _ = await create(f"t{number}", "admin", DAY_S, "ann", maker=grant)
+    assert (grant.expires_at, grant.makers[0]) == (first.expires_at, first.id)
+    for name, maker in [("more", grant), ("t", None), ("No Name", None)]:
+        assert await is_refused(create(name, "admin", 1, "ann", maker=maker))
+
+
+@virtual
+async def test_a_persons_tokens_and_logins_are_limited_and_no_others(monkeypatch):
+    monkeypatch.setattr(tokens, "MOST_OF_A_PERSON", 2)
+    near, _ = await two_nodes()
+    store, ann, bob = near.auth.tokens, Holder("ann", "1", 1), Holder("bob", "2", 1)
+    codes = []
+    for holder in (bob, ann, ann, ann):
+        codes.append(await store.login_code("viewer", 60, "root", holder=holder))
+        await asyncio.sleep(1)
+    assert [bool(await near.auth.check(code, "link")) for code in codes] == [1, 0, 1, 1]
+    made = [("a", bob), ("b", ann), ("c", ann), ("d", ann)]
+    calls = (store.create(name, "viewer", 60, "root", holder=holder) for name, holder in made)
+    assert [await is_refused(call) for call in calls] == [False, False, False, True]
