@@ -26,13 +26,16 @@ Examples:
 
 @click.command(epilog=EPILOG, short_help="Show what is wrong in the fleet, and the way out.")
 @click.option("--check", is_flag=True, help="Exit with 1 if there is an alarm.")
+@click.option("--drop-row", metavar="BUCKET/KEY", help="First delete this unreadable row for good.")
 @remote_options
-def alarms(check: bool, data: Path, out: Output) -> None:
+def alarms(check: bool, drop_row: str | None, data: Path, out: Output) -> None:
     """Show what is wrong in the fleet, since when, and the way out.
 
     The most important alarm comes first. If a node does not answer, the others' alarms are shown,
     the node is named and the exit code is 4.
     """
+    if drop_row is not None:
+        list(ask(data, "alarms.drop_row", {"row": drop_row}))
     rows: list[bytes] = []
     partial = None
     try:

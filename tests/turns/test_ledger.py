@@ -72,7 +72,7 @@ def test_an_unavailable_ledger_reports_nothing_as_handled() -> None:
     on_a_bench(play)
 
 
-@pytest.mark.certifies(91)
+@pytest.mark.certifies(3275)
 @pytest.mark.parametrize("value", [b"", b"\xff", b"{}", b'{"turn_id": "\xff"}', b"[" * 9999])
 def test_a_corrupt_row_still_counts_as_handled(value: bytes) -> None:
     async def play(bench: Bench) -> None:

@@ -22,6 +22,7 @@ from crewlet.features.monitoring.alarms import Alarm, rules
 from crewlet.features.monitoring.alarms.absences import LOOK_S, Absences
 from crewlet.features.monitoring.alarms.facts import Absent, FleetFacts, NodeFacts
 from crewlet.features.monitoring.alarms.lasting import Lasting
+from crewlet.features.monitoring.alarms.unreadable_rows import VERBS as ROW_VERBS
 from crewlet.framework.feature import Host, Parts
 from crewlet.framework.operation import Nothing, Rows, Verbs
 from crewlet.framework.peers import ask_peer
@@ -109,7 +110,7 @@ async def setup(host: Host) -> Parts:
     if host.settings.stream.replicas > 1 and isinstance(host.broker, Replicated):
         look = partial(alarms.look_at_replicas, host.broker)
         host.chores.start(Chore("replicas", look, LOOK_S, first_s=LOOK_S), host.closers)
-    return Parts(verbs=VERBS.bound(alarms), provides=(alarms,))
+    return Parts(verbs=VERBS.bound(alarms) | ROW_VERBS.bound(host), provides=(alarms,))
 
 
 @VERBS.add("alarms.local", Nothing)
