@@ -6,7 +6,7 @@ result to the inbox and the event log, and mark the row as `told`.
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Final
 
 import structlog
@@ -23,6 +23,9 @@ from crewlet.turns.runs.state_machine import HandedBack, Run, RunReply, Told
 from crewlet.turns.runs.store import RunStore, StoredRun
 
 PUBLISH_S: Final = 10.0
+
+SWEEP_EVERY: Final = timedelta(minutes=10)
+"""A sweep reads all runs of its seat, of which a thousand may end within a minute."""
 
 LOOP_ENDED: Final = Result("stopped", reason="the loop guard held it, and a person said no")
 
@@ -49,6 +52,7 @@ class RunFinisher:
         self._ledger = ledger
         self._clock = clock
         self._node_id = node_id
+        self._swept_at: dict[str, datetime] = {}
 
     async def tell(self, stored: StoredRun) -> StoredRun:
         """Publish the end of a run that is over, and mark its row as `told`."""
@@ -122,6 +126,10 @@ class RunFinisher:
         """Delete the seat's expired runs. Called when one of its runs ends.
 
         That run stays even if its end was reported weeks ago, because a repeat may follow."""
+        now = self._clock.now()
+        if (last := self._swept_at.get(handle)) is not None and abs(now - last) < SWEEP_EVERY:
+            return
+        self._swept_at[handle] = now
         try:
             for stored in await self._store.list(handle):
                 if stored.run.run_id != but:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from datetime import timedelta
@@ -63,6 +64,9 @@ KEPT: Final = timedelta(days=1)
 
 LARGEST_REPLY: Final = 1024 * 1024
 """The largest reply event in bytes. A row must fit into one message of the store."""
+
+AT_ONCE: Final = 32
+"""How many runs that do not hold their seat a new owner takes over at a time."""
 
 AGAIN_S: Final = 5.0
 CONTROL_TRIES: Final = 60
@@ -196,14 +200,19 @@ class Runs:
         """
         rows = await self._store.list(handle)
         self._active.begin(handle, [stored for stored in rows if not stored.run.told])
+        waiting: list[Run] = []
         for stored in rows:
             if stored.run.told:
                 await self._finisher.forget(stored)
+            elif not (stored.run.holds_seat or stored.run.over):
+                waiting.append(stored.run)
             elif stored.run.process is not None:
                 with suppress(*_UNKNOWN):  # the seat's next turn tries again
                     await self.programs.end_if_over(stored.run)
             else:
                 await self._take_over(stored.run)
+        for at in range(0, len(waiting), AT_ONCE):
+            await asyncio.gather(*map(self._take_over, waiting[at : at + AT_ONCE]))
 
     async def _take_over(self, run: Run) -> None:
         if run.reply is not None:
