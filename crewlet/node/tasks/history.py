@@ -15,13 +15,15 @@ from typing import Final
 from msgspec import structs
 
 from actors.admin import Refused
-from crewlet.broker.queue.decode import CHAT
+from crewlet import topics
+from crewlet.broker.port import Waiting
+from crewlet.broker.queue.decode import CHAT, conversation_identity
 from crewlet.common.task_arguments import NO_CURSOR, check_history
 from crewlet.common.task_status import Exchange, HistoryPage
-from crewlet.errors import NodeRefused
+from crewlet.errors import CorruptEvent, NodeRefused
 from crewlet.events import Event, decode, types
 from crewlet.events.bodies.tasks import TaskRef, task_id_of
-from crewlet.events.ids import derived_id
+from crewlet.events.ids import derived_id, tasks_among
 from crewlet.node.core import NodeCore
 from crewlet.node.task_ids import KEPT
 from crewlet.node.task_rows import TaskRows
@@ -47,6 +49,9 @@ SKEW: Final = timedelta(seconds=5)
 EVENT_LATE: Final = timedelta(minutes=1)
 """After this time, a turn in the ledger without an event of its end has lost that to a crash."""
 
+PEEKED: Final = 100
+"""The most messages that one look into an inbox shows."""
+
 TURNS: Final = "agent_turn_*"
 
 
@@ -59,7 +64,7 @@ async def read_history(
     limit: int,
     before: str,
 ) -> HistoryPage:
-    """Raises NodeRefused for a wrong seat or argument, and StoreUnavailable."""
+    """Raises NodeRefused for a wrong seat or argument, StoreUnavailable and a BrokerError."""
     check_history(conversation, limit, before)
     await tasks.check_seat(handle)
     key = CHAT + conversation.removeprefix(CHAT)
@@ -81,6 +86,7 @@ class _PageReader:
     ) -> None:
         self._events = events
         self._tasks = tasks
+        self._broker = core.broker
         self._rows = TaskRows(core.broker.store, core.clock)
         self._ledger = Ledger(core.broker.store)
         self._now = core.clock.now()
@@ -93,10 +99,15 @@ class _PageReader:
     async def read(self, limit: int, before: str) -> HistoryPage:
         wanted = structs.replace(self._own, type=types.TASK_ASSIGNED, cursor=before)
         asked = await self._events.details(wanted, limit)
+        has_gap = not asked.coverage.complete
+        if has_gap:
+            asked = await self._events.details(wanted, limit, refill_suffices=True)
         self._page = Exchanges(self._opened(asked))
+        until = _time_of(before)
         if self._page.tasks:
-            edge = key_of("events", before)
-            await self._find_ends(None if edge is None else moment(edge.microseconds))
+            await self._find_ends(until)
+        if has_gap and self._is_complete and await self._may_lack_task(asked.cursor, until):
+            self._is_complete = False
         exchanges = [self._exchange_of(task) for task in self._page.tasks]
         kept = _fitting(exchanges)
         cursor = asked.cursor
@@ -116,6 +127,31 @@ class _PageReader:
             until = until + 2 * span if until + 2 * span < self._now else None
             await self._read_turns(since, until)
         await self._for_each_open(self._read_other_ends)
+
+    async def _may_lack_task(self, cursor: str, until: datetime | None) -> bool:
+        """A crash has left a gap in some node's tasks. A task that was lost there still waits in
+        the inbox, or has had a turn, whose events the broker has given back."""
+        waiting = await self._broker.peek(topics.inbox_of(self._handle), PEEKED)
+        starts = structs.replace(
+            self._own, type=types.AGENT_TURN_STARTED, since=_time_of(cursor), until=until
+        )
+        turns = await self._events.details(starts, MAX_PAGE)
+        ids = _tasks_among(waiting, self._own.conversation)
+        for start in self._opened(turns):
+            if start.value("woken_as", str, "") == types.TASK_ASSIGNED:
+                ids |= tasks_among(start.value("triggers", tuple[str, ...], ()))
+        if len(waiting) == PEEKED or turns.cursor:
+            return True
+        for id in ids.difference(task.id for task in self._page.tasks):
+            if await self._recorded(id) is None:
+                return True
+        return False
+
+    async def _recorded(self, id: str) -> Event | None:
+        with suppress(Refused):  # no node has it
+            if (found := await self._events.event(ById(id))).event != NO_BODY:
+                return decode(bytes(found.event))
+        return None
 
     def _open(self) -> list[Event]:
         unended = (task for task in self._page.tasks if not self._page.has_ended(task))
@@ -160,10 +196,8 @@ class _PageReader:
         for event in self._opened(await self._events.details(dead)):
             self._page.add(event)
         if task_id_of(task):
-            with suppress(Refused):  # it has no such event
-                ended = await self._events.event(ById(derived_id(task.id, types.TASK_ENDED)))
-                if ended.event != NO_BODY:
-                    self._page.add(decode(bytes(ended.event)))
+            if ended := await self._recorded(derived_id(task.id, types.TASK_ENDED)):
+                self._page.add(ended)
         elif self._page.exchange_of(task).state != "failed":
             await self._read_ledger(task)
 
@@ -191,6 +225,21 @@ class _PageReader:
     def _opened(self, page: EventDetailPage) -> list[Event]:
         self._is_complete &= page.coverage.complete
         return [decode(bytes(one.event)) for one in page.rows if one.event != NO_BODY]
+
+
+def _time_of(cursor: str) -> datetime | None:
+    key = key_of("events", cursor)
+    return None if key is None else moment(key.microseconds)
+
+
+def _tasks_among(waiting: Sequence[Waiting], conversation: str) -> set[str]:
+    ids = set()
+    for message in waiting:
+        with suppress(CorruptEvent):
+            event = decode(message.body)
+            if event.type == types.TASK_ASSIGNED and conversation_identity(event) == conversation:
+                ids.add(event.id)
+    return ids
 
 
 def _unknown(exchange: Exchange) -> Exchange:
