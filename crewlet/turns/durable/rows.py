@@ -1,4 +1,4 @@
-"""Stores the finished steps of tasks, each with one fenced write (docs/internals/adr/0046).
+"""Stores the finished steps of tasks, each with one fenced write (docs/internals/adr/0043).
 
 | key, after `HANDLE.TASK.SINCE.` | row                                                  |
 |---------------------------------|------------------------------------------------------|

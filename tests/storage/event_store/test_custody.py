@@ -155,7 +155,7 @@ def test_a_leafs_history_outlives_it_and_a_repeated_batch_counts_once():
                 await client.publish(topic, body, message_id=new_id())
                 await asyncio.sleep(0.1)
             await asyncio.sleep(2)
-            history = members[0].history
+            history = members[0].parts.history
             page = await history.events(EventsArgs(node="leaf"))
             kinds = Counter(row.type for row in page.rows)
             assert kinds[types.AGENT_TURN_COMPLETED] == kinds[types.ORG_STOPPED] == 1

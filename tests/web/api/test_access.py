@@ -35,6 +35,7 @@ FOR_OPERATORS = [
     "/seats/dev/episodes",
     "/turns/dev/transcript",
     "/tasks/dev/stream",
+    "/history/dev",
     "/answers/dev/stream",
 ]
 PAUSE = {"url": "/acts/seat.pause", "json": {"handle": "dev"}}
