@@ -1,8 +1,21 @@
 """The handlers of desk.yaml."""
 
 import asyncio
+import re
+from dataclasses import dataclass
+from pathlib import Path
 
-from crewlet import Turn
+from crewlet import Suspend, Turn
+
+ORDERS = {"7": 19, "8": 450}
+WITHOUT_MANAGER_USD = 100
+BANK = Path(__file__).with_name("bank")
+
+
+@dataclass
+class Order:
+    id: str
+    usd: int
 
 
 async def shout(turn: Turn) -> str:
@@ -19,3 +32,38 @@ async def shout(turn: Turn) -> str:
 async def remind(turn: Turn) -> str:
     """A real one sends a mail, with `turn.task_ids[0]` as its idempotency key."""
     return f"Reminder: {turn.text}"
+
+
+async def refund(turn: Turn) -> str | Suspend:
+    """It starts here in each attempt, and again when the manager has answered."""
+    (event,) = turn.events
+    orders = await turn.step("find", lambda key: find_orders(turn.text), type=list[Order])
+    if len(orders) != 1:
+        return "Please name one order."
+    order = orders[0]
+    if order.usd > WITHOUT_MANAGER_USD:
+        run = await turn.step("ask", lambda key: ask_manager(order, run=key))
+        if event.type == "task_assigned":
+            return Suspend(run, holds_seat=False, timeout_s=3 * 86400)
+        if event.type != "sandbox_run_completed" or event.body != "yes":
+            return f"The refund of order {order.id} was not approved."
+    await turn.step("pay", lambda key: pay(order, idempotency_key=key))
+    return f"We have refunded {order.usd} USD for order {order.id}."
+
+
+async def find_orders(text: str) -> list[Order]:
+    """A real shop also checks that the order is this customer's, and is not yet refunded."""
+    return [Order(id, ORDERS[id]) for id in re.findall(r"\d+", text) if id in ORDERS]
+
+
+async def ask_manager(order: Order, run: str) -> str:
+    """A real one posts in the managers' chat."""
+    command = f"crewlet run complete support {run} yes --data data"
+    print(f"To refund {order.usd} USD for order {order.id}: {command}", flush=True)
+    return run
+
+
+async def pay(order: Order, idempotency_key: str) -> None:
+    """Stands for a bank, which makes one payment for each key."""
+    BANK.mkdir(exist_ok=True)
+    (BANK / idempotency_key).write_text(f"{order.usd} USD for order {order.id}\n")

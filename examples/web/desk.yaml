@@ -3,3 +3,4 @@ name: Desk
 roles:
   - {name: dev, handler: {python: "desk:shout"}, max_concurrent: 8}
   - {name: mailer, handler: {python: "desk:remind"}}
+  - {name: support, handler: {python: "desk:refund"}, max_concurrent: 8}

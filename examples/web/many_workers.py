@@ -1,4 +1,4 @@
-"""A service with jobs and reminders, and no table: `uvicorn many_workers:app --workers 2`."""
+"""Jobs, reminders and chats without a table: `uvicorn many_workers:app --workers 2`."""
 
 import os
 from collections.abc import AsyncIterator
@@ -74,6 +74,24 @@ async def reminder(id: UUID) -> dict[str, str | None]:
 @app.delete("/reminders/{id}")
 async def cancel_reminder(id: UUID) -> dict[str, str | None]:
     return shown(await client.cancel("mailer", str(id)))
+
+
+@app.get("/support")
+async def support_page() -> FileResponse:
+    return FileResponse(Path(__file__).with_name("support.html"))
+
+
+@app.put("/chats/{customer}/{id}", status_code=202)
+async def write(customer: UUID, id: UUID, text: Text) -> None:
+    name = f"customer:{customer}"
+    await client.send("support", text, id=f"{name}:{id}", conversation=name, outsider=True)
+
+
+@app.get("/chats/{customer}")
+async def chat(customer: UUID, before: str = "") -> dict[str, object]:
+    page = await client.history("support", f"customer:{customer}", before=before)
+    messages = [{"text": x.text, "state": x.state, "answer": x.answer} for x in page.exchanges]
+    return {"messages": messages, "before": page.before, "complete": page.complete}
 
 
 def shown(status: TaskStatus) -> dict[str, str | None]:

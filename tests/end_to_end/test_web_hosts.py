@@ -107,7 +107,7 @@ def test_each_example_marks_its_visitors_text():
     calls = [
         one for file in files for one in re.findall(r"\.(?:send|request)\(.*", file.read_text())
     ]
-    assert len(calls) == 5 and all("outsider=True" in one for one in calls)
+    assert len(calls) == 6 and all("outsider=True" in one for one in calls)
 
 
 @pytest.mark.real
