@@ -77,7 +77,7 @@ class LogKeeper:
     async def start(self) -> None:
         self.scratch.clear()
         beat = Chore(f"heartbeat {self._domain}", self._try_beat, self._beat_s, wake=self._due)
-        adopt = Chore(f"adoption {self._domain}", self._adopt_when_lost, 0)
+        adopt = Chore(f"adoption {self._domain}", self._adopt_when_lost, 0, is_endless=True)
         self._tasks = [self.replica.chores.create_task(chore) for chore in (beat, adopt)]
 
     async def stop(self) -> None:
