@@ -16,11 +16,11 @@ from crewlet.events import types
 from crewlet.inbound.acts import act_in
 from crewlet.inbound.quotes import own_words
 from crewlet.sources import Notification
+from crewlet.sources.chats import CHATS
 from crewlet.sources.jira_fields import SIDE_FIELDS
 from crewlet.sources.native import BY_MACHINE
 from crewlet.turns.contract.turn import TurnEvent
 
-_CHATS: Final = ("slack", "mattermost")
 OPENINGS: Final = ("issues.opened", "item.created")
 """The sender of these has written both the title and the text."""
 
@@ -95,7 +95,7 @@ def are_trusted(events: Sequence[TurnEvent], company: Company, trusted_text: str
             return False
         if event.source == "tracker" and event.event_type not in (*OPENINGS, *_PLAIN_COMMENTS):
             return False
-        if event.source not in _CHATS and event.event_type not in OPENINGS:
+        if event.source not in CHATS and event.event_type not in OPENINGS:
             # A comment repeats its issue's title and labels, which a seat may have edited.
             labels = event.metadata.get("labels") or ()
             if any(text not in trusted_text for text in (event.subject, *labels)):

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 from msgspec import Struct
 
 from crewlet.turns.contract.turn import Turn
-
-CHATS: Final = ("slack", "mattermost")
 
 
 class Post(Struct, frozen=True):

@@ -12,9 +12,8 @@ from crewlet.events import Event, types
 from crewlet.inbound.disabled import SENDER_DISABLED
 from crewlet.inbound.recipients import SeatLike, failed_pusher, seat_of
 from crewlet.sources import Notification, native
+from crewlet.sources.chats import CHATS
 from crewlet.sources.generic_rule import PREFIX
-
-_CHATS: Final = ("slack", "mattermost")
 
 _TALK: Final = ("comment", "note", "pull_request_review.")
 """Parts of the event types that carry only talk: comments and reviews, also edited or deleted."""
@@ -25,8 +24,7 @@ _BOT_NAME: Final = re.compile(r"(?i)\[bot\]$|^(?:project|group)_\d+_bot|^service
 _NEW_MESSAGES: Final = {
     "github": ("issue_comment.created", "discussion_comment.created", "commit_comment.created"),
     "gitea": ("issue_comment.created",),
-    "slack": ("message", "app_mention", "message.thread_broadcast"),
-    "mattermost": ("posted",),
+    **{chat.name: chat.new_messages for chat in CHATS.values()},
 }
 
 
@@ -123,7 +121,7 @@ def _is_bot(found: Notification) -> bool:
 def _is_talk(found: Notification) -> bool:
     if found.source == "jira":
         return bool(found.metadata.get("comment"))
-    return found.source in _CHATS or any(part in found.event_type for part in _TALK)
+    return found.source in CHATS or any(part in found.event_type for part in _TALK)
 
 
 def _is_new_message(found: Notification) -> bool:

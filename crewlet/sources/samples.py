@@ -11,6 +11,7 @@ from typing import Any, Final, TypeAlias
 from msgspec import Struct
 
 from crewlet.sources import github_rules, gitlab_rules
+from crewlet.sources.chats import CHATS
 from crewlet.sources.generic_rule import Rule
 from crewlet.sources.json_path import parse_path
 
@@ -28,8 +29,7 @@ DEFAULT_EVENTS: Final[Mapping[str, str]] = {
     "jira": "issue_created",
     "confluence": "task_created",
     "plane": "issue.created",
-    "slack": "message",
-    "mattermost": "posted",
+    **{chat.name: chat.new_messages[0] for chat in CHATS.values()},
 }
 
 

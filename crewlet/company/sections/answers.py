@@ -14,13 +14,13 @@ from crewlet.company.scalars import url_fault
 from crewlet.company.secret import Secret
 from crewlet.company.section import CompanySection, Field, labelled
 from crewlet.company.sections.directory import Directory, Seat
+from crewlet.sources.chats import CHATS
 
 ACCOUNTS: Final = {
     "github": ("github_login",),
     "gitlab": ("gitlab_username", "gitlab_user_id"),
     "gitea": ("gitea_login",),
-    "slack": ("slack_user_id",),
-    "mattermost": ("mattermost_user_id",),
+    **{chat.name: (chat.contact,) for chat in CHATS.values()},
     "jira": ("atlassian_account_id",),
 }
 """The vendors that take posts, and the keys of `contact` that name an account there."""

@@ -16,6 +16,7 @@ from crewlet.company.reader import SectionValues
 from crewlet.company.section import CompanySection, Field, levels
 from crewlet.company.sections.directory import Directory
 from crewlet.sources import event_names
+from crewlet.sources.chats import CHATS
 from crewlet.sources.generic import EVENT
 from crewlet.sources.native import is_native
 
@@ -25,8 +26,7 @@ SOURCES: Final = (
     "gitea",
     "jira",
     "confluence",
-    "slack",
-    "mattermost",
+    *CHATS,
     "plane",
     "generic",
     "tracker",

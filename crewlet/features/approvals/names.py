@@ -11,6 +11,7 @@ from crewlet.events import Event
 from crewlet.features.approvals.grammar import names_in
 from crewlet.inbound.recipients import seat_of
 from crewlet.sources import Notification, mattermost_posts
+from crewlet.sources.chats import CHATS
 from crewlet.sources.native import NODE
 from crewlet.sources.quoting import ATTACHED_PART
 
@@ -34,8 +35,9 @@ def own_names_in(event: Event, said: str, company: Company, handle: str) -> set[
     if found := event.value("notification", Notification, None):
         seat = company.seat(handle)
         others = [one for one in found.addressed if seat_of(found, company, one) != seat]
-        # Mattermost's text has names where `addressed` has ids, so any other may be the one named.
-        if found.source == "mattermost" and (others or not mattermost_posts.mentioned(said)):
+        # If the text has names where `addressed` has ids, any other may be the one named.
+        by_name = found.source in CHATS and CHATS[found.source].mentions_by_name
+        if by_name and (others or not mattermost_posts.mentioned(said)):
             return own_names(company, handle)
         mentioned -= {one.casefold() for one in others}
     return own_names(company, handle, *mentioned)

@@ -30,7 +30,7 @@ from crewlet.features.outbound.gitlab import GitLabThread
 from crewlet.features.outbound.jira import JiraThread
 from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.text import Posts, fitted, posts_for
-from crewlet.features.outbound.thread import Comment, VendorThread, marker_of_part
+from crewlet.features.outbound.thread import ChatThread, Comment, VendorThread, marker_of_part
 
 MAX_SKEW: Final = timedelta(minutes=10)
 """A search starts this much earlier, because the vendor's clock may differ from the node's."""
@@ -45,13 +45,16 @@ LONG_TEXT: Final = 10_000
 
 T = TypeVar("T")
 
+CHAT_THREADS: Final[Mapping[str, Callable[[VendorApi, Place], ChatThread]]] = {
+    "slack": slack.SlackThread,
+    "mattermost": mattermost.MattermostThread,
+}
 _THREADS: Final[Mapping[str, Callable[[VendorApi, Place], VendorThread]]] = {
     "github": GitHubThread,
     "gitlab": GitLabThread,
     "gitea": GiteaThread,
-    "slack": slack.SlackThread,
-    "mattermost": mattermost.MattermostThread,
     "jira": JiraThread,
+    **CHAT_THREADS,
 }
 _JIRA_CLOUD: Final = re.compile(r"https://[^/]+\.(?:atlassian\.(?:net|com)|jira\.com)(?:/|$)")
 
@@ -77,6 +80,7 @@ class Connection:
         self.api = api
         self._vendor = vendor
         self._seat = seat
+        self.account = seat.account(ACCOUNTS[vendor][0])
         self._accounts = {fold(seat.account(kind)) for kind in ACCOUNTS[vendor]} - {""}
 
     async def comments(self, place: Place, since: datetime) -> Sequence[Comment]:
@@ -146,13 +150,12 @@ class Connection:
         return await self._direct_with(person.account(ACCOUNTS[self._vendor][0]))
 
     async def _direct_with(self, account: str) -> Place:
-        kind = ACCOUNTS[self._vendor][0]
-        if self._vendor == "slack":
-            channel = await slack.direct_channel(self.api, account)
-        else:
-            own = self._seat.account(kind)
-            channel = await mattermost.direct_channel(self.api, own, account)
+        channel = await self.chat().direct_channel(self.account, account)
         return Place(vendor=self._vendor, item=channel)
+
+    def chat(self, place: Place | None = None) -> ChatThread:
+        """Only for a chat vendor. Calls about accounts need no place."""
+        return CHAT_THREADS[self._vendor](self.api, place or Place(vendor=self._vendor, item=""))
 
     def _thread(self, place: Place) -> VendorThread:
         if place.vendor == "github" and self.api.url.endswith(GITEA_API) and place.kind == "pull":
@@ -162,9 +165,9 @@ class Connection:
 
     async def _mention(self, person: Seat) -> str:
         account = person.account(ACCOUNTS[self._vendor][0])
-        if account and self._vendor == "mattermost":
+        if account and self._vendor in CHAT_THREADS:
             try:
-                return f"@{await mattermost.username(self.api, account)}"
+                return await self.chat().mention(account)
             except PostFailed:
                 account = ""
         if not account:
@@ -205,7 +208,7 @@ async def connect(
 def _form(vendor: str, url: str, secret: str) -> str:
     """How a person is mentioned. Only Jira Cloud has account ids, and logins by e-mail address."""
     if vendor != "jira":
-        return "<@{}>" if vendor == "slack" else "@{}"
+        return "@{}"
     is_cloud = _JIRA_CLOUD.match(url) or "@" in secret.rpartition(":")[0]
     return "[~accountid:{}]" if is_cloud else "[~{}]"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Final
 
-from crewlet.agents.threads import CHATS, Post, Thread, ThreadUnreadable
+from crewlet.agents.threads import Post, Thread, ThreadUnreadable
 from crewlet.common.redaction import redacted
 from crewlet.company.sections.answers import ACCOUNTS
 from crewlet.features.outbound.failure import PostFailed
@@ -13,6 +13,7 @@ from crewlet.features.outbound.place import place_of, posts_in
 from crewlet.features.outbound.poster import Poster
 from crewlet.features.outbound.thread import Comment
 from crewlet.framework.feature import Host
+from crewlet.sources.chats import CHATS
 from crewlet.turns.contract.turn import Turn
 
 _EVER: Final = datetime.fromtimestamp(0, UTC)
@@ -26,20 +27,13 @@ async def earlier_posts(host: Host, poster: Poster, turn: Turn) -> Thread | None
         return None
     delivered = posts_in(turn.events)
     last = delivered[-1] if delivered else ""
-    # An outgoing webhook of Mattermost does not say whether its post is a reply.
-    may_be_a_reply = place.vendor == "mattermost" and poster.can_post(
-        turn.seat.handle, place.vendor
-    )
+    can_read = poster.can_post(turn.seat.handle, place.vendor)
+    may_be_a_reply = CHATS[place.vendor].hides_replies and can_read
     if not place.thread or (delivered == [place.thread] and not may_be_a_reply):
         return Thread(last=last)
     try:
         async with poster.connect(turn.seat.handle, place) as connection:
-            from crewlet.features.outbound import mattermost, slack  # `connect` has loaded them
-
-            if place.vendor == "slack":
-                found = await slack.SlackThread(connection.api, place).comments(_EVER)
-            else:
-                found = await mattermost.MattermostThread(connection.api, place).whole()
+            found = await connection.chat(place).whole()
     except PostFailed as failure:
         raise ThreadUnreadable(redacted(str(failure))) from None
     # A message may be on two pages.

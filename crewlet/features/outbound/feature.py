@@ -53,7 +53,7 @@ async def post_answer(poster: Poster, call: Call, turn: Turn) -> Outcome | Stopp
     from crewlet.features.outbound.answers import PostingTurn  # most companies never need it
     from crewlet.features.outbound.working_sign import with_sign
 
-    call = partial(with_sign, agents.company(), poster, call)
+    call = partial(with_sign, poster, call)
     try:
         return await PostingTurn(turn, context, agents, poster, only_results=only_results).run(call)
     except StoreUnavailable as error:

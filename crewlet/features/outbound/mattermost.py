@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Sequence
 from datetime import datetime
@@ -14,11 +15,14 @@ from crewlet.features.outbound.thread import Comment, moment, parsed
 from crewlet.sources import chat, fields
 from crewlet.sources.mattermost_posts import body_of, of_post
 
+TYPING_EVERY_S: Final = 4.0
+"""By default, Mattermost shows typing for five seconds."""
+
 _ID: Final = re.compile(r"[\w-]*", re.ASCII)
 
 
 class MattermostThread:
-    """Implements `VendorThread`."""
+    """Implements `ChatThread`."""
 
     def __init__(self, api: VendorApi, place: Place) -> None:
         self._api = api
@@ -34,7 +38,6 @@ class MattermostThread:
         return [_comment(post) for post in posts if fields.text(post, "root_id") == root]
 
     async def whole(self) -> Sequence[Comment]:
-        """All posts of the thread, with its root, in no order."""
         answer = await self._api.get(f"/api/v4/posts/{self._post}/thread")
         return [_comment(post) for post in fields.obj(answer, "posts").values()]
 
@@ -48,9 +51,20 @@ class MattermostThread:
         }
         return _comment(await self._api.post("/api/v4/posts", body))
 
-    async def show_typing(self, user: str) -> None:
+    async def show_working(self, account: str, post: str) -> None:
+        path = f"/api/v4/users/{parsed(_ID, account)[0]}/typing"
         body = {"channel_id": self._channel, "parent_id": await self._find_root()}
-        await self._api.post(f"/api/v4/users/{parsed(_ID, user)[0]}/typing", body, writes=False)
+        while True:
+            await self._api.post(path, body, writes=False)
+            await asyncio.sleep(TYPING_EVERY_S)
+
+    async def direct_channel(self, own: str, account: str) -> str:
+        channel = await self._api.post("/api/v4/channels/direct", [own, account], writes=False)
+        return fields.text(channel, "id")
+
+    async def mention(self, account: str) -> str:
+        user = await self._api.get(f"/api/v4/users/{parsed(_ID, account)[0]}")
+        return f"@{fields.text(user, 'username')}"
 
     async def explain(self, failure: PostFailed) -> PostFailed:
         # A 403 says that the account is not in this channel. A refused token gets 401.
@@ -62,14 +76,6 @@ class MattermostThread:
             post = await self._api.get(f"/api/v4/posts/{self._post}")
             self._root = fields.text(post, "root_id") or self._post
         return self._root
-
-
-async def direct_channel(api: VendorApi, own: str, user: str) -> str:
-    return fields.text(await api.post("/api/v4/channels/direct", [own, user], writes=False), "id")
-
-
-async def username(api: VendorApi, user: str) -> str:
-    return fields.text(await api.get(f"/api/v4/users/{parsed(_ID, user)[0]}"), "username")
 
 
 def _comment(post: object) -> Comment:

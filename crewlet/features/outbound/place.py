@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
-from crewlet.agents.threads import CHATS as CHATS
 from crewlet.company.sections.answers import ACCOUNTS
 from crewlet.events import types
+from crewlet.sources.chats import CHATS
 from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.turn import TurnEvent
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
-from datetime import datetime
+from contextlib import suppress
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from crewlet.features.outbound.api import VendorApi
@@ -11,6 +13,11 @@ from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.thread import MAX_PAGES, PAGE, Comment, moment
 from crewlet.sources import chat, fields, slack_text
+
+STATUS_EVERY_S: Final = 60.0
+"""Slack removes a status after two minutes."""
+
+CLEAR_S: Final = 2.0
 
 _OUTAGES: Final = frozenset(
     {"ratelimited", "rate_limited", "internal_error", "fatal_error", "request_timeout"}
@@ -28,7 +35,7 @@ _CLOSED: Final = (
 
 
 class SlackThread:
-    """Implements `VendorThread`."""
+    """Implements `ChatThread`."""
 
     def __init__(self, api: VendorApi, place: Place) -> None:
         self._api = api
@@ -65,16 +72,34 @@ class SlackThread:
     async def explain(self, failure: PostFailed) -> PostFailed:
         return self._api.refused(str(failure)) if failure.status in (403, 404) else failure
 
+    async def whole(self) -> Sequence[Comment]:
+        return await self.comments(datetime.fromtimestamp(0, UTC))
 
-async def set_status(api: VendorApi, channel: str, thread: str, status: str) -> None:
-    """Slack shows it after the bot's name. An empty status clears it."""
-    body = {"channel_id": channel, "thread_ts": thread, "status": status}
-    _checked(api, await api.post("/assistant.threads.setStatus", body, writes=False))
+    async def show_working(self, account: str, post: str) -> None:
+        # A status needs a thread, so outside one it goes to the message itself.
+        if not (thread := self._place.thread or post):
+            return
+        try:
+            while True:
+                await self._set_status(thread, "is working...")
+                await asyncio.sleep(STATUS_EVERY_S)
+        except asyncio.CancelledError:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._set_status(thread, ""), CLEAR_S)
+            raise
 
+    async def _set_status(self, thread: str, status: str) -> None:
+        """Slack shows it after the bot's name. An empty status clears it."""
+        body = {"channel_id": self._place.item, "thread_ts": thread, "status": status}
+        answer = await self._api.post("/assistant.threads.setStatus", body, writes=False)
+        _checked(self._api, answer)
 
-async def direct_channel(api: VendorApi, user: str) -> str:
-    answer = await api.post("/conversations.open", {"users": user}, writes=False)
-    return fields.text(_checked(api, answer), "channel", "id")
+    async def direct_channel(self, own: str, account: str) -> str:
+        answer = await self._api.post("/conversations.open", {"users": account}, writes=False)
+        return fields.text(_checked(self._api, answer), "channel", "id")
+
+    async def mention(self, account: str) -> str:
+        return f"<@{account}>"
 
 
 def _checked(api: VendorApi, answer: Any, *, writes: bool = False) -> Any:

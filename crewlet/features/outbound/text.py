@@ -11,17 +11,16 @@ from msgspec import Struct
 from crewlet.features.outbound import markdown
 from crewlet.features.outbound.markup import Jira, Markup, Slack
 from crewlet.features.outbound.splitting import Block, Size, joined, packed
+from crewlet.sources.chats import CHATS
 
 LIMITS: Final = {
     "github": 65_536,
     "gitlab": 1_000_000,
     "gitea": 65_536,
-    "slack": 4_000,
-    "mattermost": 16_383,
+    **{chat.name: chat.post_chars for chat in CHATS.values()},
     "jira": 32_767,
 }
-"""The length of a post, in characters. Slack would split a longer one, also inside code. Gitea
-states no limit."""
+"""The length of a post, in characters. Gitea states no limit."""
 
 RESERVE: Final = 200
 """Room for the marker and for the note that posts were left out."""

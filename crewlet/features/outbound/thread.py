@@ -45,6 +45,22 @@ class VendorThread(Protocol):
         """Tell a refused token from a conversation that is locked or deleted."""
 
 
+class ChatThread(VendorThread, Protocol):
+    """A place in a chat. An account is the value of the vendor's key in a seat's `contact`."""
+
+    async def whole(self) -> Sequence[Comment]:
+        """All posts of the thread, with its root, in no order."""
+
+    async def show_working(self, account: str, post: str) -> None:
+        """Show until cancelled that the account works on its answer to this post."""
+
+    async def direct_channel(self, own: str, account: str) -> str:
+        """Return the id of the channel that the two accounts have to themselves."""
+
+    async def mention(self, account: str) -> str:
+        """Return the text that notifies the account."""
+
+
 def marked(text: str, marker: str) -> str:
     """Append the marker as a comment, which Markdown does not show."""
     return f"{text}\n\n<!-- crewlet:{marker} -->"

@@ -10,6 +10,7 @@ from crewlet.features.knowledge.learning.opening import query_for
 from crewlet.features.knowledge.pages import questions
 from crewlet.features.knowledge.pages.arguments import SearchPages
 from crewlet.features.knowledge.pages.results import PageHit
+from crewlet.sources.chats import CHATS
 from crewlet.storage.statelog.corpus import Ranking
 from crewlet.storage.statelog.search.text import MAX_QUERY_CHARS, symbol_names, terms
 from crewlet.storage.statelog.service import StateLogService
@@ -20,7 +21,6 @@ MAX_SUBJECTS: Final = 3
 CANDIDATES: Final = 8
 """More than are shown, because skills and unreviewed pages are left out."""
 
-_CHATS: Final = ("slack", "mattermost")
 _ITEM_KEY: Final = re.compile(r"^[A-Z][A-Z0-9]+-\d+: ")
 _MENTION: Final = re.compile(r"<@[^>\s]+>|(?<!\w)@[\w.-]+")
 
@@ -71,6 +71,6 @@ def _subject(event: TurnEvent) -> str:
     """What an event is about, without the words that no page would have.
 
     The subject of a chat message names only its kind, so its first line stands in."""
-    if event.subject and event.source not in _CHATS:
+    if event.subject and event.source not in CHATS:
         return _ITEM_KEY.sub("", event.subject)
     return _MENTION.sub(" ", event.body[:MAX_QUERY_CHARS]).strip().partition("\n")[0]
