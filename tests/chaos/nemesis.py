@@ -19,7 +19,8 @@ from actors.watchdog import STALLED
 from tests.chaos.fleet import Fleet
 from tests.chaos.plan import Budget, Fault, Kind, comes, draw_failpoint
 from tests.chaos.processes import Life, NodeProcess, until
-from tests.chaos.upgrade import upgrade
+from tests.chaos.upgrade import roll, upgrade
+from tests.released.checkout import LAST_RELEASE
 
 KILLED = -9
 FAILED = 1
@@ -79,9 +80,11 @@ class Nemesis:
     # -- the plan -----------------------------------------------------------------------
 
     async def upgrade(self) -> None:
-        """Take all nodes from their release to today's code. Call it before `play`."""
-        rolls = [self._note("roll", node.name, "the upgrade") for node in self.fleet.nodes]
-        await upgrade(self.fleet.nodes)
+        """Take the nodes from their release to today's code. Call it before `play`."""
+        shares_fleet = self.fleet.release == LAST_RELEASE
+        stopped = self.fleet.nodes[:1] if shares_fleet else self.fleet.nodes
+        rolls = [self._note("roll", node.name, "the upgrade") for node in stopped]
+        await (roll if shares_fleet else upgrade)(self.fleet.nodes)
         for done in rolls:
             done.ended = time.monotonic()
 

@@ -18,7 +18,7 @@ from crewlet.errors import NodeRefused, PublishUnknown, TaskFailed
 from tests.client.nodes import OnNewLoops, serving
 from tests.end_to_end.harness import until
 from tests.end_to_end.test_web_hosts import kill
-from tests.released.checkout import LAST_RELEASE, checkout, environment
+from tests.released.checkout import WITH_ALL_NAMES, checkout, environment
 
 pytestmark = pytest.mark.real
 
@@ -91,7 +91,9 @@ def test_an_id_is_one_task_with_its_first_answer(served):
 
 @pytest.mark.certifies(1634, 2524)
 def test_the_socket_of_an_earlier_version_gets_no_task_and_the_next_address_does(tmp_path, served):
-    with serving(tmp_path / "node", environment(checkout(tmp_path / "code", LAST_RELEASE))) as old:
+    with serving(
+        tmp_path / "node", environment(checkout(tmp_path / "code", WITH_ALL_NAMES))
+    ) as old:
         for kind in (Client, OnNewLoops):
             with pytest.raises(NodeRefused, match=f"earlier .*`kill {old.node.process.pid}`"):
                 kind(old.socket).request("dev", "hi")
@@ -100,8 +102,8 @@ def test_the_socket_of_an_earlier_version_gets_no_task_and_the_next_address_does
 
 
 @pytest.mark.certifies(1634, 2524)
-def test_a_client_of_the_last_release_is_served_over_http_only(tmp_path, served):
-    code = environment(checkout(tmp_path, LAST_RELEASE))
+def test_a_client_of_an_earlier_release_is_served_over_http_only(tmp_path, served):
+    code = environment(checkout(tmp_path, WITH_ALL_NAMES))
     program = "from crewlet import Client; print(Client(input(), token=input()).request('dev','a'))"
 
     def run(address):

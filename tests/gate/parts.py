@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from tests.released.checkout import LAST_RELEASE
+from tests.released.checkout import LAST_RELEASE, WITH_ALL_NAMES
 
 
 @dataclass(frozen=True)
@@ -49,7 +49,8 @@ FAULTS = (
     "--kills 200 --stops 100 --partitions 50 --broker-kills 20 --broker-stops 10 "
     "--broker-cuts 20 --moves 40 --rolls 20 --applies 10 --full-disks 5"
 )
-UPGRADED = f"--seed $SEED --release {LAST_RELEASE}"
+ROLLED = f"--seed $SEED --release {LAST_RELEASE}"
+MIGRATED = f"--seed $SEED --release {WITH_ALL_NAMES}"
 
 PARTS = (
     Part(
@@ -137,7 +138,7 @@ PARTS = (
         "chaos",
         minutes=5,
         commands=(
-            f"python -m tests.chaos --minutes 4 --servers 3 --messages 100000 {FAULTS} {UPGRADED}",
+            f"python -m tests.chaos --minutes 4 --servers 3 --messages 100000 {FAULTS} {ROLLED}",
         ),
         needs=(NAMESPACES, HISTORY),
     ),
@@ -145,7 +146,7 @@ PARTS = (
         "chaos-logs",
         minutes=8,
         commands=(
-            f"python -m tests.chaos.state_logs --minutes 3 {UPGRADED}",
+            f"python -m tests.chaos.state_logs --minutes 3 {MIGRATED}",
             "python -m tests.chaos.state_logs.identity --minutes 1 --seed $SEED",
             "python -m tests.chaos.state_logs.artifacts --minutes 1 --seed $SEED",
         ),

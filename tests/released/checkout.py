@@ -20,7 +20,7 @@ WITH_INQUIRIES = "5bd94408"
 WITH_REFLECTIONS = "f567085d"
 WITH_TASKS = "1e9dec5c"
 WITH_ALL_NAMES = "6e93fe80"
-LAST_RELEASE = "6e93fe80"
+LAST_RELEASE = "12f41d19"
 ROOT = Path(__file__).parents[2]
 
 # The finder of an editable install supplies the subpackages that the checkout lacks, which

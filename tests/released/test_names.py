@@ -37,7 +37,7 @@ def released_names():
 
     Later releases list fewer names, and the others keep working."""
     pages = (released_page("python.md", one) for one in {WITH_ALL_NAMES, LAST_RELEASE})
-    for module, rows in SECTION.findall("\n".join(pages)):
+    for module, rows in (section for page in pages for section in SECTION.findall(page)):
         described = re.findall(r"^\| `(\w+)` \|", rows, re.M)
         listed = re.findall(r"`(\w+)`", "".join(re.findall(r"^(?:Also: |`).*", rows, re.M)))
         yield from ((module, name) for name in described + listed)
@@ -69,7 +69,7 @@ def test_each_command_and_option_of_the_released_reference_exists():
         shown = re.findall(r"(?<!\S)--?[a-zA-Z][\w-]*", options)
         today = {flag for one in command.params for flag in one.opts + one.secondary_opts}
         assert set(shown) <= today, line
-    assert gone == ["seat keep", "seat memory"]
+    assert gone == []
 
 
 @pytest.mark.parametrize("line", ["seat keep dev", "seat memory dev", "shell -c 'seat keep dev'"])

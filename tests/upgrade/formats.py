@@ -1,13 +1,13 @@
-"""The released storage formats. Every upgrade test runs against each line of the table."""
+"""The releases whose data is migrated. Every test of the migration runs against each line."""
 
 from typing import NamedTuple
 
 import pytest
 
 from tests.released.checkout import (
-    LAST_RELEASE,
     RELEASE,
     RELEASE_WITH_PEOPLE,
+    WITH_ALL_NAMES,
     WITH_CALLS,
     WITH_CLIENTS,
     WITH_HOSTS,
@@ -40,13 +40,13 @@ FORMATS = [
     StorageFormat(number=3, commit=WITH_INQUIRIES, protocol=3),
     StorageFormat(number=3, commit=WITH_REFLECTIONS, protocol=3),
     StorageFormat(number=3, commit=WITH_TASKS, protocol=3),
-    StorageFormat(number=3, commit=LAST_RELEASE, protocol=3),
+    StorageFormat(number=3, commit=WITH_ALL_NAMES, protocol=3),
 ]
 
 
 def cases(formats):
     """The gate's long tests have the releases of format 3 before the last one."""
-    long = [one for one in formats if one.number == 3 and one.commit != LAST_RELEASE]
+    long = [one for one in formats if one.number == 3 and one.commit != WITH_ALL_NAMES]
     return [
         pytest.param(one, id=str(one), marks=[pytest.mark.long] * (one in long)) for one in formats
     ]

@@ -13,6 +13,7 @@ from tests.released.checkout import (
     RELEASE_WITH_AGENTS,
     RELEASE_WITH_PEOPLE,
     ROOT,
+    WITH_ALL_NAMES,
     WITH_CALLS,
     WITH_CLIENTS,
     WITH_HOSTS,
@@ -142,6 +143,7 @@ def test_a_killed_data_folder_and_its_backup_open_whole(tmp_path):
         WITH_HOSTS,
         WITH_INQUIRIES,
         WITH_REFLECTIONS,
+        WITH_ALL_NAMES,
         LAST_RELEASE,
     ],
 )
@@ -174,6 +176,7 @@ def test_the_stores_and_the_running_program_of_a_release_go_on(tmp_path, commit)
         WITH_HOSTS,
         WITH_INQUIRIES,
         WITH_REFLECTIONS,
+        WITH_ALL_NAMES,
         LAST_RELEASE,
     ],
 )

@@ -8,7 +8,7 @@ from tests.features.landing.checks.shop import FINISH, PUSH, run, running, work
 from tests.features.landing.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.features.landing.forge.rig import HURRIED, on_github
 from tests.features.landing.forge.team import working
-from tests.released.checkout import LAST_RELEASE, checkout
+from tests.released.checkout import WITH_ALL_NAMES, checkout
 from tests.stories.test_comments import hide_rights
 from tests.stories.test_latest_word import is_asked
 from tests.upgrade.test_comments import AGAIN, as_ada
@@ -27,7 +27,7 @@ YES = "crewlet approve"
 
 @pytest.fixture(scope="module")
 def old(tmp_path_factory):
-    return checkout(tmp_path_factory.mktemp("code"), LAST_RELEASE)
+    return checkout(tmp_path_factory.mktemp("code"), WITH_ALL_NAMES)
 
 
 def test_a_yes_and_open_requests_stay_valid(old):

@@ -14,7 +14,7 @@ from tests.features.landing.forge.rig import HURRIED, on_github
 from tests.features.landing.forge.scene import played
 from tests.features.landing.forge.team import working
 from tests.features.landing.forge.test_long_pauses import DAY, STOP, said, start, stop
-from tests.released.checkout import LAST_RELEASE, checkout
+from tests.released.checkout import WITH_ALL_NAMES, checkout
 from tests.upgrade.samples.forge_links import prepare
 from tests.upgrade.steps import run_step
 from tests.upgrade.test_latest_formats import hurried
@@ -63,7 +63,7 @@ def test_a_link_without_wordings_repeats_neither_its_description_nor_its_copies(
 @pytest.mark.real
 @pytest.mark.long
 def test_the_threads_of_the_last_release_go_on(tmp_path):
-    code = checkout(tmp_path / "code", LAST_RELEASE)
+    code = checkout(tmp_path / "code", WITH_ALL_NAMES)
     with on_github(tmp_path) as forge, working(forge, env=hurried(code)) as team:
         (key, _, _, head), (dropped, issue) = prepare(team)
         team.stop()

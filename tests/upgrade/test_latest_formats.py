@@ -8,7 +8,7 @@ from tests.features.landing.checks.test_upgrade import ASK, assert_merged_once, 
 from tests.features.landing.forge.rig import HURRIED, on_github
 from tests.features.landing.forge.team import working
 from tests.released.checkout import (
-    LAST_RELEASE,
+    WITH_ALL_NAMES,
     WITH_CALLS,
     WITH_CLIENTS,
     WITH_HOSTS,
@@ -35,7 +35,7 @@ pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 
 @pytest.fixture(
     scope="module",
-    params=[WITH_CALLS, WITH_CLIENTS, WITH_HOSTS, WITH_INQUIRIES, WITH_REFLECTIONS, LAST_RELEASE],
+    params=[WITH_CALLS, WITH_CLIENTS, WITH_HOSTS, WITH_INQUIRIES, WITH_REFLECTIONS, WITH_ALL_NAMES],
 )
 def old(request, tmp_path_factory):
     return checkout(tmp_path_factory.mktemp("code"), request.param)

@@ -8,6 +8,7 @@ import pytest
 from tests.released.checkout import (
     LAST_RELEASE,
     ROOT,
+    WITH_ALL_NAMES,
     WITH_CALLS,
     WITH_CLIENTS,
     WITH_HOSTS,
@@ -44,6 +45,7 @@ asyncio.run(main())
         WITH_HOSTS,
         WITH_INQUIRIES,
         WITH_REFLECTIONS,
+        WITH_ALL_NAMES,
         LAST_RELEASE,
     ],
 )

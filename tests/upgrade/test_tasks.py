@@ -1,4 +1,4 @@
-"""The timers, cancels and unsent reflections of the last release go on with today's code."""
+"""The timers, cancels and unsent reflections of a release go on with today's code."""
 
 import json
 import subprocess
@@ -7,16 +7,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.released.checkout import LAST_RELEASE, ROOT, checkout, environment
+from tests.released.checkout import LAST_RELEASE, ROOT, WITH_ALL_NAMES, checkout, environment
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(600)]
 
 PROGRAM = Path(__file__).with_name("tasks_program.py")
 
 
-@pytest.fixture(scope="module")
-def old(tmp_path_factory):
-    return checkout(tmp_path_factory.mktemp("code"), LAST_RELEASE)
+@pytest.fixture(scope="module", params=[WITH_ALL_NAMES, LAST_RELEASE])
+def old(tmp_path_factory, request):
+    return checkout(tmp_path_factory.mktemp("code"), request.param)
 
 
 def play(code, folder, *arguments):

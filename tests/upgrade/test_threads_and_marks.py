@@ -19,6 +19,7 @@ from tests.features.landing.forge.rig import HURRIED, on_github
 from tests.features.landing.forge.team import working
 from tests.released.checkout import (
     LAST_RELEASE,
+    WITH_ALL_NAMES,
     WITH_CLIENTS,
     WITH_HOSTS,
     WITH_INQUIRIES,
@@ -172,7 +173,8 @@ def start_old_fleet(fleet, *numbers):
 
 @pytest.mark.certifies(1610)
 @pytest.mark.parametrize(
-    "commit", [WITH_CLIENTS, WITH_HOSTS, WITH_INQUIRIES, WITH_REFLECTIONS, LAST_RELEASE]
+    "commit",
+    [WITH_CLIENTS, WITH_HOSTS, WITH_INQUIRIES, WITH_REFLECTIONS, WITH_ALL_NAMES, LAST_RELEASE],
 )
 def test_members_keep_their_marks_through_an_upgrade(commit, fleet, monkeypatch, tmp_path):
     old = checkout(tmp_path / "code", commit)

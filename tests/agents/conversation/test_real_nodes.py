@@ -14,7 +14,13 @@ from tests.agents.workspaces.conftest import needs_bwrap
 from tests.defaults.acme import AcmeProcess
 from tests.defaults.conftest import acme, folder, vendor  # noqa: F401
 from tests.features.landing.checks.shop import PUSH, call, claim, run
-from tests.released.checkout import LAST_RELEASE, WITH_INQUIRIES, WITH_REFLECTIONS, checkout
+from tests.released.checkout import (
+    LAST_RELEASE,
+    WITH_ALL_NAMES,
+    WITH_INQUIRIES,
+    WITH_REFLECTIONS,
+    checkout,
+)
 
 pytestmark = pytest.mark.real
 
@@ -87,7 +93,8 @@ def test_a_chat_quotes_a_document_and_its_own_draft_three_days_later(acme, vendo
 @pytest.mark.long
 @pytest.mark.certifies(1906)
 @pytest.mark.parametrize(
-    ("release", "kept_ends"), [(WITH_INQUIRIES, 0), (WITH_REFLECTIONS, 1), (LAST_RELEASE, 1)]
+    ("release", "kept_ends"),
+    [(WITH_INQUIRIES, 0), (WITH_REFLECTIONS, 1), (WITH_ALL_NAMES, 1), (LAST_RELEASE, 1)],
 )
 def test_a_conversation_goes_on_after_an_upgrade_during_its_turn(
     folder, vendor, tmp_path, release, kept_ends

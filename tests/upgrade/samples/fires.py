@@ -1,7 +1,7 @@
 """The claims of a schedule's fires, and the tasks that wait for its two paused seats."""
 
 from tests.end_to_end.harness import until
-from tests.released.checkout import LAST_RELEASE, checkout
+from tests.released.checkout import WITH_ALL_NAMES, checkout
 from tests.upgrade.deployment import Deployment, role
 
 SCHEDULE = "schedules: [{name: each minute, cron: '* * * * *', text: Look}]"
@@ -10,7 +10,7 @@ SEATS = ("s1", "s2")
 
 def write(folder, cleanup):
     roles = "".join(role(seat, SCHEDULE) for seat in SEATS)
-    old = Deployment(folder / "company", roles, checkout(folder / "code", LAST_RELEASE), cleanup)
+    old = Deployment(folder / "company", roles, checkout(folder / "code", WITH_ALL_NAMES), cleanup)
     node = old.up()
     for seat in SEATS:
         node.call("seat.pause", handle=seat)

@@ -6,7 +6,7 @@ import time
 from crewlet.features.landing.polling.deliveries import AT_ONCE_S
 from tests.features.landing.forge.rig import on_github
 from tests.features.landing.forge.team import working
-from tests.released.checkout import LAST_RELEASE, checkout
+from tests.released.checkout import WITH_ALL_NAMES, checkout
 from tests.stories.test_latest_word import opened
 from tests.upgrade.test_latest_formats import hurried
 
@@ -32,7 +32,7 @@ def prepare(team):
 
 
 def write(folder, cleanup):
-    code = checkout(folder / "code", LAST_RELEASE)
+    code = checkout(folder / "code", WITH_ALL_NAMES)
     with on_github(folder) as forge, working(forge, env=hurried(code)) as team:
         prepare(team)
         team.stop()

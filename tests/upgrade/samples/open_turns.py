@@ -1,7 +1,7 @@
 """The logs of turns that a kill has interrupted."""
 
 from tests.end_to_end.harness import until
-from tests.released.checkout import LAST_RELEASE, checkout
+from tests.released.checkout import WITH_ALL_NAMES, checkout
 from tests.upgrade.deployment import Deployment, role
 
 SEATS = ("s1", "s2")
@@ -20,7 +20,7 @@ async def work(turn):
 
 
 def write(folder, cleanup):
-    code = checkout(folder / "code", LAST_RELEASE)
+    code = checkout(folder / "code", WITH_ALL_NAMES)
     old = Deployment(folder / "company", "".join(map(role, SEATS)), code, cleanup)
     (old.folder / "upgrade_handler.py").write_text(HANDLER)
     node = old.up()
