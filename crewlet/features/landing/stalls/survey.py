@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from datetime import datetime
 from typing import Final, TypeVar
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from actors.admin import Refused
 from actors.ports import BrokerError
@@ -78,6 +79,8 @@ async def facts_about(host: Host, items: Sequence[OpenItem]) -> Facts:
     rows = await LandingStore(host.store).open() if items and company.workspaces else []
     landings = [row for row in rows if row.seat in company.workspaces and not row.in_turn]
     now = host.clock.now()
+    current = {key: one.item.key for one in items for key in one.former_keys}
+    landings = [_with_keys(row, current) for row in landings]
     return Facts(
         company=company,
         now=now,
@@ -89,6 +92,12 @@ async def facts_about(host: Host, items: Sequence[OpenItem]) -> Facts:
         mergeable=_mergeable(landings, company, now),
         disabled=host.disabled.known,
     )
+
+
+def _with_keys(row: Landing, current: Mapping[str, str]) -> Landing:
+    """A row keeps the key that its item had before a move to another project."""
+    items = tuple(replace(one, key=current.get(one.key, one.key)) for one in row.items)
+    return replace(row, items=items)
 
 
 def _needs_no_review(row: Landing) -> bool:

@@ -45,6 +45,7 @@ from crewlet.framework.domains.seats import is_agent
 from crewlet.framework.feature import Host
 from crewlet.framework.todo import Todo, has_lost_its_seat, open_requests
 from crewlet.framework.unfinished import UnfinishedStore
+from crewlet.sources.native import TRACKER
 from crewlet.storage.event_store.rows import micros
 from crewlet.storage.history.answers import Coverage
 from crewlet.storage.history.arguments import EventsArgs, SpendArgs
@@ -123,9 +124,11 @@ class Reader:
         ]
         by_conversation = {needs.conversation_of(one): one for one in items}
         rows = self.report.needs_you
-        asked = list(_of_requests(requests or (), by_conversation, host.company()))
+        moved = {f"{TRACKER}:{key}": one for one in items for key in one.former_keys}
+        asked = list(_of_requests(requests or (), by_conversation | moved, host.company()))
         rows += await self._part("merges to approve", self._with_causes(asked)) or asked
         covered = {row.conversation for row in rows if row.kind != "lesson"}
+        covered |= {needs.conversation_of(moved[name]) for name in covered & moved.keys()}
         rows += needs.of_seats(facts) if facts else ()
         rows += [row for alarm in self.alarms if (row := needs.of_alarm(alarm, rows))]
         rows += notices

@@ -64,6 +64,8 @@ class OpenItem(Struct, frozen=True, kw_only=True):
     """The last two."""
     stopped: datetime | None = None
     """When a person last stopped a turn of its assignee."""
+    former_keys: tuple[str, ...] = ()
+    """Its keys in other projects. Requests and landings from before a move still have one."""
 
     def asking(self, comment: int) -> Act | None:
         """Return the act of an open question."""
@@ -153,6 +155,7 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
         (item.id, f"{item.assignee} *"),
     )
     acts = last_acts(tables, item)
+    former = "SELECT DISTINCT old FROM history WHERE item = ? AND field = 'key' AND old != ?"
     return OpenItem(
         id=item.id,
         item=Summary(**summary_of(tables, item)),
@@ -167,6 +170,7 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
         since_questions=since_questions(tables, item) if questions else (),
         chases=tuple(moment(at_us) for (at_us,) in chases),
         stopped=None if stopped_us is None else moment(stopped_us),
+        former_keys=tuple(key for (key,) in tables.all(former, (item.id, item.key))),
     )
 
 
