@@ -22,6 +22,7 @@ from crewlet.cli.exits import Failed
 from crewlet.cli.node_client import NoNode, NoReply, command_for
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode, note
+from crewlet.cli.state import StateCall
 from crewlet.cli.terminal import visible
 from crewlet.cli.work_code import for_terminal, read_diff, what_is_cut
 from crewlet.turns.runs.publication import MERGE, PUSH
@@ -102,8 +103,20 @@ def _cases(data: Path, person: str | None) -> list[Case]:
 
 
 def _case_of(row: Row, data: Path) -> Case:
-    found = reviews(data, row["id"]) if row["kind"] in _MAY_HAVE_WORK else []
-    return Case(row, found[0] if found else None)
+    """Add what a row of an item lacks: its work, its whole question, or its agent's summary."""
+    if (row["kind"] in _MAY_HAVE_WORK or row["commit"]) and (found := reviews(data, row["id"])):
+        return Case(row, found[0])
+    if row["kind"] == "asked":
+        (question,) = _comments(row["id"], data, comments=1, comments_before=row["comment"] + 1)
+        return Case({**row, "question": question["text"]})
+    if row["kind"] == "review":
+        own = (one for one in _comments(row["id"], data) if one["by"] == row["handle"])
+        return Case({**row, "summary": "".join([one["text"] for one in own][-1:])})
+    return Case(row)
+
+
+def _comments(key: str, data: Path, **which: int) -> list[Row]:
+    return list(StateCall(data, False, {}).read("work.show", {"key": key, **which})["comments"])
 
 
 def _show(case: Case, place: str) -> None:

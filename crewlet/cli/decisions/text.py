@@ -80,6 +80,7 @@ def of_row(row: Row) -> Facts:
             action = action_of(row["tool"], row["arguments"]) or f"call {row['tool']}"
             yield "request", [f"{seat} wants to {action}", *_quoted(row["arguments"])]
         case "review":
+            yield "summary", _quoted(row["summary"])
             yield "review", [row.get("fix") or "It is in review, and has nothing to merge."]
         case kind:
             yield kind, _quoted(row["text"])
