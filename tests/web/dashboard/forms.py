@@ -236,7 +236,7 @@ FORMS = {
         "answer.js Answer", asked_item, ("Answer #",), "Your answer", ("Answer",),
         of_item("comments"), once=True),
     "send back": Form(
-        "review.js ReviewButtons", lambda node: item(node, state="review"), ("Send back",),
+        "review.js SendBack", lambda node: item(node, state="review"), ("Send back",),
         "What must change?", ("Send back",), of_item("comments"), once=True),
     "request": Form(
         "requests.js Answers", asking_run("builder", "/?id"), ("Answer",), "Your answer",

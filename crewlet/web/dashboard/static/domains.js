@@ -18,6 +18,9 @@ export const domains = store({});
 /** Whether other nodes can join this one. If not, nothing about nodes and copies is shown. */
 export const isFleet = store(false);
 
+/** Whether the node merges the work of any seat. */
+export const hasMerges = store(false);
+
 /** Keep `domains` current: a revision can turn a domain on or off. */
 export function useDomainsOfNode() {
   const status = useGet("/status", null, { every: DOMAINS_REFRESH_S }).data?.rows[0];
@@ -28,6 +31,9 @@ export function useDomainsOfNode() {
   useEffect(() => {
     if (status) isFleet.set(status.fleet ?? true);
   }, [used, status?.fleet]);
+  useEffect(() => {
+    if (status) hasMerges.set(status.merges ?? false);
+  }, [used, status?.merges]);
 }
 
 function storedLevel() {

@@ -50,7 +50,8 @@ export function Confirm({ class: look, onDone, ...form }) {
 /** A button that runs `verb`; viewers do not see it. With `confirm` (a title) it first shows its
  *  children in a dialog, whose `Form` also gets `form`. `args` is an object, or a function of that
  *  form's values and version. `done(rows)` returns the text of the notice. `name` is the label for
- *  screen readers. An `undoable` act keeps its id as a button does, and not in the dialog's draft,
+ *  screen readers, and `hotkey` its key in a row of the inbox.
+ *  An `undoable` act keeps its id as a button does, and not in the dialog's draft,
  *  so that a Pause after a Resume is no repeat of an unconfirmed one. */
 export function ActButton(props) {
   const { verb, args, label, name, confirm, danger, primary, done, form, children } = props;
@@ -68,7 +69,7 @@ export function ActButton(props) {
     setBusy(false);
   }
   return html`<button type="button" class=${primary ? "primary" : ""} aria-label=${name}
-      aria-busy=${busy} onClick=${clicked}>${label}</button>
+      aria-busy=${busy} data-key=${props.hotkey} onClick=${clicked}>${label}</button>
     ${open &&
     html`<${Confirm} title=${confirm} draft="${verb} ${JSON.stringify(argsOf({}))}" label=${label}
       danger=${danger} run=${run} onDone=${report} onClose=${() => setOpen(false)}

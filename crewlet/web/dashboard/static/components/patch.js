@@ -3,6 +3,7 @@
 import "../vendor/jsdiff.js";
 import { counted } from "../format.js";
 import { html, useMemo, useState } from "../lib.js";
+import { visible } from "./visible.js";
 
 const FOLDED_LINES = 400;
 const FOLDED_CHARS = 40_000;
@@ -15,18 +16,10 @@ const WORD_EDITS = 16;
 const GENERATED =
   /([.-]lock(\.json|\.yaml|b|file)?|\bgo\.sum|\.min\.(js|css)|\.map|\.snap|\.pb\.go|_pb2\.py)$/;
 const BUILT = /(^|\/)(dist|vendor|node_modules|_*generated_*)\//;
-// With these, code can read otherwise than it runs.
-const INVISIBLE = /((?!\t)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}])/u;
 const TAGS = { "+": "ins", "-": "del" };
 
 function decoded(base64) {
   return new TextDecoder().decode(Uint8Array.from(atob(base64), (one) => one.charCodeAt(0)));
-}
-
-function visible(text) {
-  const code = (one) => one.codePointAt(0).toString(16).toUpperCase().padStart(4, "0");
-  const name = (one) => html`<i>${one === "\r" ? "CR" : `U+${code(one)}`}</i>`;
-  return text.split(INVISIBLE).map((part, index) => (index % 2 ? name(part) : part));
 }
 
 /** A hunk that was cut lacks lines, so it is shown without numbers. */
@@ -124,14 +117,16 @@ function File({ file, index }) {
   </details>`;
 }
 
-/** `diff` is the row of /seats/HANDLE/diffs/OF. */
-export function Patch({ diff: { start, end, files, more_files: more } }) {
+/** `diff` is the row of /seats/HANDLE/diffs/OF, or of /work/KEY/diff, which has no ends. */
+export function Patch({ diff: { start, end, files, more_files: more, more_parts: hasMore } }) {
+  const whole = end
+    ? html`<code>git diff ${start.slice(0, 12)} ${end.slice(0, 12)}</code> shows all.`
+    : "Each part's page has its own diff.";
   return html`<div class="patch">
-    ${(more > 0 || files.some((file) => file.cut)) &&
+    ${(more > 0 || hasMore || files.some((file) => file.cut)) &&
     html`<p class="banner warn" role="status"><span>
-      This diff is cut${more > 0 && `, and lacks ${counted(more, "file")}`}.${" "}
-      <code>git diff ${start.slice(0, 12)} ${end.slice(0, 12)}</code> shows all.
+      This diff is cut${more > 0 && `, and lacks ${counted(more, "file")}`}. ${whole}
     </span></p>`}
-    ${files.map((file, index) => html`<${File} key="${end} ${index}" ...${{ file, index }} />`)}
+    ${files.map((file, index) => html`<${File} key="${end ?? file.path} ${index}" ...${{ file, index }} />`)}
   </div>`;
 }

@@ -12,6 +12,7 @@ import { nameOf } from "../roster.js";
 import { href, navigate } from "../router.js";
 import { causeOf } from "../states.js";
 import { act } from "../writes.js";
+import { AutomergeField, automergeOf } from "./parts/automerge.js";
 import { subjectHref } from "./parts/bits.js";
 import { Settled, identity, useSettled } from "./parts/settled.js";
 import { useSeats } from "./parts/status.js";
@@ -181,14 +182,15 @@ export function Conversation({ agent, handle = agent.handle, name, isNew, onSent
   const question = only?.kind === "question" && !more.length && isMine(only) ? only : null;
   const seat = useSeats().get(handle);
   const sender = session.use().person ?? "operator";
-  async function send(acting, text, chat) {
-    const message = { handle, text, sender, conversation: chat, for_chat: true };
+  async function send(acting, text, chat, more = {}) {
+    const message = { handle, text, sender, conversation: chat, for_chat: true, ...more };
     const [{ event_id: id }] = await acting("send", message);
     setSent((old) => [...old, { id, text, by: sender, at: Date.now(), isWhole: true }]);
   }
-  async function run({ text, chat, asked }, form) {
-    if (!asked) return send(form.act, text, chat).then(() => chat);
-    await form.act("run.answer", { handle: asked.handle, run_id: asked.id, text });
+  async function run({ text, chat, asked, ...values }, form) {
+    const more = automergeOf(values);
+    if (!asked) return send(form.act, text, chat, more).then(() => chat);
+    await form.act("run.answer", { handle: asked.handle, run_id: asked.id, text, ...more });
     setAnswers((old) => [...old, { question: asked, text, by: sender, at: Date.now() }]);
     return chat;
   }
@@ -230,7 +232,9 @@ export function Conversation({ agent, handle = agent.handle, name, isNew, onSent
       ? html`<${Composer} about="Message" draft="chat ${handle} ${isNew ? "" : name}" enterSends
           title="Message to ${nameOf(handle)}" initial=${{ chat: name, asked: question }}
           placeholder="${question ? "Answer" : "Write to"} ${nameOf(question?.handle ?? handle)}…"
-          label=${question ? "Send answer" : "Send"} run=${run} onDone=${done} />`
+          label=${question ? "Send answer" : "Send"} run=${run} onDone=${done}>
+          <${AutomergeField} />
+        <//>`
       : html`<p class="banner warn">
           <bdi>${handle}</bdi> is not an agent of the company now, so you cannot write here.
         </p>`}

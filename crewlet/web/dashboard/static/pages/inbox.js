@@ -1,21 +1,23 @@
 // The first page: what waits for the person at this browser. Each row is settled in its place.
 
-import { get, session, useOperator } from "../api.js";
-import { Avatar, Empty, Icon, Loaded, Name, Page, Prose } from "../components.js";
+import { get, session, useGet, useLoad, useOperator } from "../api.js";
+import { Avatar, Empty, Failure, Icon, Loaded, Name, Page, Prose } from "../components.js";
 import { Rows, Section, Time, notify } from "../components.js";
 import { Markdown } from "../components/markdown.js";
 import { inbox, isMine } from "../inbox.js";
-import { html, useEffect, useState } from "../lib.js";
+import { createContext, html, useContext, useEffect, useState } from "../lib.js";
 import { canNotify, notifying, toggleNotifications } from "../notifications.js";
 import { href } from "../router.js";
 import { Hold, causeOf } from "../states.js";
 import { useRemembered } from "../visits.js";
 import { Alarm } from "./alarms.js";
 import { Answer } from "./parts/answer.js";
+import { MERGE } from "./parts/code.js";
 import { PullRequest, useBranches } from "./parts/item-work.js";
+import { MergeRow, MergeSelected, idOf } from "./parts/merge-row.js";
 import { Missing, Report } from "./parts/report.js";
-import { AgentWords, Request } from "./parts/requests.js";
-import { MergeChased, ReviewButtons } from "./parts/review.js";
+import { Answers, Request, WaitsForOthers } from "./parts/requests.js";
+import { MergeButtons, MergeChased, ReviewButtons } from "./parts/review.js";
 import { focusRow, useRowKeys } from "./parts/row-keys.js";
 import { useSeats } from "./parts/status.js";
 import { UnfinishedRow } from "./parts/unfinished.js";
@@ -24,11 +26,14 @@ import { StateMark, itemPath } from "./parts/work.js";
 const SHOWN = 10;
 const MARKS = { unchanged: "no change", failed: "check failed" };
 
+/** The result of `useReviews`. */
+const Reviews = createContext(null);
+
 const failed = (error) => notify(error.message, "bad");
 
 function Group({ title, icon, rows, Row, keyOf = (row) => row.id }) {
   const [shown, setShown] = useRemembered(title, SHOWN);
-  const more = html`<button type="button" class="link" aria-label="Show more: ${title}"
+  const more = html`<button type="button" class="link show-more" aria-label="Show more: ${title}"
     onClick=${() => setShown(shown + 3 * SHOWN)}>Show more</button>`;
   return html`<${Section} title=${title} icon=${icon} count=${rows.length}
     actions=${rows.length > shown && more}>
@@ -40,8 +45,20 @@ function AlarmRow({ row }) {
   return html`<${Alarm} alarm=${{ ...row, seat: row.handle }} />`;
 }
 
+/** A viewer gets no review, and nor does a request that has just ended. */
 function RequestRow({ row }) {
+  const { data, loading, error } = useContext(Reviews);
   if (row.need) return html`<${AskedRow} row=${row} />`;
+  const review = data?.rows.find(({ request }) => request === row.id);
+  if (review) {
+    const actions = html`<div class="actions"><${Answers} row=${row} /></div>`;
+    return html`<${MergeRow} row=${row} review=${review} mayAct=${isMine(row)}>
+      ${isMine(row) ? actions : html`<${WaitsForOthers} row=${row} />`}
+    <//>`;
+  }
+  if (row.tool === MERGE && !error && (loading || data?.ids.includes(row.id) === false)) {
+    return html`<li class="row loading" data-id=${row.id}>Loading…</li>`;
+  }
   return html`<li class="row tall" data-id=${row.id}>
     <${Avatar} name=${row.handle} /><${Request} row=${row} withSubject />
   </li>`;
@@ -63,7 +80,7 @@ function HeldRow({ row: { handle, code: state } }) {
   </li>`;
 }
 
-function ItemRow({ row: item, facts = null, children = null }) {
+function ItemRow({ row: item, children = null }) {
   return html`<li class="row" data-id=${item.key}>
     <${StateMark} state=${item.state} />
     <a class="grow subject" href=${href("work", item.key)}>
@@ -72,7 +89,6 @@ function ItemRow({ row: item, facts = null, children = null }) {
     <span class="muted">
       <${Name} handle=${item.changed_by} /> · <${Time} at=${item.changed_at} ago />
     </span>
-    ${facts}
     ${useOperator() && children && html`<div class="actions">${children}</div>`}
   </li>`;
 }
@@ -80,9 +96,17 @@ function ItemRow({ row: item, facts = null, children = null }) {
 function ReviewRow({ row: item }) {
   const branches = useBranches(item.key).data?.rows ?? [];
   const mark = MARKS[branches[0]?.check?.verdict] ?? (branches[0]?.unpushed && "not pushed");
-  const ready = branches.find((work) => work.mergeable);
-  const words = ready && html`<${AgentWords} handle=${ready.seat} latest=${ready.answer} />`;
-  return html`<${ItemRow} row=${item} facts=${words}>
+  const isReady = branches.some((work) => work.mergeable);
+  const result = useGet(isReady ? "/reviews" : null, { of: item.key });
+  const [review] = result.data?.rows ?? [];
+  const work = branches.find(({ head, mergeable }) => mergeable && head === review?.commit);
+  if (work) {
+    return html`<${MergeRow} key=${idOf(review)} row=${item.need} review=${review} mayAct>
+      <div class="actions"><${MergeButtons} item=${item} work=${work} /></div>
+    <//>`;
+  }
+  if (result.loading) return html`<li class="row loading" data-id=${item.key}>Loading…</li>`;
+  return html`<${ItemRow} row=${item}>
     ${branches[0] && html`<${PullRequest} work=${branches[0]} />`}
     ${mark && html`<span class="status warn">${mark}</span>`}
     <${ReviewButtons} item=${item} branches=${branches} />
@@ -157,13 +181,21 @@ function groupsOf(data, first) {
   ].filter((one) => one.rows.length);
 }
 
+/** One read serves all requests to merge. `data.ids` are those that it was made for. */
+function useReviews(rows = []) {
+  const ids = rows.filter((row) => row.tool === MERGE).map((row) => row.id);
+  const load = async () => ({ ...(await get("/reviews")), ids });
+  return useLoad(useOperator() && ids.length ? "reviews" : null, load, { variant: ids.join() });
+}
+
 export default function Inbox({ query }) {
   const { person, login, role } = session.use();
   const result = inbox.use();
+  const reviews = useReviews(result.data?.rows);
   useRowKeys();
   useEffect(() => {
     if (query.id) focusRow(document.querySelector(`[data-id="${CSS.escape(query.id)}"]`));
-  }, [query.id, Boolean(result.data)]);
+  }, [query.id, Boolean(result.data), reviews.loading]);
   function groups(data) {
     const found = groupsOf(data, query.id);
     if (found.length) return found.map((one) => html`<${Group} key=${one.title} ...${one} />`);
@@ -179,7 +211,9 @@ export default function Inbox({ query }) {
     <${Page} title="Inbox" about=${isUnbound && html`<${Prose} text=${unbound} />`}
       actions=${html`<${NotifyButton} />`}>
       <${Missing} missing=${result.data?.missing} />
-      <${Loaded} of=${result}>${groups}<//>
+      <${Failure} error=${!result.error && reviews.error} retry=${reviews.reload} />
+      <${MergeSelected} />
+      <${Reviews.Provider} value=${reviews}><${Loaded} of=${result}>${groups}<//><//>
       ${result.data && html`<${Report} now=${result.data} Group=${Group} />`}
       <p class="muted small">
         In full: <a href=${href("approvals")}>approvals and runs</a>,${" "}

@@ -8,10 +8,11 @@ import { useNews } from "../live.js";
 import { href } from "../router.js";
 import { ITEM_PARTS } from "../routes.js";
 import { Answer } from "./parts/answer.js";
+import { ItemAutomerge } from "./parts/automerge.js";
 import { MERGE } from "./parts/code.js";
 import { Description, Links, Properties, Title } from "./parts/item-fields.js";
 import { ItemThread } from "./parts/item-thread.js";
-import { AskedWork, Work, useWork } from "./parts/item-work.js";
+import { AskedWork, PartsWork, Work, useWork } from "./parts/item-work.js";
 import { DomainPage } from "./parts/served.js";
 import { Status, statusOf, useSeats } from "./parts/status.js";
 import { useConversation } from "./parts/thread.js";
@@ -27,6 +28,7 @@ const PARTS = await Promise.all(ITEM_PARTS.map((file) => import(`./parts/${file}
 function Side({ item }) {
   return html`<div class="stack aside">
     <${Properties} item=${item} />
+    <${ItemAutomerge} item=${item} />
     <div class="stack links">
       ${PARTS.map(({ Aside }) => Aside && html`<${Aside} item=${item} />`)}
       <${Links} item=${item} />
@@ -108,6 +110,7 @@ export default function Item({ params: { key } }) {
         <div class="stack">
           <${Description} item=${item} />
           <${Work} item=${item} work=${work} busy=${busy} />
+          <${PartsWork} item=${item} />
           <${AskedWork} item=${item} work=${work} />
           <${Activity} data=${data} more=${more} conversation=${{ ...conversation, rows }}
             answer=${setQuestion} />

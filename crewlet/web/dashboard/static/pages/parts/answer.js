@@ -4,11 +4,14 @@ import { Confirm, TextField, notify } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
 import { html } from "../../lib.js";
 import { nameOf } from "../../roster.js";
+import { AutomergeField, automergeOf } from "./automerge.js";
 import { itemPath } from "./work.js";
 
 export function Answer({ item, question, onClose }) {
-  const run = ({ text, choice }, { write }) =>
-    write("POST", `${itemPath(item.key)}/comments`, { text, choice, answers: question.number });
+  function run({ text, choice, ...values }, { write }) {
+    const answer = { text, choice, answers: question.number, ...automergeOf(values) };
+    return write("POST", `${itemPath(item.key)}/comments`, answer);
+  }
   const option = ({ values, set }) => (choice) =>
     html`<label class="check">
       <input type="radio" name="choice" checked=${choice === values.choice}
@@ -19,7 +22,8 @@ export function Answer({ item, question, onClose }) {
     html`<div class="options" role="radiogroup" aria-label="Options">
       ${[...question.options, ""].map(option(form))}
     </div>`}
-    <${TextField} label="Your answer" name="text" rows=${3} required=${!form.values.choice} />`;
+    <${TextField} label="Your answer" name="text" rows=${3} required=${!form.values.choice} />
+    <${AutomergeField} />`;
   return html`<${Confirm} title="Answer ${nameOf(question.by)}" label="Answer" run=${run}
     draft="answer ${item.key} ${question.number}" initial=${{ choice: "" }} onClose=${onClose}
     onDone=${() => notify(`Answered ${nameOf(question.by)}`)}>${fields}<//>`;

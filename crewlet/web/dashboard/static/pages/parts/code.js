@@ -21,8 +21,15 @@ export function actionOf({ tree, force, branch, commit, base }) {
 /** `of` is an item's key or a request's id. Another `head` loads it anew. */
 export function Changes({ handle, of, head = "" }) {
   const path = `/seats/${encodeURIComponent(handle)}/diffs/${encodeURIComponent(of)}`;
+  return html`<${DiffAt} path=${path} version=${head} />`;
+}
+
+/** Another `version` loads it anew. */
+export function DiffAt({ path, version }) {
   const load = () => Promise.all([import("../../components/patch.js"), get(path)]);
-  return html`<${Loaded} of=${useLoad(`${path} ${head}`, load)}>
-    ${([{ Patch }, { rows }]) => html`<${Patch} diff=${rows[0]} />`}
+  const none = html`<p class="muted">No change is pushed yet.</p>`;
+  return html`<${Loaded} of=${useLoad(`${path} ${version}`, load)}>
+    ${([{ Patch }, { rows: [diff] }]) =>
+      diff.parts?.length === 0 ? none : html`<${Patch} diff=${diff} />`}
   <//>`;
 }

@@ -4,10 +4,12 @@ import { session, useOperator } from "../../api.js";
 import { Badge, Failure, Name, notify } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
 import { domains } from "../../domains.js";
+import { inbox } from "../../inbox.js";
 import { groupBy, html } from "../../lib.js";
 import { nameOf } from "../../roster.js";
 import { write } from "../../writes.js";
 import { Attach } from "./attach.js";
+import { AutomergeField, automergeOf } from "./automerge.js";
 import { Mentions, unknownMentions } from "./mentions.js";
 import { linkByTitle } from "./page-links.js";
 import { Change, Composer, Message, RequestEntry, TRY_AGAIN, Thread } from "./thread.js";
@@ -26,6 +28,7 @@ const SHOWN_AS = new Map(
 );
 const ANSWERS_READ = 20;
 const RUN_ID = /\b((?:approval|question|loop)-[0-9a-f]{10})\b/;
+const COMMAND_LINE = /^`[^`\n]*crewlet approve (approval-[0-9a-f]{10})`$/gm;
 
 export function Text({ text }) {
   return html`<${Markdown} text=${text} pageLink=${domains.use().pages && linkByTitle} />`;
@@ -124,6 +127,7 @@ function entriesOf({ item, comments, changes, conversation, answer, retry }) {
     <//>`,
   });
   const writes = groupBy(changes.filter(({ field }) => field !== "comment"), (one) => one.position);
+  const ifOpen = (line, id) => (inbox.get().data?.rows.some((row) => row.id === id) ? line : "");
   function comment(one) {
     const key = `comment ${one.number}`;
     // Only the node writes under an agent's name outside a turn.
@@ -135,7 +139,9 @@ function entriesOf({ item, comments, changes, conversation, answer, retry }) {
       const at = timeOf({ ...one, turn: asker.id });
       return { at, view: html`<${Notice} key=${key} comment=${one} />` };
     }
-    const view = html`<${Comment} key=${key} comment=${one} answer=${answer} />`;
+    // An agent's answer begins with the command for its request, which may have ended since.
+    const text = one.turn ? one.text.replace(COMMAND_LINE, ifOpen) : one.text;
+    const view = html`<${Comment} key=${key} comment=${{ ...one, text }} answer=${answer} />`;
     return { at: timeOf(one), view };
   }
   const turn = (one, index) => ({
@@ -168,14 +174,15 @@ export function ItemThread({ item, comments, changes, conversation, answer, adde
   const operator = useOperator();
   const path = `${itemPath(item.key)}/comments`;
   const running = conversation.turns.find((turn) => turn.outcome === "running");
-  async function send({ text }, form) {
+  async function send({ text, ...values }, form) {
+    const said = { text, ...automergeOf(values) };
     const request = answeredByAct(text, conversation.rows);
     if (request) {
       const { handle, id } = request;
-      const [{ note }] = await form.act("run.answer", { handle, run_id: id, text });
+      const [{ note }] = await form.act("run.answer", { handle, run_id: id, ...said });
       return notify(note);
     }
-    await form.write("POST", path, { text });
+    await form.write("POST", path, said);
     const unknown = unknownMentions(text);
     if (unknown.length) notify(`Comment added, but no seat is called ${unknown.join(" or ")}`, "bad");
   }
@@ -187,6 +194,6 @@ export function ItemThread({ item, comments, changes, conversation, answer, adde
     <${Composer} about="New comment" draft="comment ${item.id}" title="Comment on ${item.key}"
       label="Comment" run=${send}
       placeholder=${to ? `Write to ${nameOf(to)}…` : "Write a comment. @handle wakes an agent."}>
-      <${Attach} item=${item.key} /><${Mentions} />
+      <${Attach} item=${item.key} /><${Mentions} /><${AutomergeField} />
     <//>`;
 }

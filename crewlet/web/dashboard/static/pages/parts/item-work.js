@@ -5,7 +5,8 @@ import { Failure, Icon, Link, Name, Prose, Section } from "../../components.js";
 import { counted } from "../../format.js";
 import { isMine } from "../../inbox.js";
 import { html } from "../../lib.js";
-import { Changes, publicationOf } from "./code.js";
+import { Changes, DiffAt, publicationOf } from "./code.js";
+import { Quotes, WordsSince } from "./merge-facts.js";
 import { AgentWords, Answers, Fold } from "./requests.js";
 import { ReviewButtons } from "./review.js";
 import { isOpen, isUnmerged, itemPath } from "./work.js";
@@ -70,9 +71,16 @@ function Branch({ item, work, merge, hasDiff = true }) {
     </p>
     ${!isOpen(item.state) && isUnmerged(work) && !work.approved &&
     html`<p class="banner warn">
-      <b>Not merged.</b> ${item.key} is closed, and its work stays on <code>${branch}</code>.
+      <span>
+        <b>Not merged.</b> ${item.key} is closed, and its work stays on <code>${branch}</code>.
+        ${check?.verdict === "passed" && work.merges && " Reopen it to merge that work."}
+      </span>
     </p>`}
     ${(check || files > 0) && html`<${Verdict} work=${work} />`}
+    ${work.mergeable && item.assignee !== seat && work.state === "withdrawn" &&
+    html`<p class="muted">Merge gives the item back to <${Name} handle=${seat} />.</p>`}
+    <${Quotes} quotes=${check?.quotes} />
+    <${WordsSince} words=${work.words} />
     ${work.reason && html`<p class="muted">Reason for the merge: ${work.reason}.</p>`}
     ${work.mergeable &&
     html`<${AgentWords} handle=${seat} id=${merge?.id} latest=${work.answer} />`}
@@ -111,6 +119,14 @@ export function AskedWork({ item, work: { branches } }) {
       ${rows.map(branch)}
     <//>
   </div>`;
+}
+
+/** It is read when it is opened, and again when a part changes its state. */
+export function PartsWork({ item: { key, children } }) {
+  const isShown = useOperator() && children.some((part) => part.state !== "todo");
+  return isShown && html`<${Fold} class="details" head="Show the combined diff of its parts">
+    <${DiffAt} path="${itemPath(key)}/diff" version=${children.map((part) => part.state).join()} />
+  <//>`;
 }
 
 /** `busy`: a request waits or a turn runs, and either may still merge the work. */

@@ -9,6 +9,7 @@ import { nameOf } from "../../roster.js";
 import { href, navigate, route } from "../../router.js";
 import { ITEM_PARTS } from "../../routes.js";
 import { Attach } from "./attach.js";
+import { AutomergeField, automergeOf } from "./automerge.js";
 import { PRIORITY_OPTIONS, Priority, STATE_OPTIONS, State } from "./work.js";
 
 const EMPTY = {
@@ -53,7 +54,8 @@ export function NewItem({ first, onClose }) {
   async function run(values, { write }) {
     const more = (await loadParts()).map((part) => part.newArgs?.(values));
     const own = Object.fromEntries(Object.keys(EMPTY).map((name) => [name, values[name]]));
-    return write("POST", "/work", Object.assign(own, ...more, values.origin, first.origin));
+    Object.assign(own, ...more, automergeOf(values));
+    return write("POST", "/work", Object.assign(own, values.origin, first.origin));
   }
   function done({ key }) {
     notify(`Filed ${key}`);
@@ -68,5 +70,6 @@ export function NewItem({ first, onClose }) {
       placeholder="What must the assignee know, and when is it done?" />
     <${Pills} projects=${projects} />
     ${parts?.map(({ NewField }) => NewField && html`<${NewField} />`)}
+    <${AutomergeField} />
   <//>`;
 }

@@ -11,6 +11,7 @@ import { nameOf, roster } from "../../roster.js";
 import { href } from "../../router.js";
 import { toolName } from "../../words.js";
 import { act, write } from "../../writes.js";
+import { AutomergeField, automergeOf } from "./automerge.js";
 import { Said } from "./bits.js";
 import { Changes, MERGE, actionOf, publicationOf } from "./code.js";
 import { Subject, placeOf } from "./subject.js";
@@ -40,16 +41,23 @@ export function Words({ label, required }) {
   return html`<${TextField} label=${label} name="words" rows=${3} required=${required} />`;
 }
 
+/** The fields of a send-back. */
+export function WhatMustChange() {
+  return html`<${Words} label="What must change?" required /><${AutomergeField} />`;
+}
+
 export function Answers({ row }) {
+  const subject = (row.tool === MERGE && row.item?.key) || nameOf(row.handle);
+  const about = { handle: row.handle, run_id: row.id };
   const button = (label, text, props, children = null) =>
     html`<${ActButton} verb="run.answer" label=${label} ...${props}
-      args=${({ words }) => ({ handle: row.handle, run_id: row.id, text: text(words?.trim()) })}
-      done=${([{ note }]) => `${nameOf(row.handle)}: ${note}`}>${children}<//>`;
+      args=${(values) => ({ ...about, text: text(values.words?.trim()), ...automergeOf(values) })}
+      done=${([{ note }]) => `${subject}: ${note}`}>${children}<//>`;
   const yes = () => "yes";
   const no = (words) => (words ? `no: ${words}` : "no");
   if (row.tool === MERGE) {
-    const why = html`<${Words} label="What must change?" required />`;
-    const back = { confirm: `Send the work back to ${nameOf(row.handle)}` };
+    const why = html`<${WhatMustChange} />`;
+    const back = { confirm: `Send the work back to ${nameOf(row.handle)}`, hotkey: "s" };
     return [button("Merge", yes, { primary: true }), button("Send back", no, back, why)];
   }
   if (row.kind === "approval") {
@@ -57,7 +65,7 @@ export function Answers({ row }) {
       ? ["a larger budget", "Reason (optional)"]
       : [`the call of ${toolName(row.tool)}`, "Reason for the agent (optional)"];
     const why = html`<${Words} label=${reason} />`;
-    const refuse = { danger: true, confirm: `Refuse ${what}?` };
+    const refuse = { danger: true, confirm: `Refuse ${what}?`, hotkey: "s" };
     return [button("Approve", yes, { primary: true }), button("Refuse", no, refuse, why)];
   }
   if (row.kind === "loop") {
@@ -65,7 +73,7 @@ export function Answers({ row }) {
     return [button("Continue", yes, { primary: true }), button("Drop", no, drop)];
   }
   const form = html`<div class="question"><${Markdown} text=${row.text} /></div>
-    <${Words} label="Your answer" required />`;
+    <${Words} label="Your answer" required /><${AutomergeField} />`;
   const answer = { primary: true, confirm: `Answer ${nameOf(row.handle)}` };
   return button("Answer", (words) => words, answer, form);
 }
@@ -132,10 +140,10 @@ function Cause({ row: { handle, conversation, since } }) {
 }
 
 /** A line that opens to its children, which are rendered only then. */
-export function Fold({ head, class: extra = "call", children }) {
+export function Fold({ head, class: extra = "call", hotkey = null, children }) {
   const [open, setOpen] = useState(false);
   return html`<details class=${extra} ontoggle=${(event) => setOpen(event.target.open)}>
-    <summary>${head}</summary>
+    <summary data-key=${hotkey}>${head}</summary>
     ${open && html`<div class="call-body">${children}</div>`}
   </details>`;
 }
@@ -157,10 +165,11 @@ export function Publication({ handle, id, asked }) {
   const more = asked.more_files ? [`and ${counted(asked.more_files, "more file")}`] : [];
   const files = [...asked.files, ...more].join("\n") || "No file changes.";
   return html`${asked.check && html`<p class="said"><${Prose} text=${asked.check} /></p>`}
+    ${asked.words?.map((line) => html`<p class="said" dir="auto">${line}</p>`)}
     <pre class="json files" tabindex="0">${files}</pre>
     ${asked.message && html`<p class="said muted">Its message: <bdi>${asked.message}</bdi></p>`}
     ${useOperator() &&
-    html`<${Fold} class="details" head="Show the diff">
+    html`<${Fold} class="details" head="Show the diff" hotkey="d">
       <${Changes} handle=${handle} of=${id} />
     <//>`}
     ${!asked.tree && html`<${AgentWords} handle=${handle} id=${id} />`}`;
@@ -196,6 +205,10 @@ function Content({ row, withMessage }) {
     html`<${Fold} class="details" head="Details"><${Cause} row=${row} /><//>`}`;
 }
 
+export function WaitsForOthers({ row: { people } }) {
+  return html`<p class="muted">Waits for ${people.map(nameOf).join(" or ") || "an operator"}.</p>`;
+}
+
 export function Request({ row, withSubject = false }) {
   const mayAct = useOperator() && (isMine(row) || (row.kind === "lesson" && session.get().person));
   const failed = row.kind === "failed";
@@ -212,7 +225,6 @@ export function Request({ row, withSubject = false }) {
     </div>
     <${Content} row=${row} withMessage=${withSubject} />
     ${mayAct && html`<div class="actions"><${failed ? Retry : Answers} row=${row} /></div>`}
-    ${!mayAct && !failed &&
-    html`<p class="muted">Waits for ${row.people.map(nameOf).join(" or ") || "an operator"}.</p>`}
+    ${!mayAct && !failed && html`<${WaitsForOthers} row=${row} />`}
   </div>`;
 }

@@ -3,26 +3,41 @@
 import { ActButton, Confirm, notify, notifyFailure } from "../../components.js";
 import { html, useState } from "../../lib.js";
 import { write } from "../../writes.js";
+import { automergeOf } from "./automerge.js";
 import { itemForm } from "./item-edit.js";
-import { Words } from "./requests.js";
+import { WhatMustChange } from "./requests.js";
 import { isUnmerged, itemPath } from "./work.js";
 
 const SEND_BACK = {
   valuesOf: () => ({}),
-  fieldsOf: ({ words }) => ({ state: "doing", comment: words }),
+  fieldsOf: (values) => ({ state: "doing", comment: values.words, ...automergeOf(values) }),
   warning: "The item has changed meanwhile. Look at it, or send it back all the same.",
 };
 
-/** Passed work can be merged without a request: after a no, after an expiry, and in a hold. */
-function MergeButtons({ item, work }) {
+/** It goes to the item's assignee, who need not be the seat that did the work. */
+function SendBack({ item }) {
+  const [open, setOpen] = useState(false);
+  return html`<button type="button" class="ghost" data-key="s" aria-label="Send back ${item.key}"
+      onClick=${() => setOpen(true)}>Send back</button>
+    ${open &&
+    html`<${Confirm} title="Send ${item.key} back" label="Send back"
+      ...${itemForm(item, "send back", SEND_BACK)} onDone=${() => notify(`Sent ${item.key} back`)}
+      onClose=${() => setOpen(false)}><${WhatMustChange} /><//>`}`;
+}
+
+/** Passed work can be merged without a request: after a no, after an expiry, in a hold, and after
+ *  its item was closed or reassigned. */
+export function MergeButtons({ item, work }) {
   const said = (text) => ({ handle: work.seat, of: item.key, commit: work.head, text });
   const done = ([{ note }]) => `${item.key}: ${note}`;
+  const back = html`<${ActButton} verb="workspace.decide" label="Send back" hotkey="s"
+    confirm="Send ${item.key} back" done=${done}
+    args=${(values) => ({ ...said(`no: ${values.words}`), ...automergeOf(values) })}>
+    <${WhatMustChange} />
+  <//>`;
   return html`<${ActButton} verb="workspace.decide" label="Merge" primary
       args=${() => said("yes")} done=${done} />
-    <${ActButton} verb="workspace.decide" label="Send back" confirm="Send ${item.key} back"
-      args=${({ words }) => said(`no: ${words}`)} done=${done}>
-      <${Words} label="What must change?" required />
-    <//>`;
+    ${work.state === "withdrawn" ? html`<${SendBack} item=${item} />` : back}`;
 }
 
 /** Work that the node asks about may be on hold, so this is not the primary button. */
@@ -33,8 +48,7 @@ export function MergeChased({ need: { handle, id, commit } }) {
 }
 
 export function ReviewButtons({ item, branches = [] }) {
-  const [open, setOpen] = useState(false);
-  const left = branches.find(isUnmerged);
+  const left = branches.find((work) => work.mergeable) ?? branches.find(isUnmerged);
   const done = () => notify(`${item.key} is done${left ? `; its work stays on ${left.branch}` : ""}`);
   const accept = () =>
     write("PATCH", itemPath(item.key), { state: "done" }, item.version).then(done, notifyFailure);
@@ -42,11 +56,6 @@ export function ReviewButtons({ item, branches = [] }) {
   if (left?.approved) return html`<span class="status info busy">Merging</span>`;
   if (left?.mergeable) return html`<${MergeButtons} item=${item} work=${left} />`;
   const label = left?.merges ? "Close without merging" : "Accept";
-  return html`<button type="button" class="ghost" aria-label="Send back ${item.key}"
-      onClick=${() => setOpen(true)}>Send back</button>
-    <button type="button" aria-label="${label} ${item.key}" onClick=${accept}>${label}</button>
-    ${open &&
-    html`<${Confirm} title="Send ${item.key} back" label="Send back"
-      ...${itemForm(item, "send back", SEND_BACK)} onDone=${() => notify(`Sent ${item.key} back`)}
-      onClose=${() => setOpen(false)}><${Words} label="What must change?" required /><//>`}`;
+  return html`<${SendBack} item=${item} />
+    <button type="button" aria-label="${label} ${item.key}" onClick=${accept}>${label}</button>`;
 }
