@@ -2,18 +2,21 @@
 
 import asyncio
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
+from starlette.requests import Request
 
 from actors.admin import Refused
 from actors.system import LoopClock
+from crewlet.broker.coordination.store import TOKENS
 from crewlet.broker.memory import MemoryBroker
-from crewlet.web.api import sockets, tokens
-from crewlet.web.api.authenticator import Authenticator
-from crewlet.web.api.guard import Login
+from crewlet.web.api import mcp_endpoint, sockets, tokens
+from crewlet.web.api.authenticator import MARK_EVERY_S, Authenticator
+from crewlet.web.api.guard import Login, json_body
 from crewlet.web.api.tokens import Holder
 from crewlet.web.artifacts.tickets import Tickets
-from tests.guards.virtual import virtual
+from tests.guards.virtual import now, virtual
 
 DAY_S = 24 * 3600
 
@@ -149,3 +152,80 @@ async def test_a_persons_tokens_and_logins_are_limited_and_no_others(monkeypatch
     made = [("a", bob), ("b", ann), ("c", ann), ("d", ann)]
     calls = (store.create(name, "viewer", 60, "root", holder=holder) for name, holder in made)
     assert [await is_refused(call) for call in calls] == [False, False, False, True]
+
+
+@virtual
+async def test_a_node_refuses_what_it_has_revoked_at_once_and_for_good(monkeypatch):
+    near, _ = await two_nodes()
+    grant, secret = await near.auth.tokens.create("ci", "operator", 100, "ann")
+    assert await near.auth.check(secret, "token")
+    heard, read_before = near.auth._heard, await near.auth._store.get(TOKENS, "ci")
+    await near.auth.stop()  # so that its watch tells it nothing
+    await near.auth.revoke("ci")
+    assert not near.auth.valid(grant)
+    heard(read_before)
+    assert not near.auth.valid(grant)
+
+
+@virtual
+async def test_a_session_is_not_renewed_by_an_earlier_one_of_its_name():
+    near, _ = await two_nodes()
+    create = near.auth.tokens.create
+    old, _ = await create("ann", "viewer", 60, "ann", "session", invited=True)
+    await near.auth.revoke("ann")
+    _, secret = await create("ann", "viewer", 60, "ann", "session", invited=True)
+    new = await near.auth.check(secret, "session")
+    assert not await near.auth.renew(old) and await near.auth.renew(new)
+
+
+@virtual
+async def test_wrong_secrets_put_little_load_on_the_store():
+    near, _ = await two_nodes()
+    await near.auth.check(wrong := f"crewlet_ci_{'0' * 64}", "token")
+    store, began = near.auth._store, now()
+    store.get, store.put = AsyncMock(wraps=store.get), AsyncMock(wraps=store.put)
+    assert not any(await asyncio.gather(*(near.auth.check(wrong, "token") for _ in range(500))))
+    assert 0 < store.get.call_count < 500 and store.put.call_count <= 2
+    assert now() - began >= MARK_EVERY_S * 0.99
+
+
+@pytest.mark.parametrize(
+    ("kind", "calls", "code"),
+    [("session", 1, "unauthorized"), ("token", 0, "too_many"), ("token", 1, "not_json")],
+)
+@virtual
+async def test_an_assistant_needs_a_token_and_a_free_place(kind, calls, code, monkeypatch):
+    monkeypatch.setattr(mcp_endpoint, "MOST_CALLS", calls)
+    near, _ = await two_nodes()
+    _, secret = await near.auth.tokens.create("ci", "operator", 100, "ann", kind)
+    name = f"{near.login.cookie}=" if kind == "session" else "Bearer "
+    headers = [(b"cookie" if kind == "session" else b"authorization", f"{name}{secret}".encode())]
+    endpoint = mcp_endpoint.OperatorMcp(near.login, None)
+    for _ in range(2):
+        with pytest.raises(Refused) as refused:
+            await endpoint({"type": "http", "method": "GET", "headers": headers}, None, None)
+        assert refused.value.failure.code == code
+
+
+@pytest.mark.parametrize(
+    ("parts", "code"),
+    [
+        ([b"[1,", b"2]"], ""),
+        ([b"[1,", b"23]"], "too_large"),
+        ([b"[1"], "bad_args"),
+        ([], "timeout"),
+    ],
+)
+@virtual
+async def test_a_body_is_whole_json_within_its_limits(parts, code):
+    left = list(parts)
+
+    async def receive():
+        await asyncio.sleep(0 if left else 60)
+        return {"type": "http.request", "body": left.pop(0), "more_body": bool(left)}
+
+    scope = {"type": "http", "headers": [(b"content-type", b"Application/JSON; charset=utf-8")]}
+    try:
+        assert await json_body(Request(scope, receive), 5) == [1, 2] and not code
+    except Refused as refused:
+        assert refused.failure.code == code

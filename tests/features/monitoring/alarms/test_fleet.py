@@ -148,6 +148,7 @@ def test_a_node_whose_broker_hangs_says_so_in_time(monkeypatch):
     on_nodes(test)
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(3155)
 def test_a_later_dead_letter_is_news_although_an_older_one_is_open():
     async def turn(turn: Turn):
