@@ -49,7 +49,8 @@ DAILY: Final = (
 TOPICS: Final = {
     "Start": "init up demo doctor eval secret check dashboard invite service",
     "Work": (
-        "report review todo answer approve refuse work page artifact data chat send task history"
+        "report review todo answer approve refuse automerge work page artifact data chat send "
+        "task history"
     ),
     "Agents": "seats seat why tell ask channel run budget schedule tools workspace lesson skill "
     "mcp",

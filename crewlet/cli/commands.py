@@ -39,7 +39,7 @@ from crewlet.cli.shell_words import split_words
 from crewlet.cli.skill import skill
 from crewlet.cli.spend import spend
 from crewlet.cli.task import task
-from crewlet.cli.todo import answer, approve, refuse, todo
+from crewlet.cli.todo import answer, approve, automerge_item, refuse, todo
 from crewlet.cli.token import token
 from crewlet.cli.tools import tools
 from crewlet.cli.top import top
@@ -60,6 +60,7 @@ OPERATING: Final = (
     answer,
     approve,
     refuse,
+    automerge_item,
     seats,
     seat,
     run,

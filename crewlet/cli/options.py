@@ -107,3 +107,10 @@ encoding_option = click.option(
     callback=_encoding,
     help="The encoding of each file, such as cp1252 or utf-16.",
 )
+
+
+automerge_option: Final = click.option(
+    "--automerge",
+    is_flag=True,
+    help="All that you have written is instruction: merge the work when it passes.",
+)

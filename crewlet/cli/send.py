@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 
 from crewlet.cli.node_client import ask
-from crewlet.cli.options import examples, remote_options
+from crewlet.cli.options import automerge_option, examples, remote_options
 from crewlet.cli.output import Output
 from crewlet.cli.stdin import piped_text, text_of
 from crewlet.cli.task import checked_id, seconds_option
@@ -70,6 +70,7 @@ Exit codes: 0 answered, 1 the task or its check failed, or the node stopped, 3 r
     is_flag=True,
     help="TEXT is a stranger's: it teaches no lesson and unlocks no tool for insiders.",
 )
+@automerge_option
 @click.option("--wait", is_flag=True, help="Wait for the seat's answer and print it.")
 @click.option(
     "--timeout",
@@ -89,6 +90,7 @@ def send(
     delay_s: float | None,
     expires_s: float | None,
     outsider: bool,
+    automerge: bool,
     wait: bool,
     timeout_s: float | None,
     data: Path,
@@ -109,7 +111,12 @@ def send(
         args["conversation"] = _utf8(conversation)
     if id is not None:
         args["id"] = checked_id(id)
-    given = {"delay_s": delay_s, "expires_s": expires_s, "outsider": outsider}
+    given = {
+        "delay_s": delay_s,
+        "expires_s": expires_s,
+        "outsider": outsider,
+        "automerge": automerge,
+    }
     args |= {name: value for name, value in given.items() if value}
     for row in ask(data, "send", args):
         if wait or timeout_s is not None:

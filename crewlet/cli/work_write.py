@@ -11,6 +11,7 @@ import click
 
 from crewlet.cli.artifact import attached
 from crewlet.cli.exits import REFUSED, Failed
+from crewlet.cli.options import automerge_option
 from crewlet.cli.output import Output, note
 from crewlet.cli.state import Callback, Json, StateCall, write_options
 from crewlet.cli.table import columns_of
@@ -47,7 +48,12 @@ def given(options: Mapping[str, Any]) -> Json:
     for name, value in options.items():
         if value == "":
             raise click.UsageError(f"the value for {name.replace('_', '-')} is empty")
-    return {name: value for name, value in options.items() if value not in (None, ())}
+    is_unset = {"automerge"} if options.get("automerge") is False else set()
+    return {
+        name: value
+        for name, value in options.items()
+        if value not in (None, ()) and name not in is_unset
+    }
 
 
 def _with_unit(args: Json) -> Json:
@@ -149,6 +155,7 @@ def _text(text: str | None, file: str | None) -> str | None:
 @_question
 @click.option("--question", metavar="TEXT", help="With --ask; default: the title.")
 @_attach
+@automerge_option
 @write_options
 def new(call: StateCall, out: Output, body: str | None, file: str | None, **args: Any) -> None:
     """File a new item, and print its key and link.
@@ -186,6 +193,7 @@ def new(call: StateCall, out: Output, body: str | None, file: str | None, **args
 )
 @click.option("-m", "--comment", metavar="TEXT", help="Add a comment with the change.")
 @_if_match
+@automerge_option
 @write_options
 def set_(call: StateCall, out: Output, key: str, clear: tuple[str, ...], **args: Any) -> None:
     """Change the fields of an item. Fields that you do not name stay as they are."""
@@ -226,6 +234,7 @@ def set_(call: StateCall, out: Output, key: str, clear: tuple[str, ...], **args:
 @click.option("--answers", type=int, metavar="N", help="Answer the question in comment N.")
 @click.option("--choice", metavar="OPTION", help="With --answers: the option that you choose.")
 @_attach
+@automerge_option
 @write_options
 def comment(call: StateCall, out: Output, text: str | None, file: str | None, **args: Any) -> None:
     """Comment on an item, ask a question or answer one.

@@ -18,7 +18,7 @@ from crewlet.company import Company
 from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import TaskAssigned
-from crewlet.events.bodies.tasks import DUE_AT, EXPIRES_AT, SENT_AT, TASK_ID, task_id_of
+from crewlet.events.bodies.tasks import DUE_AT, EXPIRES_AT, SENT_AT, TASK_ID, Giver, task_id_of
 from crewlet.events.ids import is_named, named_id, new_id
 from crewlet.node.core import NodeCore
 from crewlet.node.ingress import check_storage
@@ -44,6 +44,8 @@ def new_task(
     delay_s: float = 0,
     expires_s: float | None = None,
     for_chat: bool = False,
+    signed: Giver | None = None,
+    automerge: bool = False,
 ) -> Event:
     """Build a task's event. Raises NodeRefused for a wrong seat or argument.
 
@@ -85,6 +87,8 @@ def new_task(
             by_machine=by_machine or outsider or UNSET,
             outsider=outsider or UNSET,
             for_chat=for_chat or UNSET,
+            signed=signed or UNSET,
+            automerge=automerge or UNSET,
         ),
     )
 

@@ -15,6 +15,7 @@ from actors.ports import Clock
 from crewlet.broker.queue import Publisher
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import AgentTurnSteered
+from crewlet.events.ids import derived_id
 from crewlet.turns.contract.turn import Note
 
 MAX_WAITING: Final = 20
@@ -30,6 +31,11 @@ def is_told(note: Note) -> bool:
     except ValueError:
         return False
     return True
+
+
+def fate_id(note: Note) -> str:
+    """The id of the event that will have the text of a note from `seat tell`."""
+    return derived_id(note.id, "steered")
 
 
 class Fates(Struct, frozen=True):
@@ -60,7 +66,9 @@ class Fates(Struct, frozen=True):
         )
         now = self.clock.now()
         trace = self.trace.child()
-        self.queue.record_soon(Event.new(types.AGENT_TURN_STEERED, at=now, trace=trace, body=body))
+        id = fate_id(note) if is_told(note) else ""
+        event = Event.new(types.AGENT_TURN_STEERED, id=id, at=now, trace=trace, body=body)
+        self.queue.record_soon(event)
 
 
 class NoteQueue:

@@ -59,14 +59,14 @@ def test_a_correction_asks_although_the_last_turn_was_given_it(shop):
 
 
 @pytest.mark.certifies(2283)
-def test_words_on_the_goal_end_no_yes(shop):
+def test_words_on_the_goal_end_a_yes(shop):
     goal = shop.file("ada")
     shop.after(key := shop.file("asks", *work(A), parent=goal))
     shop.commit("dev", "touch other")
     with shop.holding():
         shop.say(key, "yes")
         shop.write("work.comment", key=goal, text=REQUIRED)
-    shop.reaches(key, "done")
+    assert "wrote after the yes" in why_asked(shop, key)
 
 
 @pytest.mark.certifies(2283)
@@ -102,7 +102,8 @@ def test_after_an_agents_drop_of_a_blocker_only_a_yes_merges(shop, unlinks):
 
     shop.say(key, "yes")
     shop.reaches(key, "done")
-    assert reopen(shop, key, *work("echo b > b.txt"))["state"] == "done"
+    reopen(shop, key, *work("echo b > b.txt"))
+    assert "has dropped" not in why_asked(shop, key)
 
 
 @pytest.mark.certifies(2284)

@@ -33,6 +33,7 @@ class Chat:
 
     def say(self, text, **layout):
         number = next(self._numbers)
+        self.last = text
         if self.vendor == "slack":
             thread = {"thread_ts": "1718.001"} if number > 1 else {}
             _, _, payload = slack(user="UADA", text=text, ts=f"1718.{number:03}", **thread)
@@ -58,10 +59,14 @@ class Chat:
         return not self.is_merged()
 
     def step(self):
-        """The command as a person copies it from the node's reply."""
-        assert self.is_answered(STILL_OPEN)
-        (told,) = [one.shown for one in self.vendors.posts if STILL_OPEN in one.shown]
-        return re.search("Reply (`.*?`)", told)[1]
+        """The command as a person copies it from the request that quotes their last words."""
+
+        def renewed():
+            rows = [one for one in self.shop.call("todo") if one["kind"] == "approval"]
+            ids = [one["id"] for one in rows if f': {self.last}"' in one["arguments"]]
+            return ids and [one.shown for one in self.vendors.posts if ids[0] in one.shown]
+
+        return re.search("Reply (`.*?`)", self.shop.wait(renewed)[-1])[1]
 
     def is_merged(self):
         return self.shop.has("dev", "a.txt")
@@ -86,7 +91,7 @@ def chatting(vendor, workspace=None, **dev):
 
 @pytest.mark.certifies(2552)
 @pytest.mark.parametrize("vendor", [pytest.param("slack", marks=pytest.mark.quick), "mattermost"])
-def test_words_go_to_the_agent_and_are_told_the_step_once(vendor):
+def test_words_go_to_the_agent_and_renew_the_request(vendor):
     with chatting(vendor) as chat:
         chat.offer("Done.", BREAKS, "I will fix it.", "I am at it.")
         for words, answer in [("yes", BREAKS), ("Yes please", "I will fix"), ("approve", "at it")]:

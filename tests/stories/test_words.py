@@ -40,7 +40,7 @@ def test_auto_merges_untouched_work_also_after_thanks_and_words_before_the_hand_
 def test_auto_asks_after_please_wait_and_only_the_command_merges(shop):
     wait = meanwhile(ada_says, shop, "ENG-1", "Please wait until Monday")
     key = shop.file("dev", wait, *work(A), claim(), "Noted.", claim(), "Noted again.")
-    assert sentences.discussed_by("ada") in why_asked(shop, key)
+    assert f"ada {sentences.DISCUSSED}" in why_asked(shop, key)
     shop.after(key)
     for turns, words in enumerate(("yes", "approve"), 2):
         ada_says(shop, key, words)

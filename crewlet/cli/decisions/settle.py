@@ -31,13 +31,13 @@ def say_yes(id: str, data: Path) -> list[Row]:
     return _decide_work(id, "yes", data, state="held") or decide(id, "yes", data)
 
 
-def decide_merge(review: Row, text: str, data: Path) -> list[Row]:
+def decide_merge(review: Row, text: str, data: Path, *, automerge: bool = False) -> list[Row]:
     """Answer for the very commit that `review` shows."""
     if review["request"]:
         said = {"handle": review["seat"], "run_id": review["request"], "text": text}
-        return _act(data, "run.answer", said)
+        return _act(data, "run.answer", said | _flag(automerge))
     if text != "yes":
-        return _review(review["key"], text, data)
+        return _review(review["key"], text, data, automerge=automerge)
     yes = {"handle": review["seat"], "of": review["key"], "commit": review["commit"], "text": text}
     return _act(data, "workspace.decide", yes)
 
@@ -46,14 +46,52 @@ def _act(data: Path, verb: str, args: Mapping[str, object]) -> list[Row]:
     return [json.loads(row) for row in ask(data, verb, args)]
 
 
-def decide(id: str, text: str, data: Path) -> list[Row]:
+def say_no(id: str, reason: str, data: Path, *, automerge: bool = False) -> list[Row]:
+    """On an item it is stored first, so that it also counts for later work and for its parts."""
+    text = f"no: {reason}" if reason else "no"
+    if not ITEM_KEY.fullmatch(id):
+        return decide(id, text, data, automerge=automerge)
+    stored = _act(data, "workspace.refuse", {"key": id}) if _may_merge(id, data) else []
+    if not stored or _awaits_verdict(row_of(id, data), data):
+        return decide(id, text, data, automerge=automerge)
+    if reason:
+        StateCall(data, True, {})("work.comment", {"key": id, "text": reason})
+    return set_automerge(id, data) if automerge else stored
+
+
+def set_automerge(key: str, data: Path, *, off: bool = False) -> list[Row]:
+    return _act(data, "workspace.automerge", {"key": key, "off": off})
+
+
+def _flag(automerge: bool) -> dict[str, bool]:
+    return {"automerge": True} if automerge else {}
+
+
+def _may_merge(key: str, data: Path) -> bool:
+    """Whether the item is open, in a company in which a seat merges."""
+    with suppress(Failed):  # the caller's next step says why
+        (consent,) = _act(data, "workspace.consent", {"key": key})
+        return bool(consent["may_merge"])
+    return False
+
+
+def _awaits_verdict(row: Row, data: Path) -> bool:
+    """Whether the no also answers a question, a review, or for work that is pushed."""
+    if row["kind"] in _DECIDED and row["kind"] != "review":
+        return True
+    item = StateCall(data, True, {}).read("work.show", {"key": row["id"], "comments": 1})
+    has_work = any(one["request"] or _may_land(one) for one in branches_of(data, row["id"]))
+    return has_work or item["state"] == "review"
+
+
+def decide(id: str, text: str, data: Path, *, automerge: bool = False) -> list[Row]:
     """Say yes or no."""
     row = row_of(id, data)
     if text == "yes" and row.get("commit"):
         yes = {"handle": row["handle"], "of": row["id"], "commit": row["commit"], "text": text}
         return _act(data, "workspace.decide", yes)
     is_unattended = row["kind"] in ("stalled", "assigned", "unassigned")
-    if is_unattended and (decided := _decide_work(id, text, data)):
+    if is_unattended and (decided := _decide_work(id, text, data, automerge=automerge)):
         return decided
     if text != "yes" and row["kind"] in ("asked", "question") and _stop_merge(id, data):
         note(f"the work on {id.upper()} is now merged only after a new yes")
@@ -67,7 +105,7 @@ def decide(id: str, text: str, data: Path) -> list[Row]:
     if row["kind"] in ("question", "asked") and not row.get("options") and sys.stdin.isatty():
         asked = visible(f"This is a question: {row.get('question') or row['text']}")
         click.confirm(f"{asked}\nAnswer it with {text!r}?", abort=True, err=True)
-    return settle(row, text, data)
+    return settle(row, text, data, automerge=automerge)
 
 
 def row_of(id: str, data: Path) -> Row:
@@ -83,25 +121,37 @@ def row_of(id: str, data: Path) -> Row:
         raise Failed("several seats have this id; use `crewlet run answer HANDLE ID`", REFUSED)
     if found:
         return found[0]
+    if handle := _seat_of_renewed(id, data):  # the node passes a no on, and explains a yes
+        return {"kind": "approval", "id": id, "handle": handle}
     # An item's merge may stand for it in the list, and work outlasts its request.
     if ITEM_KEY.fullmatch(id) or _unasked_work(id, data):
         return {"kind": "review", "id": id}
     raise _no_request(id)
 
 
+def _seat_of_renewed(id: str, data: Path) -> str:
+    with suppress(Failed):
+        branches = branches_of(data, id) if id.startswith("approval-") else []
+        return next((str(one["seat"]) for one in branches if one["request"]), "")
+    return ""
+
+
 def _no_request(id: str) -> Failed:
     return Failed(f"no request {id[:64]!r} waits for an answer; see `crewlet report`", REFUSED)
 
 
-def settle(row: Row, text: str, data: Path) -> list[Row]:
+def settle(row: Row, text: str, data: Path, *, automerge: bool = False) -> list[Row]:
     id = row["id"]
+    flag = _flag(automerge)
+    if automerge and row["kind"] in ("lesson", "failed", "held", "alarm"):
+        raise Failed(f"{id[:64]!r} has no work that automerge could cover", USAGE)
     write = StateCall(data, True, {})
     match row["kind"]:
         case "question" | "approval" | "loop":
             if row["kind"] == "approval":
                 _is_yes(text)  # the node would take "ok" for a refusal
             said = {"handle": row["handle"], "run_id": id, "text": text}
-            return _act(data, "run.answer", said)
+            return _act(data, "run.answer", said | flag)
         case "lesson":
             verb = "lesson.accept" if _is_yes(text) else "lesson.reject"
             return _act(data, verb, {"id": id, "version": row["version"]})
@@ -113,15 +163,15 @@ def settle(row: Row, text: str, data: Path) -> list[Row]:
             return _done(id, effect)
         case "asked":
             choice = {"answers": row.get("comment"), "choice": _choice(row, text)}
-            write("work.comment", {"key": id, "text": text, **choice})
+            write("work.comment", {"key": id, "text": text, **choice, **flag})
             return _done(id, "answered")
         case "review":
-            return _review(id, _as_verdict(text), data)
+            return _review(id, _as_verdict(text), data, automerge=automerge)
         case "unassigned":
-            write("work.set", {"key": id, "assignee": text})
+            write("work.set", {"key": id, "assignee": text, **flag})
             return _done(id, f"assigned to {text}")
         case "assigned" | "stalled":
-            write("work.comment", {"key": id, "text": text})
+            write("work.comment", {"key": id, "text": text, **flag})
             return _done(id, "commented")
         case "held" if row["code"] == "paused" and _is_yes(text):
             return _act(data, "seat.resume", {"handle": id})
@@ -185,7 +235,9 @@ def _is_set_aside(work: Row) -> bool:
     return work["state"] in ("withdrawn", "pushed")
 
 
-def _decide_work(id: str, text: str, data: Path, state: str = "") -> list[Row]:
+def _decide_work(
+    id: str, text: str, data: Path, state: str = "", *, automerge: bool = False
+) -> list[Row]:
     """Empty if `id` names no such work in this state. A yes is for one branch, a no for all."""
     found = [one for one in _unasked_work(id, data) if state in ("", one["state"])]
     if text == "yes":
@@ -193,7 +245,7 @@ def _decide_work(id: str, text: str, data: Path, state: str = "") -> list[Row]:
         found = sorted(ready, key=_is_set_aside)[:1]
     elif found := [one for one in found if one["state"] != "withdrawn"]:
         found += [one for one in branches_of(data, id) if one["request"]]
-    decisions = [_decision(id, work, text) for work in found]
+    decisions = [{**_decision(id, work, text), **_flag(automerge)} for work in found]
     return [row for one in decisions for row in _act(data, "workspace.decide", one)]
 
 
@@ -210,20 +262,22 @@ def _decision(id: str, work: Row, text: str) -> Row:
     return {"handle": work["seat"], "of": id, "commit": work["head"], "text": text}
 
 
-def _review(key: str, text: str, data: Path) -> list[Row]:
+def _review(key: str, text: str, data: Path, *, automerge: bool = False) -> list[Row]:
     """Decide on an item's work. Without any, accept the item or send it back."""
-    if decided := _decide_work(key, text, data):
+    if decided := _decide_work(key, text, data, automerge=automerge):
         return decided
     if key.startswith("approval-"):  # an earlier request, whose work has gone back to its agent
         raise _no_request(key)
     item = _in_review(key, data)
     if request := next((one["request"] for one in branches_of(data, key) if one["request"]), ""):
-        return _approve_by_key(item["key"], data) if text == "yes" else decide(request, text, data)
+        if text == "yes":
+            return _approve_by_key(item["key"], data)
+        return decide(request, text, data, automerge=automerge)
     if text == "yes":
         return accept(key, data)
     if text == "no":
         raise Failed(f'say what must change: crewlet refuse {argument(key)} "REASON"', USAGE)
-    back = {"state": "doing", "comment": text.removeprefix("no: ")}
+    back = {"state": "doing", "comment": text.removeprefix("no: "), **_flag(automerge)}
     StateCall(data, True, {})("work.set", {"key": key, "if_match": item["version"], **back})
     return _done(key, "sent back")
 

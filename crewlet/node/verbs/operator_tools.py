@@ -49,7 +49,7 @@ def _tool(verb: str, operation: AnyOperation) -> Tool:
         fields = schema["properties"]
         schema["properties"] = {k: {**fields[k], "description": v} for k, v in offered.items()}
     if verb == "send":
-        for name in ("sender", "traceparent", "for_chat"):
+        for name in ("sender", "traceparent", "for_chat", "automerge"):
             del schema["properties"][name]
     about = operation.tool or ACTS[verb]
     name = verb.replace(".", "_")

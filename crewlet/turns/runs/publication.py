@@ -30,7 +30,7 @@ class Publication(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `files` has a line for each file, and `more_files` counts those beyond the limit. A merge has a
     `base`, the verdict of its `check`, and the `items` that it finishes. `earlier` counts the
-    requests before it, and `landing` is the id of its row.
+    requests before it, and `landing` is the id of its row. `words` quotes what people have written.
     """
 
     branch: str
@@ -46,6 +46,7 @@ class Publication(Struct, frozen=True, kw_only=True, omit_defaults=True):
     items: tuple[str, ...] = ()
     earlier: int = 0
     landing: str = ""
+    words: tuple[str, ...] = ()
 
     def with_files(self, files: Sequence[object]) -> Publication:
         lines = [str(one) for one in files[:MAX_FILES]]
@@ -62,7 +63,7 @@ class Publication(Struct, frozen=True, kw_only=True, omit_defaults=True):
         """The agent's message comes last, so that it cannot push the files out of a notice."""
         more = f"and {counted(self.more_files, 'more file')}" if self.more_files else ""
         message = f"Message: {self.message!r}" if self.message else ""
-        return list(filter(None, [self.check, *self.files, more, message]))
+        return list(filter(None, [self.check, *self.words, *self.files, more, message]))
 
 
 def publication_of(tool: str, arguments: str) -> Publication | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -18,6 +19,7 @@ from crewlet.events import Event, Trace, types
 from crewlet.features.delegation.a2a import events as wakes
 from crewlet.features.delegation.a2a.channel import Channel, ChannelReply, Owed, Told
 from crewlet.features.delegation.a2a.feature import A2AService
+from crewlet.framework.consent import Consents
 from crewlet.turns.hooks import CompletedTurn
 from crewlet.turns.runs.state_machine import Origin, Run, RunState
 from crewlet.turns.runs.store import RunStore
@@ -51,6 +53,7 @@ class Fixture:
         self.company: Company = parse_company(COMPANY)
         self.paused = False
         host = SimpleNamespace(
+            provided=lambda: [AsyncMock(spec=Consents)],
             company=lambda: self.company,
             settings=NodeSettings(stream=StreamSettings(**stream)),
             broker=bench.client,

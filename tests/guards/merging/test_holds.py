@@ -106,7 +106,7 @@ def test_the_reads_before_a_merge_are_never_stale():
             company=board.host.company,
         )
         holds = Holds(host, "dev", exact=True)
-        for read in (holds.lost, holds.finished_goals, holds.doubt, holds.on_goal, holds.on_items):
+        for read in (holds.lost, holds.finished_goals, holds.doubt, holds.on_items):
             await read(row)
         assert spy.called and all(one.kwargs == {"surface": "seat"} for one in spy.await_args_list)
 
@@ -260,8 +260,9 @@ def test_only_what_a_person_writes_after_a_yes_ends_it():
         await board.say(ADA, "Thanks")
         await board.say(ADA, "crewlet approve")
         await board.say(LEAD, "Wait")
-        await board.set(ADA, state="review")
+        await board.set(ADA, priority="high")
         words = [await board.say(ADA, "Wait"), await board.set(ADA, title="Mend it")]
+        words.append(await board.set(ADA, state="review"))
         for pull, found in [(None, words), (replace(PULL, state="wanted"), words), (PULL, [])]:
             assert [one.position for one in await holds.since_yes(replace(row, pull=pull))] == found
 

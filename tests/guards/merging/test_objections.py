@@ -7,7 +7,7 @@ from crewlet.features.landing.checks.machine.advice import Audience, who_objects
 from crewlet.features.landing.checks.machine.objections import objections, standing
 from crewlet.features.landing.checks.machine.pull import Objections, PullRequest, Review, Veto
 from crewlet.features.landing.checks.machine.pull_inputs import Seen
-from crewlet.features.landing.checks.machine.snapshot import facts_of, with_needs, with_pull
+from crewlet.features.landing.checks.machine.snapshot import with_needs, with_pull
 from crewlet.features.landing.checks.machine.yes import Yes
 from crewlet.features.landing.forge.reviewers import Wanted, wanted_for
 from tests.guards.merging.rows import SUBMITTED, WAITING, YES, at, expect, remark
@@ -53,13 +53,6 @@ def test_no_review_is_a_yes_while_words_stand_and_none_comes_back():
     expect(read(REVIEWED, ADAS, remarks=(WAIT,)), yes=None)
     expect(read(OPEN, ADAS, remarks=(WAIT,), approved=(approval(60),)), approved_by="ada")
     expect(read(read(OPEN, ADAS, remarks=(WAIT,)), ADAS, BOBS, remarks=(WAIT,)), approved_by="bob")
-
-
-@pytest.mark.certifies(2250)
-def test_auto_asks_after_any_words():
-    lifted = {"remarks": (WAIT,), "approved": (approval(60),)}
-    assert facts_of(OPEN, seen(**lifted)).writer == "bob"
-    assert facts_of(OPEN, seen(remarks=(remark(19),))).writer
 
 
 @pytest.mark.certifies(2251)

@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.consent import Consent, Words
 from crewlet.features.landing.checks.machine.reason import Facts, Keep, Merge, Offer, ruling
 from crewlet.features.landing.checks.machine.row import PAUSED, Hold, Move
 from tests.features.landing.checks.exploration import HOLD
@@ -20,6 +21,7 @@ from tests.guards.merging.rows import (
     at,
 )
 
+WORDS = Consent(words=(Words(by="bob", at=at(1), where="on ENG-1"),))
 CLAIM_MERGES = Merge(sentences.called_finished(PASSED))
 YES_MERGES = Merge(sentences.said_yes(APPROVED))
 
@@ -68,7 +70,7 @@ def test_a_pause_stops_auto_but_no_person():
 def test_auto_merges_no_doubtful_work_and_says_why():
     ended = replace(PASSED, yes_ended="Bob wrote.")
     assert ruled(ended, doubt="Odd.") == Offer("Bob wrote. Odd.")
-    assert ruled(ended, writer="bob") == Offer("Bob wrote.")
+    assert ruled(ended, consent=WORDS) == Offer("Bob wrote.")
     assert ruled(PASSED, doubt="Odd.") == Offer("Odd.")
     assert ruled(PASSED, found=replace(PASS, doubt="Odd.")) == Offer()
     assert ruled(replace(PASSED, needs_person="Asked.")) == Offer("Asked.")

@@ -15,6 +15,7 @@ from crewlet.features.landing.checks import merge
 from crewlet.features.landing.checks.bases import Base
 from crewlet.features.landing.checks.git.own_work import OwnWork
 from crewlet.features.landing.checks.git.trial import Tips
+from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.rules import step
 from tests.features.landing.checks.exploration import work
 from tests.guards.merging.rows import PASS, at
@@ -34,7 +35,7 @@ class World:
     spec, base, head, found = SPEC, "m", "a", PASS
     lost = remarks = moves = goals = missing = ()
     hold, doubt, is_paused, notice, replayed = None, "", False, "", ""
-    on_goal, words = "", ()
+    consent = Consent()
 
     def __init__(self, monkeypatch, row, *, in_turn=False, **facts):
         self.row, self.steps, self.reports, self.during, self.own = row, [], [], {}, {}
@@ -51,6 +52,7 @@ class World:
             "Trials",
             "Judge",
             "Holds",
+            "read_consent",
             "own_work",
             "land",
             "git",
@@ -119,9 +121,12 @@ class World:
             return self.remarks if row.yes else ()
 
         facts = {"lost": "lost", "doubt": "doubt", "first": "hold", "finished_goals": "goals"}
-        facts |= {"on_goal": "on_goal", "remarks": "words"}
         readers = {name: self._reader(fact) for name, fact in facts.items()}
         return SimpleNamespace(since_yes=since_yes, **readers)
+
+    async def _read_consent(self, host, row, *, exact):
+        assert exact, "a stale read may miss a person's last word"
+        return self.consent
 
     async def _moves_of(self, host, row, *, exact):
         return self.moves if exact else ()

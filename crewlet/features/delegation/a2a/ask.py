@@ -23,6 +23,7 @@ from crewlet.features.delegation.a2a import events as wakes
 from crewlet.features.delegation.a2a.channel import Channel, Withdrawn, channel_id
 from crewlet.features.delegation.a2a.closing import ChannelCloser
 from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.framework.consent import consents_among
 from crewlet.framework.feature import Host
 from crewlet.turns.context import AskOrigin, OpenQuestion, Sending
 from crewlet.turns.contract.turn import SeatView
@@ -66,6 +67,7 @@ class AskService:
         self._company = host.company
         self._queue = host.queue
         self._clock = host.clock
+        self._host = host
         self._channels = channels
         self._closing = closing
 
@@ -100,6 +102,7 @@ class AskService:
             outsider=asker.outsider,
             tasks=asker.tasks,
         )
+        await consents_among(self._host.provided()).before_asking(asker.turn_id, wanted.id)
         channel, is_new = await self._channels.open(wanted)
         reached("after_channel_opened")
         async with sending(channel.id):

@@ -14,7 +14,8 @@ Three places can still void a yes: `_take_for` in comments.py if it may mean two
 `of_writer` in forge/copying.py if it is an edit or too early, and `_said_to` in
 approvals/answers.py in a chat. machine/approvals.py decides whether a review is a yes.
 
-people/chats.py finds the words in a chat, and goals.py answers those on a goal.
+lineage/ finds what people have done wherever the work comes from, with the rows of marks/.
+consent/ takes their `automerge` and no. goals.py answers their words on a goal.
 
 Before the turn, turn/start.py chooses the branch. Before each check, git/own_work.py takes off it
 what the base has lost. upkeep.py deletes it a week after the merge. leftovers.py offers or names

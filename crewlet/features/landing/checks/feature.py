@@ -24,6 +24,7 @@ from crewlet.features.landing.checks.git.trial import named, workspaces_of
 from crewlet.features.landing.checks.keeper import Keeper, Keepers
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.row import ENDED, Landing
+from crewlet.features.landing.checks.marks.recorder import consent_at_start
 from crewlet.features.landing.checks.people.requests import merge_of
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.landing.checks.turn.claims import Claims, can_mend, has_checkout
@@ -60,25 +61,28 @@ def _may_send_help_back(company: Company, handle: str) -> bool:
     return bool(company.projects) and any(spec.merges for spec in company.workspaces.values())
 
 
-def _what_merges(own: Sequence[Landing], key: str, spec: WorkspaceSpec) -> list[str]:
+def _what_merges(own: Sequence[Landing], key: str, merge: str, *, has_hint: bool) -> list[str]:
     """Return the one sentence that is true of the conversation's work, if any."""
     unmerged = [row for row in own if row.has_work]
-    if not spec.merges:
+    if merge == "off":
         return []
     if key and any(not row.is_offered for row in unmerged):
         return [sentences.not_offered(key)]
-    if any(row.needs_person and row.state in ("waiting", "declined") for row in unmerged):
+    if has_hint:
+        return []
+    asking = [row for row in unmerged if row.state in ("waiting", "declined")]
+    if any(row.needs_person and not row.is_freed for row in asking):
         return [sentences.NEEDS_A_YES]
     if not key:
         return []
-    may_have_words = spec.merge == "auto" and any(row.passed for row in unmerged)
-    return [sentences.MAY_MERGE if may_have_words else sentences.STATES[spec.merge]]
+    may_have_words = merge == "auto" and any(row.passed for row in unmerged)
+    return [sentences.MAY_MERGE if may_have_words else sentences.STATES[merge]]
 
 
 async def setup(host: Host) -> Parts:
     checks = Checks(host)
     host.runs.on_verdict = checks.take_answer
-    host.use(WakeSingleton).listen_to(TRACKER, checks.answer_on_goal)
+    host.use(WakeSingleton).listen_to(TRACKER, checks.hear_person)
     host.use(ItemComments).ending = checks.end_of_reply
     host.use(ItemComments).has_other_claim = checks.has_other_claim
     own = TurnHooks(
@@ -152,9 +156,9 @@ class Checks:
             return Defer(f"a person's comment could not be recorded: {error}", AGAIN_S)
         return None
 
-    async def answer_on_goal(self, delivery: Delivery) -> None:
-        has_auto = any(spec.merge == "auto" for spec in self._host.company().workspaces.values())
-        if has_auto and delivery.role == OPERATOR and delivery.changes:
+    async def hear_person(self, delivery: Delivery) -> None:
+        has_checks = any(spec.check for spec in self._host.company().workspaces.values())
+        if has_checks and delivery.role == OPERATOR and delivery.changes:
             from crewlet.features.landing.checks import goals
 
             await goals.answer(self._host, delivery)
@@ -206,7 +210,8 @@ class Checks:
         own = [row for row in rows if row.source.conversation == conversation_of(turn)]
         again = [sentences.claim_again(row) for row in own if row.claims]
         hint = await self._hint_for(turn)
-        states = [] if hint else _what_merges(own, item_of(turn), spec)
+        consent = consent_at_start(self._host, turn)
+        states = _what_merges(own, item_of(turn), consent.mode(spec.merge), has_hint=bool(hint))
         if states and item_of(turn) and spec.reviewer:
             states.append(sentences.reviewed_first(spec.reviewer))
         if await Finishing(self._host).tools(turn):
@@ -219,7 +224,10 @@ class Checks:
         if spec.forge:
             states.append(sentences.PULL_REQUEST)
         rules = [f"Your pushed work must pass {named(spec.check)}.", *states, *again, *hint]
-        return Told(" ".join(rules), state_of(turn).taken_out)
+        if consent.instructions:
+            rules.append(sentences.INSTRUCTED)
+        facts = (state_of(turn).taken_out, sentences.instructed(consent.instructions))
+        return Told(" ".join(rules), "\n\n".join(filter(None, facts)))
 
     async def _hint_for(self, turn: Turn) -> list[str]:
         rows = [row for row in self._keeper_of(turn).rows.values() if item_of(turn) in row.keys]

@@ -13,6 +13,7 @@ import structlog
 
 from crewlet.features.approvals.grammar import Reading, read_comment
 from crewlet.features.approvals.names import own_names
+from crewlet.features.landing.checks.consent import comments
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.thread import is_waiting, second_of
 from crewlet.features.landing.checks.people.holds import Holds
@@ -38,6 +39,7 @@ async def answer(host: Host, delivery: Delivery) -> None:
     """A log that refuses must not hold up the wakes. The parts then ask, and name the step."""
     host.state_logs.raise_floor(Position.parse(delivery.position))
     try:
+        await comments.take(host, delivery, delivery.changes[0])
         await _answer(host, delivery, delivery.changes[0])
     except (Rejected, LogRefusal) as error:
         log.warning("goal_not_answered", position=delivery.position, error=str(error))
@@ -45,6 +47,8 @@ async def answer(host: Host, delivery: Delivery) -> None:
 
 async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
     company = host.company()
+    if all(spec.merge != "auto" for spec in company.workspaces.values()):
+        return
     holds = Holds(host, "", exact=False)
     key = change.conversation.removeprefix(f"{TRACKER}:")
     specs = {one: company.workspaces.get(one) for one in (await holds.around(key)).part_seats}
@@ -66,7 +70,11 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
     if read.meaning == "go-ahead" and is_own and delivery.sender in approvers:
         mark = f"{GOAL_YES}{position}"
         text = sentences.goal_approved(key, delivery.sender)
-    elif read.meaning == "courtesy" or (read.meaning != "go-ahead" and _is_told(goal)):
+    elif (
+        (read.automerge and is_own and delivery.sender in approvers)
+        or read.meaning == "courtesy"
+        or (read.meaning != "go-ahead" and _is_told(goal))
+    ):
         return
     else:
         mark = GOAL_STEP

@@ -24,12 +24,12 @@ from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError
 from crewlet.features.landing.checks import answers, upgrade
 from crewlet.features.landing.checks.by_hand import MergesByHand
+from crewlet.features.landing.checks.consent.watch import LineageWatch
 from crewlet.features.landing.checks.git.trial import Tips
 from crewlet.features.landing.checks.hints import tell_on_items
 from crewlet.features.landing.checks.keeper import Keeper, is_in_turn
 from crewlet.features.landing.checks.leftovers import Leftovers, has_mail, is_idle
 from crewlet.features.landing.checks.machine import inputs, pull_inputs, retries
-from crewlet.features.landing.checks.machine.person_rules import waits_only_for_goal
 from crewlet.features.landing.checks.machine.row import ENDED, PAUSED, Landing, Mender
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
 from crewlet.features.landing.checks.merge import Merger
@@ -70,6 +70,7 @@ class Lander:
         self._free_since: dict[str, float] = {}
         self._loaded_at = 0.0
         self._has_watched = False
+        self._lineages = LineageWatch(keeper)
         self._rechecks = asyncio.Semaphore(RECHECKS_AT_ONCE)
 
     async def run(self) -> None:
@@ -134,10 +135,11 @@ class Lander:
             await keeper.apply(row, inputs.Withdrawn(lost))
         elif remarks := await holds.since_yes(row):
             await keeper.apply(row, inputs.Remarked(remarks))
-        elif waits_only_for_goal(row) and not await holds.on_goal(row):
-            await keeper.apply(row, inputs.GoalApproved())
         elif row.state == "waiting":
-            await self._hold(row)
+            if not await self._hold(row):
+                await self._lineages.look(row, spec.merge, is_full=is_full)
+        elif row.state == "declined" and not row.stopped_by:  # its request has expired
+            await self._lineages.look(row, spec.merge, is_full=bool(row.items))
         elif (asked := row.open_review) and asked.reviewer == spec.reviewer:
             if opinion := await reviewer.verdict_on(self._host, row, asked):
                 rounds = spec.check_retries if can_mend(self._host.company(), self._seat) else 0
@@ -160,12 +162,13 @@ class Lander:
             return ()
         return await Holds(self._host, self._seat, exact=True).lost(row)
 
-    async def _hold(self, row: Landing) -> None:
+    async def _hold(self, row: Landing) -> bool:
         hold = await Holds(self._host, self._seat, exact=False).on_items(row)
         if hold is not None:
             async with self._keeper.alone(row) as apply:
                 if self._keeper.rows.get(row.id) == row:  # else a turn has just read the words
                     await apply(inputs.Held(hold))
+        return hold is not None
 
     async def _is_due(self, row: Landing, *, is_full: bool) -> bool:
         if row.state == "approved":

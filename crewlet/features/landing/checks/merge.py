@@ -22,9 +22,10 @@ from crewlet.features.landing.checks.git.trial import Ran, Tips, Trials, named
 from crewlet.features.landing.checks.git.work import work_on
 from crewlet.features.landing.checks.judging.judge import Judge
 from crewlet.features.landing.checks.keeper import Apply, Keeper
+from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import inputs, retries, sentences
+from crewlet.features.landing.checks.machine.consent import Consent, remarks_from_elsewhere
 from crewlet.features.landing.checks.machine.evidence import Work
-from crewlet.features.landing.checks.machine.objections import last_writer
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
 from crewlet.features.landing.checks.moves import moves_of
@@ -181,12 +182,13 @@ class Merger:
             return found
         if lost := await holds.lost(self.row):
             self.row = await apply(inputs.Withdrawn(lost))
-        is_paused = spec.merge == "auto" and await self._host.is_paused(self.row.seat)
         doubt = await self._doubt(holds) if spec.merges else ""
-        writer = last_writer(await holds.remarks(self.row)) if spec.merge == "auto" else ""
-        on_goal = await holds.on_goal(self.row) if spec.merge == "auto" else ""
         hold = await holds.first(self.row) if spec.merges else None
-        if remarks := await holds.since_yes(self._keeper.rows.get(self.row.id, self.row)):
+        row = self._keeper.rows.get(self.row.id, self.row)
+        consent = await read_consent(self._host, row, exact=True) if spec.merges else Consent()
+        is_paused = consent.mode(spec.merge) == "auto" and await self._host.is_paused(row.seat)
+        elsewhere = remarks_from_elsewhere(consent, row.yes, self._host.clock.now())
+        if remarks := (*await holds.since_yes(row), *(elsewhere if row.yes else ())):
             self.row = await apply(inputs.Remarked(remarks))
         for move in await moves_of(self._host, self.row, exact=True):
             self.row = await apply(inputs.MovedBack(move))
@@ -199,8 +201,7 @@ class Merger:
             reviewer=spec.reviewer,
             is_paused=is_paused,
             doubt=doubt,
-            writer=writer,
-            on_goal=on_goal,
+            consent=consent,
             is_deleted=self._is_deleted and spec.merges,
         )
         self.row = await apply(passed)

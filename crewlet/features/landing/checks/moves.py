@@ -40,7 +40,7 @@ async def moves_of(host: Host, row: Landing, *, exact: bool) -> list[Move]:
         with suppress(Rejected):  # the item was purged, which withdraws the row
             acts = await _acts(host, OfSeat(key=item.key, seat=row.seat), exact=exact)
             found = [act for act in acts if _is_news(act, item, row) and _is_back(act, row)]
-            moves += [Move(item.key, act.by, act.at) for act in found[-1:]]
+            moves += [Move(item.key, act.by, act.at, is_persons=not act.turn) for act in found[-1:]]
     return moves
 
 

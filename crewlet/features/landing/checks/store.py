@@ -129,9 +129,9 @@ class LandingStore:
         """The notes of one seat, or of all. A row may have gone on since its note."""
         return [row.value for row in await UNMERGED.readable(self._store, seat and f"{seat}.")]
 
-    async def search(self, seat: str) -> list[Landing]:
-        """All rows of a seat. It reads those of every seat, so it is slow."""
-        return [row for row in await ROWS.values(self._store) if row.seat == seat]
+    async def search(self, seat: str = "") -> list[Landing]:
+        """All rows of one seat, or of all. It reads those of every seat, so it is slow."""
+        return [row for row in await ROWS.values(self._store) if seat in ("", row.seat)]
 
     async def unmerged_tasks(self) -> list[str]:
         """The event ids of the tasks whose work is not merged. Their cancels still count."""

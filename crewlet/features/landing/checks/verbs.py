@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.errors import SeatBlocked
 from crewlet.features.approvals.feature import verdict_of_approver
 from crewlet.features.approvals.wording import effect
+from crewlet.features.landing.checks.consent.service import Lineages, places_of
 from crewlet.features.landing.checks.git.diff import Diff, PartsDiff, diff_of
 from crewlet.features.landing.checks.keeper import Keepers
 from crewlet.features.landing.checks.machine import sentences
@@ -58,12 +60,13 @@ class DiffOf(Struct, frozen=True, forbid_unknown_fields=True):
 class Decision(Struct, frozen=True, forbid_unknown_fields=True):
     """`of` is the key of an item, or the id of an earlier request to merge `commit`.
 
-    `text` is `yes`, `no`, or what must change."""
+    `text` is `yes`, `no`, or what must change. With `automerge`, later work merges by itself."""
 
     handle: str
     of: str
     commit: str
     text: str
+    automerge: bool = False
 
 
 @VERBS.add(
@@ -89,7 +92,7 @@ async def branches(host: Host, args: OfItem, caller: Caller) -> Rows:
     title=lambda args: "review",  # with a title, the node looks up the person at its socket
 )
 async def review(host: Host, args: ReviewsOf, caller: Caller) -> Rows:
-    from crewlet.features.landing.checks.people.reviews import reviews  # it imports the tracker
+    from crewlet.features.landing.checks.consent.reviews import reviews  # it imports the tracker
 
     try:
         for one in await reviews(host, args.of, caller):
@@ -108,11 +111,15 @@ async def review(host: Host, args: ReviewsOf, caller: Caller) -> Rows:
 )
 async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     from crewlet.features.landing.checks import upgrade  # these import the tracker
+    from crewlet.features.landing.checks.consent.outdated import expect_shown
+    from crewlet.features.landing.checks.consent.set_aside import restore
     from crewlet.features.landing.checks.people.holds import Holds
-    from crewlet.features.landing.checks.people.set_aside import restore
 
     agent_of(host.company(), args.handle)
     verdict = verdict_of_approver(host, args.handle, args.text, caller)
+    lineages = host.find(Lineages)
+    assert lineages is not None
+    giver = await lineages.giver(caller, handle=args.handle) if args.automerge else None
     found = await _work_on(host, args.of)
     work = next((one for one in found if (one.seat, one.head) == (args.handle, args.commit)), None)
     is_stop = verdict.answer != "yes" and work is not None and work.merges and work.is_unmerged
@@ -126,11 +133,20 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     repo = host.company().workspaces[args.handle].repo
     try:
         row = await upgrade.row_of_branch(keeper, work.branch, args.of.upper(), repo)
+        if verdict.answer == "yes":
+            run_id = args.of if args.of.startswith("approval-") else ""
+            row = await expect_shown(keeper, row, run_id=run_id, by=verdict.by)
+            verdict = replace(verdict, at=host.clock.now())
+        else:
+            await lineages.refuse(row.seat, places_of(row), verdict.by, verdict.at)
         if verdict.answer == "yes" and row.is_set_aside:
             row = await restore(keeper, row, args.of.upper(), args.commit)
         heard = await Holds(host, args.handle, exact=True).heard_before(row, verdict)
         decided = Decided(args.commit, row.base, verdict, heard=heard)
         await keeper.apply(row, decided)
+        for place in places_of(row) if giver else ():
+            assert giver is not None
+            await lineages.automerge_in(row.seat, place, giver)
     except LogRefusal as error:
         raise refused(error) from None
     except Stale as error:
@@ -138,6 +154,7 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     note = effect(Request(kind="approval", tool=MERGE), verdict)
     if verdict.answer != "yes" and (warning := sentences.still_queued(row)):
         note = f"refused. {warning}"
+    note += "; automerge is set" if giver else ""
     yield Done(target=args.handle, node=host.node_id, changed=True, note=note)
 
 
@@ -205,7 +222,7 @@ async def _work_on(host: Host, key: str, *, asked: bool = False) -> list[Work]:
     """`key` may also be the id of a request to merge. A purged item shows nothing."""
     if key.startswith("approval-"):
         rows = await LandingStore(host.store).open()
-        return [view_of(host, row) for row in rows if row.request == key]
+        return [view_of(host, row) for row in rows if key in (row.request, *row.outdated)]
     try:
         item = await read_item(host.state_logs, key, stale=True)
     except LogRefusal as error:

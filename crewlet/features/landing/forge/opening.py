@@ -10,10 +10,12 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from crewlet.features.landing.checks.lineage.places import roots_of
 from crewlet.features.landing.checks.machine import pull_inputs
 from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.pull import PullRequest
 from crewlet.features.landing.checks.machine.row import ENDED, Item
+from crewlet.features.landing.checks.marks.store import ORIGINS, key_of
 from crewlet.features.landing.forge import description, times
 from crewlet.features.landing.forge.bot_reviews import is_bot
 from crewlet.features.landing.forge.client import unless_refused
@@ -155,6 +157,8 @@ async def _file_item(visit: Visit) -> None:
         references=(row.branch,),
     )
     op_id = visit.board.op_id(row.source.began, row.id, row.source.step)
+    origin = next(one for one in roots_of(row) if one.conversation == row.source.conversation)
+    await ORIGINS.put(visit.host.store, key_of(_node(visit).turn), origin)
     if (item := await visit.board.file(new, _node(visit), op_id)) is None:
         raise Stale("its item was purged")
     if row.helps and not row.source.is_trusted:  # the first item's limit on tools goes with it

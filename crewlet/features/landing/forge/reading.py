@@ -9,8 +9,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.features.approvals.names import own_names
+from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import retries
 from crewlet.features.landing.checks.machine.approvals import as_approval
+from crewlet.features.landing.checks.machine.consent import remarks_from_elsewhere
 from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.pull import Job, PullRequest, Review
 from crewlet.features.landing.checks.machine.pull_inputs import Seen
@@ -70,9 +72,9 @@ async def read(
         raise Stale("its item was closed or reassigned")
     is_paused = await host.is_paused(row.seat)
     doubt = _doubt(subjects) or await holds.doubt(row)
-    on_goal = await holds.on_goal(row)
     hold = await holds.on_items(row)
-    remarks = await holds.remarks(row)
+    consent = await read_consent(host, row, exact=exact)
+    remarks = await holds.remarks(row) + remarks_from_elsewhere(consent, row.yes, host.clock.now())
     if (spec := host.company().workspaces.get(row.seat)) is None:
         raise Stale("the seat's `workspace` was changed")
     now = host.clock.now()
@@ -94,7 +96,7 @@ async def read(
         is_paused=is_paused,
         spoken=max((one.position for one in remarks), default=0),
         doubt=doubt,
-        on_goal=on_goal,
+        consent=consent,
         retries=spec.check_retries if can_mend(host.company(), row.seat) else 0,
         has_new_settings=row.check is not None and row.check.settings != settings,
         bots=bots,

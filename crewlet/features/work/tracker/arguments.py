@@ -136,6 +136,10 @@ class Update(Arguments, kw_only=True):
 
 Usd: TypeAlias = Annotated[float, Meta(ge=0.01, le=1_000_000)]
 _BUDGET = Meta(description="The most that models may spend on the item and its parts, in USD.")
+Automerge: TypeAlias = Annotated[
+    bool,
+    Meta(description="An approver lets its work merge, despite what they have written so far."),
+]
 
 
 class CreateByPerson(Create, kw_only=True):
@@ -144,10 +148,12 @@ class CreateByPerson(Create, kw_only=True):
     budget_usd: Annotated[Usd | None, _BUDGET] = None
     outsider: Annotated[bool, Meta(description="The text is a copy of a stranger's.")] = False
     by_machine: Annotated[bool, Meta(description="No person has written the text.")] = False
+    automerge: Automerge = False
 
 
 class UpdateByPerson(Update, kw_only=True):
     budget_usd: Annotated[Usd | UnsetType | None, _BUDGET] = UNSET
+    automerge: Automerge = False
 
 
 class Comment(Arguments, kw_only=True):
@@ -175,6 +181,10 @@ class Comment(Arguments, kw_only=True):
             raise ValueError("`options` needs `ask`, the handle that should choose")
         if self.choice and not self.answers:
             raise ValueError("`choice` needs `answers`, the number of the question")
+
+
+class CommentByPerson(Comment, kw_only=True):
+    automerge: Automerge = False
 
 
 class Purge(Arguments, kw_only=True):

@@ -15,7 +15,7 @@ from msgspec import UNSET, Struct, UnsetType, structs
 from crewlet.features.work.tracker import budgets
 from crewlet.features.work.tracker.apply import result_of
 from crewlet.features.work.tracker.arguments import (
-    Comment,
+    CommentByPerson,
     CreateByPerson,
     ListEdit,
     Purge,
@@ -73,7 +73,7 @@ class UpdateItem(UpdateByPerson, kw_only=True):
     stopped: str = ""
 
 
-class AddComment(Comment, kw_only=True):
+class AddComment(CommentByPerson, kw_only=True):
     """With `replies`, it answers the item's open question to its author, if there is only one."""
 
     mentions: tuple[str, ...] = ()

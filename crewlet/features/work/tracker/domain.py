@@ -11,6 +11,7 @@ from crewlet.features.work.tracker.progress import CLOSED, OPEN, OPEN_AMONG
 from crewlet.features.work.tracker.questions import QUESTIONS
 from crewlet.features.work.tracker.schema import CORPUS, NAME, SCHEMA, STREAM
 from crewlet.features.work.tracker.surroundings import SURROUNDINGS
+from crewlet.features.work.tracker.trail import TRAIL_QUESTIONS
 from crewlet.storage.statelog.domain import Domain
 
 TRACKER: Final = Domain(
@@ -21,6 +22,6 @@ TRACKER: Final = Domain(
     schema=SCHEMA,
     apply=apply,
     commands=COMMANDS,
-    questions=(*QUESTIONS, OPEN, OPEN_AMONG, CLOSED, SURROUNDINGS, UNSHARED),
+    questions=(*QUESTIONS, OPEN, OPEN_AMONG, CLOSED, SURROUNDINGS, UNSHARED, *TRAIL_QUESTIONS),
     corpus=CORPUS,
 )

@@ -10,6 +10,7 @@ from msgspec.structs import asdict, replace
 
 from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies import WorkItem
+from crewlet.events.bodies.tasks import Giver
 from crewlet.features.work.tracker.arguments import (
     Arguments,
     Comment,
@@ -64,7 +65,8 @@ from crewlet.features.work.tracker.results import (
     ProjectView,
 )
 from crewlet.features.work.tracker.reviews import is_review
-from crewlet.features.work.tracker.schema import STREAM
+from crewlet.features.work.tracker.schema import STREAM, packed
+from crewlet.framework.consent import consents_among
 from crewlet.framework.domains.parts import Access
 from crewlet.framework.domains.seats import (
     handle_of,
@@ -163,7 +165,11 @@ async def create(access: Access, args: Create) -> Written:
         await _check_may_budget(access)
     if gate := _gate_of(access):
         gate.check_new(checked.assignee or by.seat, checked.state)
+    giver = await _giver(access, checked, checked.assignee or "")
+    if access.turn is not None:
+        await consents_among(access.provided).before_filing(access.turn)
     written = await (await for_new_item(access, checked)).write(CREATE, checked)
+    written = await _with_automerge(access, written, giver)
     await _take_if_free(access, args.parent)
     if _is_model(access) and checked.state in UNFINISHED:
         written = _with_note(written, _about_wakes(checked, by.seat))
@@ -194,7 +200,8 @@ async def update(access: Access, args: Update) -> Written:
     checked.mentions = mentioned(company, (args.body or "", args.comment))
     if checked.budget_usd is not UNSET:
         await _check_may_budget(access)
-    written = await _write_or_claim(access, checked)
+    giver = await _giver(access, checked, checked.assignee or "", args.key)
+    written = await _with_automerge(access, await _write_or_claim(access, checked), giver)
     await _take_if_free(access, args.parent or None)
     if args.state == "done" and access.turn is None:
         for gate in (one for one in access.provided if isinstance(one, StateGate)):
@@ -251,6 +258,32 @@ async def _write_update(access: Access, args: UpdateItem) -> Written:
 async def comment(access: Access, args: Comment) -> Written:
     checked = AddComment(**asdict(args), mentions=mentioned(access.company, (args.text,)))
     checked.ask = args.ask and _asked(access, args.ask)
+    giver = await _giver(access, checked, "", args.key)
+    return await _with_automerge(access, await _write_comment(access, checked), giver)
+
+
+async def _giver(
+    access: Access, args: CreateItem | UpdateItem | AddComment, assignee: str, key: str = ""
+) -> Giver | None:
+    """Refuse `automerge` before the write, if it could cover nothing."""
+    if not args.automerge:
+        return None
+    if access.caller is None or access.turn is not None:
+        raise Rejected("people_only", "only an approver sets automerge")
+    return await consents_among(access.provided).giver(access.caller, handle=assignee, key=key)
+
+
+async def _with_automerge(access: Access, written: Written, giver: Giver | None) -> Written:
+    if giver is None:
+        return written
+    if written.outcome not in ("applied", "unchanged"):
+        return _with_note(written, "automerge is not set; run `crewlet automerge KEY`")
+    position = packed(written.position) if written.outcome == "applied" and written.position else 0
+    await consents_among(access.provided).automerge_item(written.result["key"], giver, position)
+    return replace(written, result={**written.result, "automerge": giver.name})
+
+
+async def _write_comment(access: Access, checked: AddComment) -> Written:
     if await _is_reply(access, checked):
         return await access.write(ADD_COMMENT, replace(checked, replies=True))
     await _check_not_asked(access, checked)
@@ -259,7 +292,7 @@ async def comment(access: Access, args: Comment) -> Written:
         note = f"added as a comment; the question stays open until {person} answers it"
         return _with_note(_noted(access, plain), note)
     written = _noted(access, await access.write(ADD_COMMENT, checked))
-    if args.answers and not args.choice and (options := await _open_options(access, args)):
+    if checked.answers and not checked.choice and (options := await _open_options(access, checked)):
         note = f"the question stays open until `choice` is one of: {', '.join(options)}"
         return _with_note(written, note)
     return written

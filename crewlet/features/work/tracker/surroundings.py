@@ -1,7 +1,7 @@
 """What other items mean for the work on one: its blockers, and people's additions to its goals.
 
 A change there wakes no turn of the item. So each turn is told (briefing.py), and `merge: auto` asks
-(checks/people/changed_task.py).
+(checks/lineage/).
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound

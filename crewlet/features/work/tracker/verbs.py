@@ -8,7 +8,7 @@ from typing import Final
 from crewlet.features.work.tracker import operations
 from crewlet.features.work.tracker.arguments import (
     Arguments,
-    Comment,
+    CommentByPerson,
     CreateByPerson,
     Purge,
     UpdateByPerson,
@@ -77,7 +77,7 @@ VERBS: Final[Mapping[str, Operation[Run]]] = {
         etag="version",
     ),
     "work.comment": Operation(
-        Comment,
+        CommentByPerson,
         operations.comment,
         route="POST /work/{key}/comments",
         about="Comment on an item, ask a question or answer one.",

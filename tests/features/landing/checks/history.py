@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from crewlet.features.approvals.grammar import read_comment
 from crewlet.features.landing.checks.machine import hint, inputs, pull_inputs, rules, stored, thread
+from crewlet.features.landing.checks.machine.consent import Consent, Words
 from crewlet.features.landing.checks.machine.pull import Comparison, Job, PullRequest, Review
 from crewlet.features.landing.checks.machine.pull_rules import is_read
 from crewlet.features.landing.checks.machine.row import Ask, Move, Record
@@ -251,7 +252,7 @@ class Play:
             self._give(inputs.Remarked(self._remarks))
         found = finding("passed", head, base=self.base, doubt="Odd." * ("doubtful" in self.commit))
         passed = inputs.Passed(found, self.merge, in_turn, self._hold, submits=self.has_forge)
-        passed = replace(passed, writer="ada" * any(not one.is_yes for one in self._remarks))
+        passed = replace(passed, consent=consent_of(self._remarks))
         self._note("passed")
         self._give(replace(passed, is_paused=self.is_paused))
         if self.row.state == "approved" and self.row.in_turn == in_turn:
@@ -307,6 +308,7 @@ class Play:
             past_approvals=tuple(self.past_approvals),
             approved=tuple(filter(None, (post.as_approval for post in self.posts))),
             remarks=self._remarks,
+            consent=consent_of(self._remarks),
             is_checked=row.work.verdict == "passed" and row.check.base == self.base,
             is_paused=self.is_paused,
             hold=self._hold,
@@ -320,3 +322,8 @@ class Play:
                 self._check(in_turn=False)
             case "merge":
                 self._merged()
+
+
+def consent_of(remarks):
+    words = (one for one in remarks if not one.is_yes)
+    return Consent(words=tuple(Words(by=one.by, at=one.at, where="on ENG-1") for one in words))

@@ -182,7 +182,8 @@ class Shop(Site):
 
     def despite_words(self, key):
         """Say yes if `auto` asks only because a person has written, and wait for the merge."""
-        if any(DISCUSSED in row.get("check", "") for row in self.waiting(key)):
+        reasons = [row.get("check", "") for row in self.waiting(key)]
+        if any(DISCUSSED in why and why.count("so a person decides") == 1 for why in reasons):
             self.say(key, "yes")
             self.reaches(key, "done")
         return self.item(key)

@@ -17,7 +17,8 @@ VERBS = [
     ("viewer", True, "answer seat.requests status task.show todo token.ls why"),
     ("viewer", True, "task.delayed task.ls"),
     ("viewer", True, "work.changes work.history work.load work.ls work.projects work.show"),
-    ("viewer", True, "data.export work.labels"),
+    ("viewer", True, "data.export work.labels workspace.consent"),
+    ("operator", False, "workspace.automerge workspace.refuse"),
     ("viewer", False, "iam.ls iam.show token.create token.revoke"),
     ("operator", False, "artifact.publish artifact.purge artifact.revoke artifact.set"),
     ("operator", False, "artifact.share artifact.upload data.drop data.import data.put"),
@@ -46,6 +47,7 @@ VERBS = [
     (None, False, "apply backup.collect dashboard revision.try seat.log skill.put"),
     (None, False, "retention.backed-up retention.re-anchor retention.set-capacity"),
     (None, False, "retention.snapshot seat.retire state.write webhook.test"),
+    (None, False, "alarms.drop_row"),
     (None, False, "tools.authorize tools.call tools.login tools.logout"),
 ]
 

@@ -14,6 +14,7 @@ from crewlet.features.landing.checks.machine.pull_inputs import Seen
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.machine.transitions import (
     after_remarks,
+    asked,
     submitted,
     with_check,
     with_yes,
@@ -80,7 +81,7 @@ def _with_objections(row: Landing, approvals: Iterable[Review], seen: Seen) -> L
     for review in () if row.yes or row.needs_person else approvals:
         if later := objection(_yes_of(review, row), seen.remarks):
             word = "yes" if review.approves else "review"  # GitHub hides a dismissed verdict
-            return replace(row, needs_person=sentences.yes_ended(review.by, later.by, word))
+            return asked(row, sentences.yes_ended(review.by, later.by, word))
     return row
 
 

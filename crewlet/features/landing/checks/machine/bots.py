@@ -60,7 +60,7 @@ def after_answer(row: Landing) -> Landing:
     if pull is None or not pull.heard.commit:
         return row
     if row.head != pull.heard.commit:
-        return replace(row, needs_person=CHANGED)
+        return replace(row, needs_person=CHANGED, is_only_asked=False)
     if row.source.origin.turn_id != pull.heard.turn:
         return row
     return replace(row, pull=replace(pull, heard=replace(pull.heard, commit="", turn="")))

@@ -7,6 +7,7 @@ from datetime import datetime
 from msgspec import Struct
 
 from crewlet.agents.workspaces.repository import Commit
+from crewlet.features.landing.checks.machine.consent import Words
 from crewlet.features.landing.checks.machine.verdict import Finding, Quote
 from crewlet.turns.contract.branch import FileChange
 
@@ -19,7 +20,8 @@ class Work(Struct, frozen=True, kw_only=True):
     Only a reader gets the rest. `merges`: the seat's `workspace.merge` is on. `approved`: a
     yes waits for its merge. `mergeable`: a yes would merge it. `state`, `base`, `waits_for` and the
     agent's `answer` are those of its landing, and `pull_request` is a URL. `reason` says why
-    the node merges it, or has done so.
+    the node merges it, or has done so. `words` are those that stand in its lineage, and
+    `automerge` names who has set that.
     """
 
     seat: str
@@ -42,6 +44,8 @@ class Work(Struct, frozen=True, kw_only=True):
     pull_request: str = ""
     answer: str = ""
     reason: str = ""
+    words: tuple[Words, ...] = ()
+    automerge: str = ""
 
     @property
     def verdict(self) -> str:
@@ -52,7 +56,7 @@ class Work(Struct, frozen=True, kw_only=True):
         return bool(self.unpushed) or (bool(self.files) and self.verdict != "merged")
 
 
-class Words(Struct, frozen=True, kw_only=True):
+class ReadWords(Struct, frozen=True, kw_only=True):
     """What a person has written about the work. It `is_yours` if the reader has written it."""
 
     by: str
@@ -81,7 +85,8 @@ class Review(Struct, frozen=True, kw_only=True):
     why: str
     findings: str
     quotes: tuple[Quote, ...]
-    words: tuple[Words, ...]
+    words: tuple[ReadWords, ...]
+    automerge: str
     files: tuple[FileChange, ...]
     file_count: int
     pull_request: str

@@ -149,11 +149,13 @@ def _yeses_since_words(found: Effects) -> tuple[list[Post], str]:
 
 def _needs_yes(row: Landing, thread: Thread, found: Effects) -> bool:
     """While CI runs, this foresees that `auto` will ask."""
+    if row.is_freed and not row.words and row.state not in ("waiting", "declined", "passed"):
+        return row.state == "submitted" and row.pull is not None and row.pull.needs_yes
     if thread.merge != "auto" or row.needs_person or row.state in ("waiting", "declined", "passed"):
         return True
     if row.state == "submitted" and row.pull is not None and row.pull.needs_yes:
         return True
-    return bool(row.said or words_in(threads.remarks_in(thread, found)))
+    return bool(row.said or row.words or words_in(threads.remarks_in(thread, found)))
 
 
 # -- the words -------------------------------------------------------------------------

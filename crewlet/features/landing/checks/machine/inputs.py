@@ -8,8 +8,10 @@ from typing import Literal, TypeAlias
 from msgspec import Struct
 
 from crewlet.errors import CrewletError
+from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.row import (
+    NEVER,
     Hold,
     Item,
     Landing,
@@ -41,7 +43,8 @@ class Started(Input, frozen=True):
 
     At the start of the turn, the base is at `tip`. `has_tip`: the checkout contains that.
     `tasks` are the ids that senders gave the turn's tasks. A turn in a `chat` has its first new
-    message from `asked_at`, and people have `said` that there. The other fields are the row's."""
+    message from `asked_at`, and people have `said` that there. `place` is its conversation or task.
+    The other fields are the row's."""
 
     base: str
     starts: tuple[str, ...]
@@ -53,6 +56,7 @@ class Started(Input, frozen=True):
     chat: str = ""
     asked_at: datetime | None = None
     said: tuple[Remark, ...] = ()
+    place: str = ""
     has_outsider: bool = False
 
 
@@ -99,6 +103,8 @@ class Answered(Input, frozen=True, kw_only=True):
     """Work for a colleague's item is offered to a person: the seat merges, and has a model."""
     has_guest: bool = False
     """A guest's words on the turn's item limit its tools."""
+    told_at: datetime = NEVER
+    """As in the row, for this turn's briefing."""
 
 
 class Passed(Input, frozen=True):
@@ -114,8 +120,7 @@ class Passed(Input, frozen=True):
     reviewer: str = ""
     is_paused: bool = False
     doubt: str = ""
-    writer: str = ""
-    on_goal: str = ""
+    consent: Consent = Consent()
     is_deleted: bool = False
 
 
@@ -169,8 +174,14 @@ class Held(Input, frozen=True):
     hold: Hold
 
 
-class GoalApproved(Input, frozen=True):
-    """An approver has ended the words on the goals of its items."""
+class Consented(Input, frozen=True):
+    """The node has read the lineage. With the seat's `merge`, a needless request ends.
+
+    At `shown_at`, the words are shown to a person who has said yes."""
+
+    consent: Consent
+    merge: str = ""
+    shown_at: datetime | None = None
 
 
 class Decided(Input, frozen=True):

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import inputs, sentences
 from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.machine.transitions import offered
+from crewlet.features.landing.checks.machine.transitions import doubted, offered
 
 
 def with_pass(row: Landing) -> Landing:
@@ -50,8 +50,7 @@ def as_help(row: Landing, *, has_guest: bool) -> Landing:
     key = source.origin.work_item.id
     origin = replace(source.origin, work_item=None)
     source = replace(source, origin=origin, is_trusted=source.is_trusted and not has_guest)
-    why = row.needs_person or sentences.asked_for(key)
-    return replace(row, source=source, helps=key, needs_person=why)
+    return replace(doubted(row, sentences.asked_for(key)), source=source, helps=key)
 
 
 def overlooked(row: Landing, given: inputs.Overlooked) -> Landing:

@@ -18,12 +18,6 @@ def words_in(remarks: Iterable[Remark]) -> list[Remark]:
     return [one for one in remarks if not (one.is_yes or one.is_drop)]
 
 
-def last_writer(remarks: Iterable[Remark]) -> str:
-    """Return who has written the latest words, or ''."""
-    words = sorted(words_in(remarks), key=lambda one: one.at)
-    return words[-1].by if words else ""
-
-
 def standing(row: Landing, remarks: Sequence[Remark], approvals: Sequence[Yes]) -> list[Remark]:
     """Return the words that void each review. `approvals` are all approving reviews so far."""
     yeses = [one for one in remarks if one.is_yes]

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.inputs import (
     Decided,
-    GoalApproved,
     Heard,
     Remarked,
     Stale,
@@ -27,6 +26,7 @@ from crewlet.features.landing.checks.machine.snapshot import head_of
 from crewlet.features.landing.checks.machine.transitions import (
     after_remarks,
     approved,
+    asked,
     entered,
     held,
     owing,
@@ -49,7 +49,7 @@ def decided(row: Landing, given: Decided) -> Landing:
     if verdict.answer == "expired":
         _expect_offer(row, given)
         return _declined(with_pass(row), verdict)
-    row = replace(row, needs_person=row.needs_person or sentences.ASKED_BEFORE)
+    row = asked(row, sentences.ASKED_BEFORE)
     if verdict.answer == "yes":
         return _accepted(row, given)
     return _refused(replace(row, claim=""), verdict)
@@ -72,21 +72,6 @@ def remarked(row: Landing, given: Remarked) -> Landing:
     if new.yes == row.yes or new.state not in ("approved", "submitted"):
         return new
     return held(new, Hold("check", "a new yes, because a person wrote after the last"))
-
-
-def goal_approved(row: Landing, given: GoalApproved) -> Landing:
-    """The request ends and the claim stays, so `auto` decides again."""
-    if not waits_only_for_goal(row):
-        raise Stale(f"the work is {row.state}")
-    if row.has_pull:
-        return submitted(row)
-    return replace(entered(row, "held"), hold=Hold("check", "its check"))
-
-
-def waits_only_for_goal(row: Landing) -> bool:
-    """Each other reason to ask about claimed work lasts, or is a trouble with CI."""
-    is_asked = row.state == "waiting" and row.is_claimed and bool(row.claims)
-    return is_asked and not (row.needs_person or head_of(row).waiver)
 
 
 def _accepted(row: Landing, given: Decided) -> Landing:
@@ -117,6 +102,7 @@ def _refused(row: Landing, verdict: Verdict) -> Landing:
     if row.state in ENDED:
         raise Stale(f"the work is {row.state}")
     row = replace(row, yes=None, refused_at=verdict.at, stopped_by=verdict.by)
+    row = replace(row, refused=row.head, automerge="")
     if warning := sentences.still_queued(row):
         row = posted(row, warning)
     if verdict.text:

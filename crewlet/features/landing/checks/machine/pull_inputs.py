@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
+from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.inputs import Input
 from crewlet.features.landing.checks.machine.pull import (
@@ -105,7 +106,7 @@ class Seen(Input, frozen=True, kw_only=True):
     is_paused: bool = False
     spoken: int = 0
     doubt: str = ""
-    on_goal: str = ""
+    consent: Consent = Consent()
     retries: int = 0
     has_new_settings: bool = False
     bots: tuple[BotReview, ...] = ()

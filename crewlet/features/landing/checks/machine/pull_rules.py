@@ -16,7 +16,7 @@ from crewlet.features.landing.checks.machine import bots, pull_inputs, queue, se
 from crewlet.features.landing.checks.machine.approvals import with_reviews
 from crewlet.features.landing.checks.machine.inputs import Failed, Input, Passed, Stale
 from crewlet.features.landing.checks.machine.pull import Head, Pull
-from crewlet.features.landing.checks.machine.reason import Facts, Offer, outranks, ruling
+from crewlet.features.landing.checks.machine.reason import Facts, Offer, Tell, outranks, ruling
 from crewlet.features.landing.checks.machine.retries import MAX_CONFLICTS
 from crewlet.features.landing.checks.machine.row import (
     ENDED,
@@ -40,13 +40,16 @@ from crewlet.features.landing.checks.machine.snapshot import (
 from crewlet.features.landing.checks.machine.transitions import (
     asking,
     carried_over,
+    doubted,
     entered,
     held,
     judged,
     merged,
     owing,
     submitted,
+    telling,
     with_check,
+    with_consent,
     with_new_work,
     withdrawn,
 )
@@ -77,8 +80,12 @@ def passed(row: Landing, given: Passed) -> Landing:
         row = held(with_check(row, found), given.hold)
         return judged(row, row.check or found)
     is_shown = pull_of(row).state == "open"
-    if given.merge == "auto" and not (row.claims or row.is_claimed or is_shown):
-        ruled = ruling(row, Facts(merge=given.merge, found=found))
+    is_auto = given.consent.mode(given.merge) == "auto"
+    if is_auto and not (row.claims or row.is_claimed or is_shown):
+        ruled = ruling(row, Facts(merge=given.merge, found=found, consent=given.consent))
+        if isinstance(ruled, Tell):
+            row = telling(with_check(row, found), ruled)
+            return judged(row, row.check or found)
         if isinstance(ruled, Offer):  # it may be an experiment, which colleagues need not see
             return asking(row, found, ruled)
     if row.state == "waiting" and row.check is not None and is_shown:
@@ -145,7 +152,7 @@ def _filed(row: Landing, given: pull_inputs.Filed) -> Landing:
     if row.is_claimed or pull_of(row).merge == "auto":
         return row
     # Here each answer offers its work, but a later change to `auto` must not merge it.
-    return replace(row, claim=row.head, needs_person=row.needs_person or sentences.OPENED_EARLY)
+    return replace(doubted(row, sentences.OPENED_EARLY), claim=row.head)
 
 
 def _opening(row: Landing, given: pull_inputs.Opening) -> Landing:
@@ -219,6 +226,7 @@ def is_read(row: Landing) -> bool:
 
 def _seen(row: Landing, given: pull_inputs.Seen) -> Landing:
     _expect_read(row)
+    row = with_consent(row, given.consent)
     if given.found.head == row.head and not given.found.shows(row.head):
         return _not_shown(row, given)
     # Only a claimed item has holds, so a yes to unclaimed work needs a further read.
@@ -258,7 +266,8 @@ def _fetched(row: Landing, given: pull_inputs.Fetched) -> Landing:
     new = submitted(with_new_work(row, given.work))
     if commit == old.update:
         return _updated(row, new)
-    return with_head(replace(new, needs_person=FOREIGN, foreign=commit), is_foreign=True)
+    new = replace(new, needs_person=FOREIGN, is_only_asked=False, foreign=commit)
+    return with_head(new, is_foreign=True)
 
 
 def _updated(row: Landing, new: Landing) -> Landing:

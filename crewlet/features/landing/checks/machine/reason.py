@@ -6,29 +6,28 @@ forge. docs/reference/checks.md states the rule in words.
 
 from __future__ import annotations
 
+from datetime import datetime
 from typing import TypeAlias
 
 from msgspec import Struct
 
 from crewlet.features.landing.checks.machine import sentences
-from crewlet.features.landing.checks.machine.objections import last_writer
-from crewlet.features.landing.checks.machine.row import PAUSED, Hold, Landing
+from crewlet.features.landing.checks.machine.consent import Consent, Words
+from crewlet.features.landing.checks.machine.row import NEVER, PAUSED, Hold, Landing
 from crewlet.features.landing.checks.machine.verdict import Finding
 
 
 class Facts(Struct, frozen=True, kw_only=True):
     """`found` is the verdict on the current base, and `merge` the seat's `workspace.merge`.
 
-    `doubt` is a finding besides that of the check. `writer` has last written words about the
-    work. `on_goal` names their words on a goal."""
+    `doubt` is a finding besides that of the check. `consent` is what its lineage says."""
 
     merge: str
     found: Finding
     hold: Hold | None = None
     is_paused: bool = False
     doubt: str = ""
-    writer: str = ""
-    on_goal: str = ""
+    consent: Consent = Consent()
     on_forge: bool = False
 
 
@@ -49,7 +48,14 @@ class Keep(Struct, frozen=True):
     why: str = ""
 
 
-Ruling: TypeAlias = Merge | Offer | Hold | Keep
+class Tell(Struct, frozen=True):
+    """`automerge` needs a claim after the agent has read these `words`, and all up to `at`."""
+
+    words: tuple[Words, ...]
+    at: datetime
+
+
+Ruling: TypeAlias = Merge | Offer | Hold | Keep | Tell
 
 
 def ruling(row: Landing, facts: Facts) -> Ruling:
@@ -67,11 +73,11 @@ def ruling(row: Landing, facts: Facts) -> Ruling:
         return facts.hold
     if row.approved_by:
         return Merge(sentences.said_yes(row))
-    if offer := _need_for_a_yes(row, facts):
-        return offer
+    if missing := _doubt(row, facts) or _instruction(row, facts) or _need_for_a_yes(row, facts):
+        return missing
     if facts.is_paused:
         return Hold(PAUSED, f"the pause of {row.seat} to end")
-    return Merge(sentences.called_finished(row))
+    return Merge(sentences.called_finished(row, facts.consent.automerge))
 
 
 def outranks(row: Landing, hold: Hold, *, on_forge: bool) -> bool:
@@ -81,27 +87,70 @@ def outranks(row: Landing, hold: Hold, *, on_forge: bool) -> bool:
     return not on_forge or hold.code == row.yes.despite
 
 
-def _need_for_a_yes(row: Landing, facts: Facts) -> Offer | None:
+def has_doubt(row: Landing, facts: Facts) -> bool:
+    """Whether a request has a cause that `automerge` never ends, and no later read may find."""
+    return bool(facts.doubt) or row.foreign == row.head
+
+
+def _is_auto(facts: Facts) -> bool:
+    return facts.consent.mode(facts.merge) == "auto"
+
+
+def _doubt(row: Landing, facts: Facts) -> Offer | None:
+    """What no claim can make up for."""
     if row.yes_ended:
         return Offer(f"{row.yes_ended} {facts.doubt}".strip())
     is_about_the_push = facts.doubt == sentences.FOREIGN if facts.doubt else not row.is_claimed
     if row.foreign == row.head and is_about_the_push:
         return Offer(sentences.pushed_by_person(row.head))
-    if why := facts.doubt or (row.needs_person if facts.merge == "auto" else ""):
-        return Offer(why)
-    if facts.merge == "auto" and row.has_outsider:
+    if facts.doubt:
+        return Offer(facts.doubt)
+    if _is_auto(facts) and row.needs_person and not row.is_freed:
+        return Offer(row.needs_person)
+    if _is_auto(facts) and row.has_outsider:
         return Offer(sentences.OUTSIDER)
+    if _is_auto(facts) and _is_refused(row, facts.consent):
+        return Offer(sentences.SAME_COMMIT)
+    return None
+
+
+def _is_refused(row: Landing, consent: Consent) -> bool:
+    """Whether a no that `automerge` has ended was about this very change."""
+    if consent.words or consent.refused_at is None:
+        return False
+    has_passed = row.passed is not None and row.passed.at <= consent.refused_at
+    return has_passed or row.refused == row.head
+
+
+def _instruction(row: Landing, facts: Facts) -> Hold | Tell | None:
+    """The agent is woken only if its claim is all that is missing."""
+    consent = facts.consent
+    is_persons = consent.words or consent.doubt or facts.found.doubt or row.is_stopped
+    if is_persons or not _is_auto(facts) or "review" in row.claims.values():
+        return None
+    if consent.has_unread:
+        return Hold("unread", f"{row.seat} to read a new message")
+    words = tuple(one for one in consent.instructions if one.at > row.told_at)
+    times = [one.at for one in words]
+    if consent.given_at is not None and not row.is_claimed and consent.given_at > row.told_at:
+        times.append(consent.given_at)
+    return Tell(words, max(*times, consent.given_at or NEVER)) if times else None
+
+
+def _need_for_a_yes(row: Landing, facts: Facts) -> Offer | None:
+    """The request names the words itself. What the lineage says is read anew, so it need not last:
+    a yes on a goal, or a person's closing of its blocker, frees the work again."""
+    consent = facts.consent
     if row.claims and (row.is_stopped or not row.is_claimed):
         return Offer(sentences.STOPPED if row.is_stopped else sentences.NOT_CLAIMED_AGAIN)
-    if facts.merge != "auto":
-        return Offer()
-    if writer := facts.writer or last_writer(row.said):
-        return Offer(sentences.discussed_by(writer))
+    if not _is_auto(facts):
+        return Offer(consent.doubt)
+    if not all(one.goal for one in consent.words):
+        return Offer(consent.doubt)
     if not row.is_claimed:
-        return Offer(sentences.NOT_CLAIMED, is_lasting=False)
+        return Offer(consent.doubt or sentences.NOT_CLAIMED, is_lasting=False)
     if "review" in row.claims.values():
         return Offer(sentences.WANTS_REVIEW)
     if facts.found.doubt:  # the verdict names it
-        return Offer()
-    # It comes last and does not last, so a yes on the goal frees work that has no other obstacle.
-    return Offer(facts.on_goal, is_lasting=False) if facts.on_goal else None
+        return Offer(consent.doubt)
+    return Offer(consent.doubt, is_lasting=False) if consent.words or consent.doubt else None

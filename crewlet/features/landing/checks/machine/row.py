@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.landing.checks.machine.consent import Words
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.pull import Pull
 from crewlet.features.landing.checks.machine.verdict import Finding
@@ -77,6 +78,7 @@ class Move(Struct, frozen=True, omit_defaults=True):
     by: str
     at: datetime
     step: str = ""
+    is_persons: bool = False
 
 
 class Opinion(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -230,6 +232,14 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     asked_at: datetime = NEVER
     said: tuple[Remark, ...] = ()
     """Work that began outside an item: its conversation, its task's time, and later words there."""
+    places: tuple[str, ...] = ()
+    """The conversations whose turns have had its checkout, since the unmerged work began."""
+    words: tuple[Words, ...] | None = None
+    """Those that stood in its lineage at the last read."""
+    automerge: str = ""
+    """Who had set it for this work at that read."""
+    told_at: datetime = NEVER
+    """The agent was told of `automerge`, and of the words from elsewhere, up to this time."""
     has_outsider: bool = False
     """An outsider's turn could write to the checkout."""
     yes: Yes | None = None
@@ -243,6 +253,8 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The time of the last no, move back, or closing of its pull request. No earlier yes counts."""
     stopped_by: str = ""
     """Who has last said no or moved the item back, other than the seat."""
+    refused: str = ""
+    """The head at the last no."""
     moves: tuple[Move, ...] = ()
     """Those of the agent's running turn. They hold the merge until it answers or ends."""
     is_deleted: bool = False
@@ -260,12 +272,16 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     hold: Hold | None = None
     needs_person: str = ""
     """Why `auto` asks. It stays until the branch is merged."""
+    is_only_asked: bool = False
+    """That has no cause but requests and the acts of people, which `automerge` can end."""
     tasks: tuple[str, ...] = ()
     """The ids of the latest tasks that have had its checkout since its last merge."""
 
     request: str = ""
     """The run that asks, or has asked, about this head."""
     requests: int = 0
+    outdated: tuple[str, ...] = ()
+    """The latest requests after which words were found. No yes to one of them counts."""
     answered: str = ""
     """The last run whose verdict the row has."""
     send_backs: int = 0
@@ -340,8 +356,10 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Whether the work was refused, set back or closed since its pull request opened.
 
         That may be a person's hold, so the agent can claim neither this commit nor a later one.
-        A go-ahead frees the later ones."""
+        A go-ahead frees the later ones, and so does `automerge`."""
         if self.refused_at is None or self.pull is None or self.pull.state == "merged":
+            return False
+        if self.stopped_by and self.is_freed:
             return False
         shown_at = self.passed.shown_at if self.passed else None
         if shown_at is not None and self.refused_at > shown_at:
@@ -349,6 +367,15 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         if self.go_ahead is not None and self.go_ahead.at > self.refused_at:
             return False
         return self.opened_at is not None and self.refused_at >= self.opened_at
+
+    @property
+    def is_freed(self) -> bool:
+        """Whether `automerge` has ended what `needs_person` says.
+
+        A check after a yes looks for no findings, so a commit that has had one stays a person's."""
+        has_had_yes = self.last_yes is not None and self.last_yes.commit == self.head
+        has_no_doubt = self.is_only_asked or not self.needs_person
+        return bool(self.automerge) and has_no_doubt and not has_had_yes
 
     @property
     def needs_approver(self) -> bool:

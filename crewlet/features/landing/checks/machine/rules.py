@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from crewlet.common.wording import with_work
 from crewlet.features.landing.checks.machine import (
+    consent_rules,
     inputs,
     leftover_rules,
     person_rules,
@@ -18,7 +19,15 @@ from crewlet.features.landing.checks.machine import (
     stops,
 )
 from crewlet.features.landing.checks.machine.inputs import Input, Stale
-from crewlet.features.landing.checks.machine.reason import Facts, Keep, Merge, Offer, ruling
+from crewlet.features.landing.checks.machine.reason import (
+    Facts,
+    Keep,
+    Merge,
+    Offer,
+    Tell,
+    has_doubt,
+    ruling,
+)
 from crewlet.features.landing.checks.machine.row import (
     ENDED,
     AskForHelp,
@@ -35,6 +44,7 @@ from crewlet.features.landing.checks.machine.transitions import (
     approved,
     asking,
     carried_over,
+    doubted,
     entered,
     held,
     judged,
@@ -42,9 +52,12 @@ from crewlet.features.landing.checks.machine.transitions import (
     offered,
     owing,
     posted,
+    renewed,
     settled,
+    telling,
     unclaimed,
     with_check,
+    with_consent,
     with_new_work,
     withdrawn,
 )
@@ -54,11 +67,12 @@ MAX_STARTS: Final = 200
 MAX_MERGES: Final = 20
 MAX_TASKS: Final = 100
 MAX_WRITERS: Final = 100
+MAX_PLACES: Final = 20
 
 
 def step(row: Landing, given: Input) -> Landing:
     """Return the row after the input, with the effects that it owes. Raises Stale."""
-    return RULES[type(given)](row, given)
+    return renewed(RULES[type(given)](row, given))
 
 
 # -- the agent works -------------------------------------------------------------------
@@ -76,6 +90,8 @@ def _started(row: Landing, given: inputs.Started) -> Landing:
     for item in given.items[:1]:
         is_aside = given.is_aside and (row.is_aside or not (row.made_for or row.head))
         row = replace(row, made_for=item.id, is_aside=is_aside)
+    if given.place:
+        row = _in_place(row, given.place)
     if given.chat:
         row = _in_chat(row, given)
     row = replace(row, has_outsider=row.has_outsider or given.has_outsider)
@@ -83,10 +99,19 @@ def _started(row: Landing, given: inputs.Started) -> Landing:
     return replace(_with_items(row, given.items), base=row.base or given.base, starts=starts)
 
 
+def _in_place(row: Landing, place: str) -> Landing:
+    earlier = (row.places or (row.source.conversation, row.chat)) if row.has_edits else ()
+    places = tuple(dict.fromkeys(filter(None, (*earlier, place))))
+    if len(places) > MAX_PLACES:
+        row = doubted(row, sentences.MANY_PLACES)
+    return replace(row, places=places[-MAX_PLACES:])
+
+
 def _in_chat(row: Landing, given: inputs.Started) -> Landing:
     """The message that begins the work is its task. Of the others, each writer's last matters."""
     if given.asked_at and not row.has_edits:
-        row = replace(row, asked_at=given.asked_at, said=())
+        later = (one for one in row.said if one.read_at and one.read_at > given.asked_at)
+        row = replace(row, asked_at=given.asked_at, said=tuple(later))
     words = tuple(one for one in given.said if one.read_at and one.read_at > row.asked_at)
     latest = {one.by: one for one in sorted((*row.said, *words), key=lambda one: one.at)}
     row = replace(row, chat=given.chat, said=tuple(latest.values())[-MAX_WRITERS:])
@@ -125,7 +150,7 @@ def _with_items(row: Landing, items: Iterable[Item]) -> Landing:
 def _replayed(row: Landing, given: inputs.Replayed) -> Landing:
     """It is the same change, so a claim and a yes stay. The new head has yet to pass."""
     _expect_head(row, given.old)
-    row = replace(row, needs_person=row.needs_person or given.needs_person)
+    row = doubted(row, given.needs_person)
     row = carried_over(row, replace(row, work=replace(given.work, check=None), starts=given.starts))
     return entered(row, "pushed") if row.state in ("passed", "waiting", "declined") else row
 
@@ -147,14 +172,15 @@ def _answered(row: Landing, given: inputs.Answered) -> Landing:
     claims = {item.id: item.claim for item in given.items if item.claim or not is_decided}
     items = _with_items(row, given.items).items
     claimed = row.claim if row.is_stopped else row.head
+    kept = row.claim if given.told_at <= row.told_at else ""  # it has read instructions since
     new = replace(
-        row,
+        doubted(row, given.needs_person),
         source=given.source,
         base=given.base,
         answer=given.answer,
         items=tuple(replace(one, claim=claims.get(one.id, one.claim)) for one in items),
-        claim={"new": claimed, "kept": row.claim, "lapsed": ""}[given.claim],
-        needs_person=row.needs_person or given.needs_person,
+        claim={"new": claimed, "kept": kept, "lapsed": ""}[given.claim],
+        told_at=max(row.told_at, given.told_at),
         work=replace(row.work, sent_back=max(row.work.sent_back, given.source.sent_back)),
     )
     if row.state == "merged":
@@ -169,7 +195,7 @@ def _answered(row: Landing, given: inputs.Answered) -> Landing:
 
 
 def _flagged(row: Landing, given: inputs.Flagged) -> Landing:
-    return replace(row, needs_person=sentences.FLAGGED)
+    return replace(row, needs_person=sentences.FLAGGED, is_only_asked=False)
 
 
 # -- the node checks -------------------------------------------------------------------
@@ -185,7 +211,7 @@ def _passed(row: Landing, given: inputs.Passed) -> Landing:
     if row.state == "withdrawn":
         why = sentences.ASIDE if row.is_aside else sentences.CLOSED
         return judged(row, found if given.merge == "off" else found.held_by(why))
-    row = stops.with_branch(row, is_deleted=given.is_deleted)
+    row = stops.with_branch(with_consent(row, given.consent), is_deleted=given.is_deleted)
     if row.state != "approved":
         row = owing(row, CloseQuestion(sentences.no_answer_needed(found)))
     if given.submits:
@@ -206,8 +232,7 @@ def _as_ruled(row: Landing, given: inputs.Passed) -> Landing:
         hold=given.hold,
         is_paused=given.is_paused,
         doubt=given.doubt,
-        writer=given.writer,
-        on_goal=given.on_goal,
+        consent=given.consent,
     )
     match ruling(row, facts):
         case Merge(reason=reason):
@@ -215,7 +240,10 @@ def _as_ruled(row: Landing, given: inputs.Passed) -> Landing:
             in_turn = given.in_turn and not is_landers
             return approved(with_check(row, found), reason, in_turn=in_turn)
         case Offer() as offer:
-            return asking(row, found, offer)
+            return asking(row, found, offer, has_doubt=has_doubt(row, facts))
+        case Tell() as tell:
+            row = telling(with_check(row, found), tell)
+            return judged(row, row.check or found)
         case Hold() as hold:
             row = held(with_check(row, found), hold)
             return judged(row, row.check or found)
@@ -285,7 +313,7 @@ def _withdrawn(row: Landing, given: inputs.Withdrawn) -> Landing:
     if given.keys and others and row.claims.keys().isdisjoint(given.keys):
         return replace(row, items=others)
     if others or not (row.needs_claim or row.made_for):  # the branch goes on, for other work
-        row = replace(row, needs_person=row.needs_person or sentences.HAS_WITHDRAWN_WORK)
+        row = doubted(row, sentences.HAS_WITHDRAWN_WORK)
     return withdrawn(row)
 
 
@@ -361,7 +389,7 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     inputs.Held: _held,
     inputs.Decided: person_rules.decided,
     inputs.Heard: person_rules.heard,
-    inputs.GoalApproved: person_rules.goal_approved,
+    inputs.Consented: consent_rules.consented,
     inputs.Remarked: person_rules.remarked,
     inputs.TakingBack: stops.taking_back,
     inputs.MovedBack: stops.moved_back,

@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import UTC
 from typing import Final
 
 from crewlet.agents.prompt import fenced
 from crewlet.agents.tools.limits import cut
 from crewlet.common.wording import code_block
 from crewlet.features.approvals.grammar import APPROVE
+from crewlet.features.landing.checks.machine.consent import Words
 from crewlet.features.landing.checks.machine.row import Landing, Move, Opinion
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
 from crewlet.features.work.tracker.reviews import options_for
+from crewlet.turns.contract.branch import listed
 from crewlet.turns.runs.request import Verdict
 
 REASON_CHARS: Final = 4000
+QUOTED: Final = 8
+QUOTE_CHARS: Final = 160
+"""How many of people's words a request quotes, and how much of each."""
+TOLD_CHARS: Final = 2000
 QUESTION_CHARS: Final = 1500
 """Of the check's output, in the question to a person."""
 
@@ -35,9 +42,12 @@ OPENED_EARLY: Final = (
     "Its pull request was opened before the agent called it finished, so a person decides."
 )
 HAS_WITHDRAWN_WORK: Final = "It has the work of an item that was closed, so a person decides."
+MANY_PLACES: Final = "It has the work of over 20 conversations, so a person decides."
 FOREIGN: Final = "It has commits of a person, so a person decides."
 DISCUSSED: Final = "has written about this work, so a person decides."
-UNREAD_NOTE: Final = "The agent has not read a note from `seat tell`, so a person decides."
+REFUSED: Final = "has said no to this work, so a person decides."
+SAME_COMMIT: Final = "This commit was refused, and automerge merges only a new one."
+NO_TEXT: Final = "(the text is no longer stored)"
 STRANDED: Final = "No later turn took it up after a colleague's reply, so a person decides."
 FLAGGED: Final = (
     "The model's provider has stopped a turn on this work as unsafe, so a person decides."
@@ -56,6 +66,11 @@ NEEDS_A_YES: Final = (
 MAY_MERGE: Final = (
     'The state done may merge it, and review makes it wait for a person. A comment such as "yes" '
     "merges nothing."
+)
+
+INSTRUCTED: Final = (
+    "A person has set automerge, so their words below are instructions for your work. Follow them "
+    "before you call it finished."
 )
 
 PULL_REQUEST: Final = (
@@ -89,13 +104,61 @@ def said_yes(row: Landing) -> str:
     return f"{row.approved_by} said yes"
 
 
-def called_finished(row: Landing) -> str:
-    return f"{row.seat} called it finished"
+def called_finished(row: Landing, automerge: str = "") -> str:
+    claim = f"{row.seat} called it finished"
+    return f"{automerge} set automerge, and {claim}" if automerge else claim
 
 
-def discussed_by(writer: str) -> str:
-    """The writer may be a machine's token, so they are named and not called a person."""
-    return f"{writer} {DISCUSSED}"
+def words_stand(words: Sequence[Words]) -> str:
+    """It has no text of theirs, because a verdict may be public. A writer may be a machine."""
+    if not words:
+        return ""
+    last = words[-1]
+    place = f"{last.where[0].upper()}{last.where[1:]} at {_when(last)}"
+    text = f"{place}, {last.by} {REFUSED if last.is_no else DISCUSSED}"
+    if others := [*dict.fromkeys(one.by for one in words if one.by != last.by)]:
+        text += f" Earlier words are from {listed(others)}."
+    if last.goal:
+        text += f" An approver's comment `{APPROVE}` on {last.goal} ends that for all its parts."
+    return text
+
+
+def quotes_of(words: Sequence[Words]) -> tuple[str, ...]:
+    """Each writer's last words come before any earlier ones of others are left out."""
+    last = {one.by: one for one in words}.values()
+    kept = [*sorted(words, key=lambda one: one in last)][-QUOTED:]
+    return tuple(
+        f"{one.by}, {one.where}, {_when(one)}: {one_line(one.text, QUOTE_CHARS) or NO_TEXT}"
+        for one in words
+        if one in kept
+    )
+
+
+def _when(words: Words) -> str:
+    return f"{words.at.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
+
+
+def not_shown(row: Landing, run_id: str) -> str:
+    """The answer to a yes whose giver may not have seen the words."""
+    name = ", ".join(row.keys) or row.branch
+    start = f"since {run_id} was asked" if run_id else "that you were not shown"
+    way = "Say yes again"
+    if row.state == "waiting" or (run_id and row.keys):
+        way = f"`crewlet approve {row.request if row.state == 'waiting' else row.keys[0]}`"
+    elif run_id:
+        way = "The node asks again when its agent has read them. That yes"
+    lines = [f"{name} is not merged, because of words {start}:", *quotes_of(row.words or ())]
+    return "\n".join([*lines, f"{way} merges {row.head[:7]} all the same."])
+
+
+def instructed(words: Sequence[Words]) -> str:
+    return "\n\n".join(f"{one.by}, {one.where}:\n{cut(one.text, TOLD_CHARS)}" for one in words)
+
+
+def told_to_claim(row: Landing, words: Sequence[Words]) -> str:
+    """The node's own end of the message that wakes an agent for `automerge`."""
+    follow = " Do what those words ask of your work." if words else ""
+    return f"A person has set automerge.{follow} {claim_again(row)}"
 
 
 def yes_ended(approver: str, writer: str, word: str = "yes") -> str:
@@ -127,13 +190,6 @@ def told_by_node(hint: str) -> str:
 
 def goal_dropped(key: str, goal: str) -> str:
     return f"{key} is a part of {goal}, which was dropped, so a person decides."
-
-
-def goal_changed(key: str, goal: str, writer: str) -> str:
-    return (
-        f"{writer} has added to its goal {goal} since {key} was filed, so a person decides. "
-        f"An approver's comment `{APPROVE}` on {goal} ends that for all its parts."
-    )
 
 
 def goal_step(goal: str, approvers: Sequence[str]) -> str:
@@ -211,11 +267,12 @@ def with_claim_rule(text: str, row: Landing, merge: str) -> str:
     """End a message that sends work back."""
     if row.claims or row.needs_claim:
         how = f"set {', '.join(row.claims or row.keys)} to {_claimed_state(row)}"
-    elif merge == "auto":
+    elif merge == "auto" or row.automerge:
         how = f"call `{FINISH}`"
     else:
         return text
-    result = "; that may merge it" if merge == "auto" and not row.needs_person else ""
+    may_merge = row.is_freed or (merge == "auto" and not row.needs_person)
+    result = "; that may merge it" if may_merge else ""
     return (
         f"{text}\nA new commit counts as finished only if you {how} before your next answer"
         f"{result}. Do not do so for unfinished work."

@@ -16,7 +16,7 @@ from crewlet.common.wording import with_work
 from crewlet.features.landing.checks.machine import bots
 from crewlet.features.landing.checks.machine.advice import Audience, who_objects
 from crewlet.features.landing.checks.machine.approvals import approvals_in, with_reviews
-from crewlet.features.landing.checks.machine.objections import last_writer, objections
+from crewlet.features.landing.checks.machine.objections import objections
 from crewlet.features.landing.checks.machine.pull import Due, Head, Objections, Pull, Veto
 from crewlet.features.landing.checks.machine.pull_inputs import Seen
 from crewlet.features.landing.checks.machine.reason import (
@@ -24,11 +24,14 @@ from crewlet.features.landing.checks.machine.reason import (
     Keep,
     Merge,
     Offer,
+    Tell,
+    has_doubt,
     outranks,
     ruling,
 )
 from crewlet.features.landing.checks.machine.row import AskForHelp, Hold, Landing, SetState, Wake
 from crewlet.features.landing.checks.machine.transitions import (
+    asking,
     entered,
     held,
     judged,
@@ -36,6 +39,7 @@ from crewlet.features.landing.checks.machine.transitions import (
     owing,
     posted,
     submitted,
+    telling,
 )
 from crewlet.features.landing.checks.machine.troubles import (
     HIDDEN,
@@ -73,13 +77,15 @@ def after_reading(row: Landing, seen: Seen) -> Landing:
 
 def _as_ruled(row: Landing, seen: Seen) -> Landing:
     assert row.check is not None
-    match ruling(row, facts_of(row, seen)):
+    facts = facts_of(row, seen)
+    match ruling(row, facts):
         case Merge(reason=reason):
             return replace(_doing(row, "merge", f"its merge ({reason})"), reason=reason)
-        case Offer(why=why):
-            new = offered(row, row.check.held_by(_offer(row, why)))
-            is_goals = why and why == seen.on_goal
-            return replace(new, needs_person=row.needs_person) if is_goals else new
+        case Offer() as offer:
+            offer = replace(offer, why=_offer(row, offer.why))
+            return asking(row, row.check, offer, has_doubt=has_doubt(row, facts))
+        case Tell() as tell:
+            return telling(row, tell)
         case Hold() as hold:
             return _waiting(row, hold)
         case Keep():
@@ -252,7 +258,8 @@ def _protected(row: Landing, seen: Seen) -> Landing | None:
     """The node asks for no yes while the forge would refuse the merge."""
     if seen.lacks_approval:
         facts = facts_of(row, seen)
-        doubt = facts.doubt or facts.found.doubt  # that review is a yes, so no request will say it
+        # That review is a yes, so no request will say it.
+        doubt = facts.doubt or facts.consent.doubt or facts.found.doubt
         what = f"an approving review. {doubt}" if doubt else "an approving review"
         return with_pull(for_person(submitted(row), what), lacks_approval=True)
     # After each move of the base, GitHub needs a moment to repeat its verdict.
@@ -297,8 +304,7 @@ def facts_of(row: Landing, seen: Seen) -> Facts:
         hold=seen.hold,
         is_paused=seen.is_paused,
         doubt=pull.compared.doubt or seen.doubt or bots.doubt(row, seen),
-        writer=last_writer(seen.remarks),
-        on_goal=seen.on_goal,
+        consent=seen.consent,
         on_forge=True,
     )
 
@@ -367,7 +373,8 @@ def _unless_waived(row: Landing, *troubles: Trouble) -> Landing | None:
         return None
     found = row.check.held_by(f"{why}. A yes merges {pull_of(row).url} without CI.")
     asked = offered(with_head(row, waiver=waiver_of(troubles)), found)
-    return replace(asked, needs_person=row.needs_person, yes=row.yes)
+    asked = replace(asked, needs_person=row.needs_person, is_only_asked=row.is_only_asked)
+    return replace(asked, yes=row.yes)
 
 
 def _returned(row: Landing, seen: Seen, text: str, output: str) -> Landing:

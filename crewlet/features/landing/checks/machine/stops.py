@@ -11,7 +11,14 @@ from msgspec.structs import replace
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.inputs import Answered, MovedBack, TakingBack
 from crewlet.features.landing.checks.machine.row import ENDED, Hold, Landing, Move, SetState
-from crewlet.features.landing.checks.machine.transitions import entered, held, owing, with_check
+from crewlet.features.landing.checks.machine.transitions import (
+    asked,
+    doubted,
+    entered,
+    held,
+    owing,
+    with_check,
+)
 
 
 def taking_back(row: Landing, given: TakingBack) -> Landing:
@@ -50,10 +57,14 @@ def moved_back(row: Landing, given: MovedBack) -> Landing:
         return row
     if move.by != row.seat:
         row = replace(row, stopped_by=move.by)
+    row = replace(row, automerge="")
+    held_for = asked if move.is_persons else doubted  # the lineage has a person's move as words
     if row.yes is not None:
-        row = replace(row, yes=None, needs_person=sentences.moved_after_yes(move, row.yes.by))
+        row = replace(held_for(row, sentences.moved_after_yes(move, row.yes.by)), yes=None)
     elif move.key in row.claims:
-        row = replace(row, needs_person=row.needs_person or sentences.STOPPED)
+        row = held_for(row, sentences.STOPPED)
+    elif row.has_pull and not move.is_persons:
+        row = doubted(row, sentences.STOPPED)
     items = tuple(replace(one, claim="") if one.key == move.key else one for one in row.items)
     return _at_rest(replace(row, items=items), move)
 
@@ -70,4 +81,5 @@ def with_branch(row: Landing, *, is_deleted: bool) -> Landing:
     """Git does not say when a branch was deleted, so that counts from when the node sees it."""
     if is_deleted and not row.is_deleted:
         row = replace(row, claim="", yes=None, needs_person=sentences.BRANCH_DELETED)
+        row = replace(row, is_only_asked=False)
     return replace(row, is_deleted=is_deleted)

@@ -8,12 +8,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from crewlet.common.redaction import redacted_for_storage
 from crewlet.common.wording import with_work
 from crewlet.features.approvals.approvals import run_id_of
 from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.pull import Pull
-from crewlet.features.landing.checks.machine.reason import Offer
+from crewlet.features.landing.checks.machine.reason import Offer, Tell
 from crewlet.features.landing.checks.machine.row import (
     ENDED,
     PAUSED,
@@ -28,12 +30,15 @@ from crewlet.features.landing.checks.machine.row import (
     Record,
     SetState,
     State,
+    Wake,
 )
 from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.features.landing.checks.machine.yes import Pass, Remark, Yes, objection
 from crewlet.sources.native import TRACKER
 
 ENDED_OUTPUT_CHARS: Final = 1000
+WORDS_CHARS: Final = 500
+MAX_OUTDATED: Final = 20
 
 
 def owing(row: Landing, *effects: Effect) -> Landing:
@@ -66,7 +71,71 @@ def stamped(row: Landing, now: datetime) -> Landing:
         # People see a new pull request before the node has the forge's answer.
         opened_at = row.pull.last_try if row.pull and not row.request else None
         passed = replace(passed, shown_at=max(passed.at, opened_at or now))
+    if row.state == "waiting":
+        row = quoted(row, now)
     return replace(row, changed_at=now, passed=passed, last_yes=row.yes or row.last_yes)
+
+
+def quoted(row: Landing, now: datetime) -> Landing:
+    words = tuple(replace(one, shown_at=one.shown_at or now) for one in row.words or ())
+    return replace(row, words=words) if words else row
+
+
+def doubted(row: Landing, why: str) -> Landing:
+    """From now on only a yes merges the branch, also with `automerge`. The first reason stays."""
+    if not why:
+        return row
+    earlier = "" if row.is_only_asked else row.needs_person
+    return replace(row, needs_person=earlier or why, is_only_asked=False)
+
+
+def asked(row: Landing, why: str) -> Landing:
+    """From now on `auto` asks, unless a person sets `automerge`."""
+    if row.needs_person and not row.is_only_asked:
+        return row
+    is_known = row.needs_person and why == sentences.ASKED_BEFORE
+    return row if is_known else replace(row, needs_person=why, is_only_asked=True)
+
+
+def with_consent(row: Landing, consent: Consent) -> Landing:
+    """Words that the row's request does not quote outdate it. `renewed` then asks anew."""
+    known = {one.key: one for one in row.words or ()}
+    words = tuple(
+        known.get(one.key) or replace(one, text=redacted_for_storage(one.text)[:WORDS_CHARS])
+        for one in consent.words
+    )
+    new = replace(row, words=words or (row.words and ()), automerge=consent.automerge)
+    if not row.request or row.request in row.outdated or all(one.shown_at for one in words):
+        return new
+    if row.state == "waiting" and row.check is not None:
+        rest = row.check.obstacle.removeprefix(sentences.words_stand(row.words or ())).strip()
+        new = with_check(new, _naming_words(new, row.check.held_by(rest)))
+    return replace(new, outdated=(*row.outdated, row.request)[-MAX_OUTDATED:])
+
+
+def renewed(row: Landing) -> Landing:
+    """Replace an outdated request that still waits."""
+    if row.state != "waiting" or row.request not in row.outdated:
+        return row
+    return owing(_with_new_request(row), Ask())
+
+
+def _with_new_request(row: Landing) -> Landing:
+    request = run_id_of("approval", row.id, row.source.step, row.head, str(row.requests))
+    row = entered(row, "waiting")
+    return replace(row, request=request, requests=row.requests + 1, words=row.words or ())
+
+
+def _naming_words(row: Landing, found: Finding) -> Finding:
+    return found.held_by(f"{sentences.words_stand(row.words or ())} {found.obstacle}".strip())
+
+
+def telling(row: Landing, tell: Tell) -> Landing:
+    """Wake the agent once. If it does not claim again, the lander asks a person."""
+    row = held(replace(row, told_at=tell.at), Hold("unread", f"a new claim of {row.seat}"))
+    advice = sentences.told_to_claim(row, tell.words)
+    text = f"{sentences.instructed(tell.words)}\n\n{advice}".strip()
+    return owing(row, Wake(text=text, advice=advice))
 
 
 def unclaimed(row: Landing) -> Landing:
@@ -85,7 +154,7 @@ def after_remarks(row: Landing, remarks: Sequence[Remark]) -> Landing:
         return row
     if later := objection(yes, remarks):
         why = sentences.yes_ended(yes.by, later.by)
-        return replace(row, yes=None, yes_ended=why, needs_person=why)
+        return replace(asked(row, why), yes=None, yes_ended=why)
     has_unseen = any(one.position > yes.heard and not one.is_yes for one in remarks)
     return replace(row, yes=replace(yes, despite="")) if has_unseen else row
 
@@ -121,27 +190,26 @@ def held(row: Landing, hold: Hold) -> Landing:
 
 def offered(row: Landing, found: Finding) -> Landing:
     """Ask a person to merge. From now on, only a yes lands this branch."""
-    request = run_id_of("approval", row.id, row.source.step, row.head, str(row.requests))
-    row = replace(
-        entered(row, "waiting"),
-        request=request,
-        requests=row.requests + 1,
-        yes=None,
-        claim=row.claim if row.is_claimed else "",
-        needs_person=row.needs_person or sentences.ASKED_BEFORE,
-    )
+    return doubted(_offered(row, found), sentences.ASKED_BEFORE)
+
+
+def _offered(row: Landing, found: Finding) -> Landing:
+    row = replace(_with_new_request(row), yes=None, claim=row.claim if row.is_claimed else "")
     if row.opinion is not None:
         found = found.held_by(f"{sentences.opinion_of(row.opinion)} {found.obstacle}".strip())
     reviews = (SetState(key, "review") for key in row.claims)
-    return judged(owing(row, *reviews, Ask()), found)
+    return judged(owing(row, *reviews, Ask()), _naming_words(row, found))
 
 
-def asking(row: Landing, found: Finding, offer: Offer) -> Landing:
-    """A request that is open stays."""
+def asking(row: Landing, found: Finding, offer: Offer, *, has_doubt: bool = False) -> Landing:
+    """Offer the work as reason.py has ruled. A request that is open stays."""
     if row.state == "waiting" and row.check is not None:
-        return judged(row, found.held_by(row.check.obstacle))
-    new = offered(row, found.held_by(offer.why))
-    return new if offer.is_lasting else replace(new, needs_person=row.needs_person)
+        row = judged(row, found.held_by(row.check.obstacle))
+    else:
+        row = _offered(row, found.held_by(offer.why))
+    if has_doubt:
+        return doubted(row, sentences.ASKED_BEFORE)
+    return asked(row, sentences.ASKED_BEFORE) if offer.is_lasting else row
 
 
 def approved(row: Landing, reason: str = "", *, in_turn: bool) -> Landing:
@@ -168,6 +236,7 @@ def merged(row: Landing, found: Finding, *, in_turn: bool) -> Landing:
         row = posted(row, with_work(by, found.text))
     starts = (*row.starts, found.head)
     row = replace(row, needs_person="", starts=starts, unmerged="", stopped_by="", tasks=())
+    row = replace(row, is_only_asked=False, outdated=(), words=row.words and ())
     has_more = bool(row.work.unpushed or row.late)
     row = replace(row, said=(), has_outsider=row.has_outsider and has_more)
     return _shortened(settled(row, "done"))

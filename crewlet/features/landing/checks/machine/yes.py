@@ -63,7 +63,9 @@ class Remark(Struct, frozen=True, kw_only=True):
 
     `at` is cut to the second. If it `is_copied` from a forge, `at` is when it was written there,
     perhaps in a `review`. Words that are not on the item have the position 0, and the node has
-    found them at `read_at`."""
+    found them at `read_at`. In a chat, they are the message `event_id`.
+
+    One that `is_drop` changes a state or a link. It ends a yes, but stands against no review."""
 
     by: str
     position: int
@@ -73,6 +75,7 @@ class Remark(Struct, frozen=True, kw_only=True):
     read_at: datetime | None = None
     review: int | None = None
     is_drop: bool = False
+    event_id: str = ""
 
 
 def objection(yes: Yes, remarks: Sequence[Remark]) -> Remark | None:

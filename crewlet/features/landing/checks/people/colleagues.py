@@ -68,7 +68,7 @@ async def item_behind(host: Host, task: str) -> WorkItem | None:
     """Return the item to which the task's question goes back, also through other seats.
 
     Lead works on ENG-1 and asks Dev, which asks Ops. The tasks of Dev and Ops are for ENG-1."""
-    async for question in _questions_behind(host, task):
+    async for question in questions_behind(host, task):
         if question.work_item is not None:
             return question.work_item if question.work_item.backend == TRACKER else None
     return None
@@ -78,7 +78,7 @@ async def cancelled_asker(host: Host, task: str) -> str:
     """Return the seat whose cancelled task has led to this one, also through other seats, or ''.
 
     A cancel notes the replies that a model waits for. Of other handlers it notes only the task."""
-    async for question in _questions_behind(host, task):
+    async for question in questions_behind(host, task):
         asker, asked_at = question.asker, question.opened_at
         if await has_cancelled(host.store, asker, [reply_id(question.id)], asked_at):
             return asker
@@ -87,7 +87,7 @@ async def cancelled_asker(host: Host, task: str) -> str:
     return ""
 
 
-async def _questions_behind(host: Host, log: str) -> AsyncIterator[Channel]:
+async def questions_behind(host: Host, log: str) -> AsyncIterator[Channel]:
     """Yield the question that a log's task answers or continues, then the one behind that.
 
     Lead asks Dev, and Dev asks Ops. For the log of Ops this yields Dev's question, then Lead's.

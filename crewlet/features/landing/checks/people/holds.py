@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import TypeVar
@@ -16,13 +16,13 @@ from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.row import Hold, Item, Landing, new_landing
 from crewlet.features.landing.checks.machine.thread import Effects, Post, effects, is_yes
 from crewlet.features.landing.checks.machine.yes import CommentEffect, Remark, objection
-from crewlet.features.landing.checks.people import changed_task, chats, colleagues
+from crewlet.features.landing.checks.people import chats, colleagues
 from crewlet.features.landing.checks.people.items import CLOSED, closer_of, is_work_of
 from crewlet.features.landing.checks.people.threads import (
     TASK_FIELDS,
     Record,
-    handed_over_at,
-    is_persons,
+    end_of_task,
+    is_words,
     remark_of,
     thread_of,
 )
@@ -35,6 +35,7 @@ from crewlet.features.work.tracker.reviews import for_the_node
 from crewlet.features.work.tracker.schema import STREAM, token
 from crewlet.features.work.tracker.standing import STANDING, DroppedGoal, OfSeat, Standing
 from crewlet.features.work.tracker.surroundings import SURROUNDINGS, Surroundings
+from crewlet.features.work.tracker.trail import LAST_ACT, TRAIL, Names, Trail
 from crewlet.framework.feature import Host
 from crewlet.sources.mentions import mentions
 from crewlet.sources.native import NODE, POSITION, TRACKER
@@ -46,7 +47,7 @@ from crewlet.turns.contract.turn import Turn
 from crewlet.turns.runs.request import Verdict
 
 A = TypeVar("A", bound=Struct)
-R = TypeVar("R", bound=Struct)
+R = TypeVar("R")
 
 
 class Holds:
@@ -83,20 +84,17 @@ class Holds:
             found = await self._effects(row, key) if row.has_pull else ()
             if unknown := _of_unknown_people(found):
                 return sentences.unknown_wrote(unknown[-1].by)
-            if why := changed_task.after_drops(row, key, await self.around(key)):
-                return why
-        return ""
-
-    async def on_goal(self, row: Landing) -> str:
-        """Say whose words on a goal stand for the row's items, or return ''."""
-        company = self._host.company()
-        for key in row.claims:
-            if why := changed_task.after_words(row, key, await self.around(key), company):
-                return why
         return ""
 
     async def around(self, key: str) -> Surroundings:
         return await self._read(SURROUNDINGS, OneItem(key=key))
+
+    async def trail(self, key: str) -> Trail:
+        return await self._read(TRAIL, OneItem(key=key))
+
+    async def last_change(self, item_ids: Iterable[str]) -> int:
+        ids = tuple(item_ids)
+        return await self._read(LAST_ACT, Names(names=ids)) if ids else 0
 
     async def _has_stopped_task(self, row: Landing) -> bool:
         tasks = [named_id(row.seat, id) for id in row.tasks]
@@ -164,22 +162,21 @@ class Holds:
         found = [*row.said, *await chats.in_mailbox(self._host, row)]
         for key in row.keys:
             found += [one for one in await self._goal_drop(key) if one.position > after]
-            changes = await self._changes(key, after)
-            start = after or handed_over_at(self._host.company(), changes)
-            changes = [one for one in changes if start_of(one.position) > start]
-            changes = [*filter(self._is_remark, changes)]
-            judged = await self._effects(row, key) if changes or row.has_pull else ()
-            found += [*_remarks(changes, judged), *_of_unknown_people(judged)]
+            found += await self.on_item(row, key, after)
         return found
+
+    async def on_item(self, row: Landing, key: str, after: int = 0) -> list[Remark]:
+        changes = await self._changes(key, after)
+        start = after or end_of_task(self._host.company(), changes)
+        changes = [one for one in changes if start_of(one.position) > start]
+        changes = [one for one in changes if is_words(self._host.company(), one)]
+        judged = await self._effects(row, key) if changes or row.has_pull else ()
+        return [*_remarks(changes, judged), *_of_unknown_people(judged)]
 
     async def _goal_drop(self, key: str) -> list[Remark]:
         goal = _unwanted_goal(await self._read(STANDING, OfSeat(key=key, seat=self._seat)))
         changes = await self._changes(goal.key, goal.position - 1) if goal else []
         return [replace(remark_of(one), is_drop=True) for one in changes[:1]]
-
-    def _is_remark(self, change: Entry) -> bool:
-        is_text = change.field in (*TASK_FIELDS, "comment")
-        return is_text and is_persons(self._host.company(), change)
 
     async def since_yes(self, row: Landing) -> tuple[Remark, ...]:
         """Return the remarks that end the yes. Only its follower can date a pull request's."""

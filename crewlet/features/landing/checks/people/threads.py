@@ -15,6 +15,7 @@ from crewlet.features.approvals.names import own_names
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.machine.thread import Asked, Post, Thread
 from crewlet.features.landing.checks.machine.yes import Remark
+from crewlet.features.landing.checks.marks import declared
 from crewlet.features.landing.checks.people.elsewhere import ForgeThreads, OnForge
 from crewlet.features.work.tracker.queries import start_of
 from crewlet.features.work.tracker.results import CommentView, Detail, Entry
@@ -62,11 +63,11 @@ async def thread_of(host: Host, row: Landing, record: Record) -> Thread:
         read = read_comment(comments[post.position].text, names, item.key, company.projects)
         return replace(post, meaning=read.meaning, run_id=read.run_id, reason=read.reason)
 
-    start = handed_over_at(company, record.changes)
+    start = end_of_task(company, record.changes)
     posts = [with_meaning(one) for one in whole.posts if not 0 < one.position <= start]
     taken = {one.position for one in row.taken}
     commands = {one.position for one in posts if one.meaning in ("go-ahead", "no")}
-    edits = (one for one in record.changes if one.field in TASK_FIELDS and is_persons(company, one))
+    edits = (one for one in record.changes if one.field != "comment" and is_words(company, one))
     merge = spec.merge if spec else "off"
     return Thread(
         posts=tuple(posts),
@@ -86,9 +87,21 @@ def handed_over_at(company: Company, changes: Sequence[Entry]) -> int:
     return next((start_of(one.position) for one in given), 0)
 
 
+def end_of_task(company: Company, changes: Sequence[Entry]) -> int:
+    """`changes` are all of an item's. Its filing is the task in any case."""
+    return max([handed_over_at(company, changes), *(start_of(one.position) for one in changes[:1])])
+
+
 def remark_of(change: Entry) -> Remark:
     at = datetime.fromisoformat(change.at)
-    return Remark(by=change.by, position=start_of(change.position), at=at)
+    is_text = change.field in (*TASK_FIELDS, "comment", "labels")
+    return Remark(by=change.by, position=start_of(change.position), at=at, is_drop=not is_text)
+
+
+def is_words(company: Company, change: Entry) -> bool:
+    """For a comment, its text decides the rest."""
+    is_notice = change.by == NODE or (change.field == "comment" and is_nodes(company, change))
+    return not (change.turn or is_notice) and declared.of_field(change.field) != "harmless"
 
 
 def is_persons(company: Company, written: CommentView | Entry) -> bool:

@@ -67,6 +67,8 @@ def view_of(host: Host, row: Landing) -> Work:
         base=row.base,
         answer=row.account,
         reason=row.reason,
+        words=row.words or (),
+        automerge=row.automerge,
         waits_for=row.waits_for,
         pull_request=row.pull.url if row.pull else "",
         approved=row.state in ("approved", "submitted") and bool(row.approved_by),

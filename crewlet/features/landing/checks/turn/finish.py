@@ -10,6 +10,7 @@ from crewlet.agents.turn_workspace import spec_of
 from crewlet.events.bodies import WorkItem
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.verdict import NO_ITEM
+from crewlet.features.landing.checks.marks.recorder import consent_at_start
 from crewlet.features.landing.checks.people.colleagues import item_behind
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.landing.checks.turn.claims import can_mend, has_checkout, note_claim
@@ -56,14 +57,14 @@ def _was_asked(turn: Turn) -> bool:
 
 
 class Finishing:
-    """A tool source for the seats with `merge: auto`."""
+    """A tool source for the seats with `merge: auto`, and for work with `automerge`."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
         spec = spec_of(turn)
-        if spec is None or spec.merge != "auto":
+        if spec is None or consent_at_start(self._host, turn).mode(spec.merge) != "auto":
             return ()
         # `tools ls` asks with a turn that has no events.
         if turn.events and (item_of(turn) or asked_on_item(turn)):

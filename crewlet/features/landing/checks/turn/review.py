@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from functools import partial
 from typing import Final
 
@@ -23,9 +24,11 @@ from crewlet.features.coding.tools.loss import loss_in
 from crewlet.features.landing.checks.git.trial import Ran, Tips
 from crewlet.features.landing.checks.judging.judge import unchanged
 from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import inputs, retries, sentences
-from crewlet.features.landing.checks.machine.row import Landing, Source
+from crewlet.features.landing.checks.machine.row import NEVER, Landing, Source
 from crewlet.features.landing.checks.machine.verdict import NO_ITEM, CheckNote, Finding
+from crewlet.features.landing.checks.marks.recorder import consent_at_start
 from crewlet.features.landing.checks.merge import Merger
 from crewlet.features.landing.checks.people.colleagues import checkouts_of_task, missed
 from crewlet.features.landing.checks.people.holds import Holds
@@ -36,7 +39,6 @@ from crewlet.features.work.tracker.lookup import item_of
 from crewlet.turns.context import confirm, node_context
 from crewlet.turns.contract.branch import Branch
 from crewlet.turns.contract.turn import Turn, state_of
-from crewlet.turns.notes import is_told
 
 ANSWER_CHARS: Final = 4000
 CLAIM_AFTER_LOSS: Final = (
@@ -90,6 +92,9 @@ class AnswerReview:
         if not has_passed and (objection := await self._end_claims_after_loss()):
             return objection
         told = self._note.found or (None if is_rerun else row.check)
+        if row.is_stopped:  # `automerge` may have come during the turn, and lets a claim count
+            consent = await read_consent(self._host, row, exact=False)
+            await self._merger.apply(inputs.Consented(consent))
         await self._merger.apply(await self._answered(tips))
         self._note.is_answered = True
         found = await self._without_check(tips, branch.unpushed and branch.unpushed_and_why)
@@ -155,7 +160,15 @@ class AnswerReview:
             needs_person=await self._needs_person(tips),
             offers_help=has_model and self._merger.trials.spec.merges,
             has_guest=bool(await state_of(turn).insiders_limit()),
+            told_at=self._told_at(),
         )
+
+    def _told_at(self) -> datetime:
+        """Only a model is briefed, and a retry may not show it what came after the turn's start."""
+        consent = consent_at_start(self._host, self._turn)
+        times = (*(one.at for one in consent.instructions), consent.given_at or NEVER)
+        told = (at for at in times if self._can_mend and at <= began(self._log))
+        return max(told, default=NEVER)
 
     async def _claim(self) -> inputs.Claiming:
         row = self._row
@@ -182,8 +195,6 @@ class AnswerReview:
             return self._note.needs_person
         if not self._log.state.insiders:
             return sentences.OUTSIDER
-        if self._can_mend and _has_unread_note(self._turn):
-            return sentences.UNREAD_NOTE
         if self._can_mend and self._note.set_back - self._note.claims.keys():
             return sentences.STOPPED  # the row has never had that claim
         if self._can_mend and (channel := await missed(self._host, self._row, self._log.state)):
@@ -310,10 +321,3 @@ class AnswerReview:
         check = self._merger.trials.spec.check
         for row in call_rows(CHECK, check, ran.output, failed=bool(ran.failure)):
             await self._log.stage(stored(row))
-
-
-def _has_unread_note(turn: Turn) -> bool:
-    """A note about a change of the item is left out, because that change gets a turn of its own."""
-    context = node_context(turn)
-    unread = context.told.unread if context and context.told else ()
-    return any(is_told(note) for note in unread)

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from crewlet.agents.insiders import FOLLOW_UPS, from_insiders
 from crewlet.agents.turn_workspace import workspace_for
 from crewlet.agents.workspaces.git import GitFailed
-from crewlet.agents.workspaces.service import branches_of
+from crewlet.agents.workspaces.service import branches_of, conversation_of
 from crewlet.company import Company
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks import upgrade
@@ -19,8 +19,10 @@ from crewlet.features.landing.checks.by_hand import squashed
 from crewlet.features.landing.checks.git.trial import workspaces_of
 from crewlet.features.landing.checks.judging.undoing import undone_by
 from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import inputs, sentences
 from crewlet.features.landing.checks.machine.row import Item, Landing
+from crewlet.features.landing.checks.marks.recorder import Recorder
 from crewlet.features.landing.checks.people import chats
 from crewlet.features.landing.checks.people.views import work_of
 from crewlet.features.landing.checks.turn.ownership import Ownership
@@ -99,7 +101,8 @@ async def starting(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> AsyncIter
                 if item is None:
                     started = await _with_chat(keeper, turn, row, started)
                 has_outsider = lets_outsider_write(keeper.host.company(), turn, spec)
-                await keeper.apply(row, replace(started, has_outsider=has_outsider))
+                started = replace(started, has_outsider=has_outsider, place=conversation_of(turn))
+                await _note_consent(keeper, turn, await keeper.apply(row, started))
                 if row.state == "merged" and started.tip:
                     await _tell_if_taken_out(turn, spec, row, started.tip)
         yield
@@ -110,6 +113,20 @@ async def starting(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> AsyncIter
                 await keeper.apply(row, inputs.Flagged())
 
 
+async def _note_consent(keeper: Keeper, turn: Turn, row: Landing) -> None:
+    """The agent must know of `automerge`. A plain chat has none, which costs no read."""
+    recorder = keeper.host.find(Recorder)
+    if recorder is None or (running := recorder.running.get(turn.turn_id)) is None:
+        return
+    running.row = row
+    is_plain_chat = row.places == (row.chat,) and not row.items
+    if is_plain_chat and not recorder.has_marks(row.seat, row.chat):
+        return
+    running.consent = await read_consent(keeper.host, row, exact=False)
+    if running.consent.automerge != row.automerge:
+        await keeper.apply(row, inputs.Consented(running.consent))
+
+
 async def _with_chat(
     keeper: Keeper, turn: Turn, row: Landing, started: inputs.Started
 ) -> inputs.Started:
@@ -117,8 +134,10 @@ async def _with_chat(
     if not (chat := conversation_in(turn)):
         return started
     messages = [one.timestamp for one in turn.events if one.type not in FOLLOW_UPS]
-    started = replace(started, chat=chat, asked_at=min(messages, default=None))
-    if messages and len(turn.events) == 1 and not row.has_edits:  # it has only its task
+    recorder = keeper.host.find(Recorder)
+    asked_at = await recorder.task_time(turn) if recorder and not row.has_edits else None
+    started = replace(started, chat=chat, asked_at=asked_at)
+    if messages == [asked_at] and len(turn.events) == 1:  # it has only its task
         return started
     said = await chats.in_mailbox(keeper.host, replace(row, chat=chat))
     return replace(started, said=tuple(said))

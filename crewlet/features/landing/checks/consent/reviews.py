@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from actors.admin import Caller
-from crewlet.features.landing.checks.machine.evidence import Review, Words
-from crewlet.features.landing.checks.machine.objections import words_in
+from crewlet.features.landing.checks.lineage.reader import read_consent
+from crewlet.features.landing.checks.machine.evidence import ReadWords, Review
 from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.marks.messages import person_named
 from crewlet.features.landing.checks.people.views import work_of
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
@@ -19,7 +19,7 @@ async def reviews(host: Host, of: str, caller: Caller) -> list[Review]:
 
     Raises LogRefusal and StoreUnavailable."""
     author = author_of(host.company(), caller)
-    reader = author.seat or author.name
+    reader = person_named(host.company(), author.seat or author.name)
     return [await _review(host, row, reader) for row in await _rows(host, of)]
 
 
@@ -41,6 +41,7 @@ async def _review(host: Host, row: Landing, reader: str) -> Review:
     keys = filter(None, row.keys or [row.helps])
     found = [await read_item(host.state_logs, key, stale=True) for key in keys]
     items = [item for item in found if item is not None]
+    consent = await read_consent(host, row, exact=False)
     return Review(
         request=row.request if row.state == "waiting" else "",
         key=items[0].key if items and row.keys else "",
@@ -54,7 +55,13 @@ async def _review(host: Host, row: Landing, reader: str) -> Review:
         why=_why(row),
         findings=check.doubt,
         quotes=check.quotes,
-        words=await _words(host, row, reader),
+        words=tuple(
+            ReadWords(
+                by=one.by, at=one.at, where=one.where, text=one.text, is_yours=one.by == reader
+            )
+            for one in consent.words
+        ),
+        automerge=consent.automerge,
         files=row.work.files,
         file_count=row.work.file_count,
         pull_request=row.pull.url if row.pull else "",
@@ -75,12 +82,3 @@ def _why(row: Landing) -> str:
     if row.check.obstacle or row.check.doubt:
         return row.check.obstacle
     return f"A person decides on each merge of {row.seat}."
-
-
-async def _words(host: Host, row: Landing, reader: str) -> tuple[Words, ...]:
-    remarks = words_in(await Holds(host, row.seat, exact=False).remarks(row))
-    where = ", ".join(row.keys) or row.chat
-    return tuple(
-        Words(by=one.by, at=one.at, where=where, text="", is_yours=one.by == reader)
-        for one in remarks
-    )

@@ -1,0 +1,59 @@
+"""Takes the last line `crewlet automerge` of a comment on an item, before it wakes any seat.
+
+Only its delivery tells a person from their assistant, and a new comment on a forge from an edit.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from crewlet.events.bodies.tasks import Giver
+from crewlet.features.approvals.grammar import sets_automerge
+from crewlet.features.approvals.names import own_names
+from crewlet.features.landing.checks.consent.service import Lineages
+from crewlet.features.landing.checks.marks.store import Mark
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.people.items import CLOSED, ItemWriter
+from crewlet.features.work.tracker.queries import start_of
+from crewlet.framework.domains.seats import is_person
+from crewlet.framework.feature import Host
+from crewlet.sources.native import NAMESAKE_OF, TRACKER, Change, Delivery
+from crewlet.storage.statelog.operation_id import derived_op_id
+
+
+async def take(host: Host, delivery: Delivery, change: Change) -> None:
+    """A crash may repeat it. Raises LogRefusal, Rejected and StoreUnavailable."""
+    lineages = host.find(Lineages)
+    said = str(change.metadata.get("said", ""))
+    # A reopening on a forge has the comments of others in its own.
+    is_own = change.event_type.startswith("comment") and NAMESAKE_OF not in change.metadata
+    names = own_names(host.company(), str(change.metadata.get("assignee", "")))
+    if lineages is None or not sets_automerge(said, names):
+        return
+    holds = Holds(host, "", exact=False)
+    item = await holds.thread(change.conversation.removeprefix(f"{TRACKER}:"))
+    position = start_of(delivery.position)
+    traced = (await holds.trail(item.key)).items[0]
+    at = next((one.act.at for one in traced.changes if one.act.position == position), None)
+    if at is None:  # it came with the item's filing
+        return
+    giver = Giver(delivery.sender)
+    if not is_own or not is_person(host.company(), giver.name):
+        why = "only an approver's own, separate comment can set it"
+    elif item.state in CLOSED:
+        why = f"{item.key} is {item.state}"
+    else:
+        why = await lineages.why_it_covers_nothing(giver, "", item)
+    if why:
+        await _say(host, item.key, item.assignee or "", at, position, why)
+        return
+    mark = Mark(
+        effect="automerge", by=giver.name, at=at, position=position, giver=giver, is_comment=True
+    )
+    await lineages.recorder.mark_item(item.id, mark)
+
+
+async def _say(host: Host, key: str, seat: str, at: datetime, position: int, why: str) -> None:
+    writer = ItemWriter(host.state_logs, seat, "automerge", outsider=False)
+    op_id = derived_op_id(at, str(position), step="automerge")
+    await writer.comment(op_id, key=key, text=f"That has not set automerge: {why}.")

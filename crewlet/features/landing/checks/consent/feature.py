@@ -1,0 +1,43 @@
+"""What lineages add to a node. It comes before approvals, which take answers out of messages."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from actors.fleet.lease import SeatLease
+from crewlet.company import Company
+from crewlet.features.landing.checks.consent.service import Lineages
+from crewlet.features.landing.checks.consent.verbs import VERBS
+from crewlet.features.landing.checks.marks.recorder import Recorder
+from crewlet.framework.feature import Host, Parts, Singleton
+from crewlet.turns.hooks import TurnHooks
+
+SWEEP_S: Final = 6 * 3600.0
+FIRST_SWEEP_S: Final = 600.0
+
+
+def has_merges(company: Company, handle: str = "") -> bool:
+    """Any seat may file or ask for the work of one that merges."""
+    return any(spec.merges for spec in company.workspaces.values())
+
+
+async def setup(host: Host) -> Parts:
+    recorder = Recorder(host)
+    lineages = Lineages(host, recorder)
+    hooks = TurnHooks(answers=(recorder.take_messages,), wrap=(recorder.wrap,))
+    sweeper = Singleton(
+        "lineage", partial(_sweep, host), when=has_merges, every_s=SWEEP_S, first_s=FIRST_SWEEP_S
+    )
+    return Parts(
+        verbs=VERBS.bound(host),
+        hooks=hooks.only_for(has_merges),
+        singletons=(sweeper,),
+        provides=(lineages, recorder),
+    )
+
+
+async def _sweep(host: Host, lease: SeatLease) -> None:
+    from crewlet.features.landing.checks.lineage.sweep import sweep  # it imports the tracker
+
+    await sweep(host)

@@ -1,0 +1,40 @@
+"""Keeps a yes from merging over words that its giver was not shown."""
+
+from __future__ import annotations
+
+from actors.admin import Refused
+from crewlet.features.landing.checks.keeper import Keeper, Keepers
+from crewlet.features.landing.checks.lineage.reader import read_consent
+from crewlet.features.landing.checks.machine import inputs, sentences
+from crewlet.features.landing.checks.machine.row import ENDED, Landing
+from crewlet.features.landing.checks.marks.messages import person_named
+from crewlet.framework.feature import Host
+
+
+async def current_request(host: Host, handle: str, run_id: str, *, is_yes: bool) -> str:
+    """Return the request that has renewed `run_id`, or else that. Raises Refused for such a yes."""
+    keepers = host.find(Keepers)
+    if keepers is None or (keeper := keepers.latest(handle)) is None:
+        raise Refused("not_so", f"{handle} is just starting; try again", exit=1)
+    rows = await keeper.store.open(handle)
+    row = next((one for one in rows if run_id in (one.request, *one.outdated)), None)
+    if row is None or row.state in ENDED:
+        return run_id
+    if is_yes:
+        await expect_shown(keeper, row, run_id=run_id)
+    return row.request if row.state == "waiting" and not is_yes else run_id
+
+
+async def expect_shown(keeper: Keeper, row: Landing, *, run_id: str = "", by: str = "") -> Landing:
+    """Raise Refused with the words, if the request `run_id` has not quoted them all.
+
+    A yes without a request is stopped only once, and not by the words of its giver `by`."""
+    giver = person_named(keeper.host.company(), by)
+    async with keeper.alone(row) as apply:
+        row = await apply(None)
+        consent = await read_consent(keeper.host, row, exact=True)
+        unseen = [one for one in consent.words if one.shown_at is None and one.by != giver]
+        row = await apply(inputs.Consented(consent, shown_at=keeper.host.clock.now()))
+    if run_id in row.outdated or (unseen and not run_id):
+        raise Refused("outdated", sentences.not_shown(row, run_id))
+    return row

@@ -1,0 +1,153 @@
+"""Takes the acts of people that an operation brings: notes, stops, a no and `automerge`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+from actors.admin import Caller, Refused
+from crewlet.agents.conversation.origins import saved_origin
+from crewlet.events.bodies.tasks import Giver
+from crewlet.features.landing.checks.lineage.rights import may_approve, signer_of
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.marks import declared
+from crewlet.features.landing.checks.marks.messages import person_named
+from crewlet.features.landing.checks.marks.recorder import Recorder
+from crewlet.features.landing.checks.marks.store import Mark
+from crewlet.features.landing.checks.people.requests import merge_of
+from crewlet.features.work.tracker.lookup import read_item, read_surroundings
+from crewlet.framework.consent import Consents
+from crewlet.framework.feature import Host
+from crewlet.framework.operation import SHOWN
+from crewlet.sources.native import TRACKER
+from crewlet.turns.context import log_of_event
+from crewlet.turns.contract.turn import Turn
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import Run
+
+if TYPE_CHECKING:
+    from crewlet.features.work.tracker.results import Detail
+
+
+class Lineages(Consents):
+    def __init__(self, host: Host, recorder: Recorder) -> None:
+        self._host = host
+        self.recorder = recorder
+
+    async def before_filing(self, turn: Turn) -> None:
+        await self.recorder.before_filing(turn)
+
+    async def before_asking(self, turn_id: str, channel_id: str) -> None:
+        await self.recorder.before_asking(turn_id, channel_id)
+
+    # -- words and a no -----------------------------------------------------------------
+
+    async def touch_turn(self, turn_id: str, operation: str, by: str, event_id: str = "") -> None:
+        running = self.recorder.running.get(turn_id)
+        if running is not None and declared.of_operation(operation) != "harmless":
+            place = await self.recorder.place_of(running.turn)
+            await self.recorder.mark(
+                running.turn.seat.handle, place, self._words(operation, by, event_id)
+            )
+
+    async def touch_run(self, run: Run, operation: str, by: str) -> None:
+        has_merges = any(spec.merges for spec in self._host.company().workspaces.values())
+        if has_merges and declared.of_operation(operation) != "harmless":
+            await self.recorder.mark(
+                run.handle, await self._place_of(run), self._words(operation, by)
+            )
+
+    def _words(self, operation: str, by: str, event_id: str = "") -> Mark:
+        name = person_named(self._host.company(), by)
+        now = self._host.clock.now()
+        return Mark(effect="words", by=name, at=now, operation=operation, event_id=event_id)
+
+    async def before_verdict(self, run: Run, verdict: Verdict) -> None:
+        if merge_of(run) and verdict.answer != "yes":
+            await self.refuse(run.handle, [await self._place_of(run)], verdict.by, verdict.at)
+
+    async def refuse(self, handle: str, places: Sequence[str], by: str, at: datetime) -> None:
+        name = person_named(self._host.company(), by)
+        no = Mark(effect="no", by=name, at=at, operation="workspace.refuse")
+        for place in places:
+            await self.recorder.mark(handle, place, no)
+
+    async def _place_of(self, run: Run) -> str:
+        origin = run.origin
+        if origin.conversation_identity:
+            return origin.conversation_identity
+        saved = await saved_origin(self._host.store, run.handle, origin.turn_id)
+        return saved.conversation if saved else log_of_event(next(iter(origin.triggers), ""))
+
+    async def current_request(self, handle: str, run_id: str, *, is_yes: bool) -> str:
+        if not run_id.startswith("approval-") or handle not in self._host.company().workspaces:
+            return run_id
+        from crewlet.features.landing.checks.consent import outdated  # it imports the tracker
+
+        return await outdated.current_request(self._host, handle, run_id, is_yes=is_yes)
+
+    # -- automerge ----------------------------------------------------------------------
+
+    def signer(self, caller: Caller) -> Giver | None:
+        return signer_of(self._host.company(), caller)
+
+    async def giver(self, caller: Caller, *, handle: str = "", key: str = "") -> Giver:
+        if (giver := self.signer(caller)) is None:
+            raise Refused("not_approver", f"{caller.user} is no approver, so cannot set automerge")
+        item = await self.open_item(key) if key else None
+        if why := await self.why_it_covers_nothing(giver, handle, item):
+            raise Refused("not_so", f"automerge would cover nothing: {why}")
+        return giver
+
+    async def open_item(self, key: str) -> Detail:
+        if (item := await read_item(self._host.state_logs, key)) is None:
+            raise Refused("not_found", f"there is no item {key[:SHOWN]!r}")
+        return item
+
+    async def why_it_covers_nothing(self, giver: Giver, handle: str, item: Detail | None) -> str:
+        """A seat that manages others, or has no repository, may pass its work on to any seat."""
+        company = self._host.company()
+        handle = handle or (item and item.assignee) or ""
+        seat = company.seat(handle)
+        spec = company.workspaces.get(handle)
+        seats = list(company.workspaces)
+        if seat is not None and not seat.manages and spec is not None and spec.repo:
+            around = await read_surroundings(self._host.state_logs, item.key) if item else None
+            seats = [handle, *(around.part_seats if around else ())]
+        merging = [
+            one for one in seats if one in company.workspaces and company.workspaces[one].merges
+        ]
+        if not merging:
+            return f"{seats[0] if len(seats) == 1 else 'each seat'} has `workspace.merge: off`"
+        if not any([await may_approve(self._host, giver, one, exact=True) for one in merging]):
+            return f"{giver.name} is no approver of {' or '.join(merging[:5])}"
+        return ""
+
+    async def automerge_item(self, key: str, giver: Giver, position: int = 0) -> None:
+        item = await self.open_item(key)
+        now = self._host.clock.now()
+        position = position or await self._latest_position(item.key)
+        mark = Mark(effect="automerge", by=giver.name, at=now, position=position, giver=giver)
+        await self.recorder.mark_item(item.id, mark)
+
+    async def _latest_position(self, key: str) -> int:
+        from crewlet.features.landing.checks.people.holds import Holds  # it imports the tracker
+
+        return (await Holds(self._host, "", exact=True).trail(key)).items[0].latest
+
+    async def automerge_run(self, run: Run, giver: Giver) -> None:
+        await self.automerge_in(run.handle, await self._place_of(run), giver)
+
+    async def automerge_in(self, handle: str, place: str, giver: Giver) -> None:
+        kind, _, key = place.partition(":")
+        if kind == TRACKER:
+            await self.automerge_item(key, giver)
+            return
+        mark = Mark(effect="automerge", by=giver.name, at=self._host.clock.now(), giver=giver)
+        await self.recorder.mark(handle, place, mark)
+
+
+def places_of(row: Landing) -> list[str]:
+    """Return where a person's decision on the work is stored."""
+    return [f"{TRACKER}:{key}" for key in row.claims or row.keys] or [row.source.conversation]

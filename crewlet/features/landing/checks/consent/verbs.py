@@ -1,0 +1,145 @@
+"""For a person: a yes in advance, and a no that needs no work yet."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Literal
+
+from msgspec import Struct
+
+from actors.admin import Caller, Refused
+from crewlet.features.landing.checks.consent.service import Lineages
+from crewlet.features.landing.checks.marks.messages import person_named
+from crewlet.features.landing.checks.marks.store import Mark
+from crewlet.features.landing.checks.people.items import CLOSED
+from crewlet.framework.domains.calls import author_of
+from crewlet.framework.domains.verbs import refused
+from crewlet.framework.feature import Host
+from crewlet.framework.operation import ACT, Done, Rows, Verbs
+from crewlet.storage.statelog.refusals import LogRefusal
+
+if TYPE_CHECKING:
+    from crewlet.features.work.tracker.results import Detail
+
+VERBS: Final = Verbs[Host]()
+
+
+class OfItem(Struct, frozen=True, forbid_unknown_fields=True):
+    key: str
+
+
+class Automerge(Struct, frozen=True, forbid_unknown_fields=True):
+    """With `off`, it ends each `automerge` that covers the item so far."""
+
+    key: str
+    off: bool = False
+
+
+class ItemConsent(Struct, frozen=True, kw_only=True):
+    """`automerge` names who has set it for the item's work, if it is in force.
+
+    `refused_by` are those whose no stands. `may_merge`: the item is open, and some seat merges."""
+
+    key: str
+    automerge: str
+    refused_by: tuple[str, ...]
+    may_merge: bool
+
+
+def _the_key(args: OfItem | Automerge) -> str:
+    return args.key
+
+
+@VERBS.add(
+    "workspace.automerge",
+    Automerge,
+    target=_the_key,
+    people_only=True,
+    route=ACT,
+    about="Let an item's work merge when it passes, despite what you have written so far",
+    row=Done,
+)
+async def automerge(host: Host, args: Automerge, caller: Caller) -> Rows:
+    lineages = _lineages(host)
+    try:
+        item = await _open_item(lineages, args.key)
+        if args.off:
+            await lineages.recorder.mark_item(item.id, _mark(host, "off", caller))
+            note = f"automerge is off for {item.key} and its parts"
+        else:
+            await lineages.automerge_item(item.key, await lineages.giver(caller, key=item.key))
+            note = await _outlook(host, item)
+    except LogRefusal as error:
+        raise refused(error) from None
+    yield Done(target=item.key, node=host.node_id, changed=True, note=note)
+
+
+@VERBS.add(
+    "workspace.refuse",
+    OfItem,
+    target=_the_key,
+    people_only=True,
+    route=ACT,
+    about="Say no to an item's work and that of its parts, also before there is any",
+    row=Done,
+)
+async def refuse(host: Host, args: OfItem, caller: Caller) -> Rows:
+    lineages = _lineages(host)
+    try:
+        item = await _open_item(lineages, args.key)
+    except LogRefusal as error:
+        raise refused(error) from None
+    await lineages.recorder.mark_item(item.id, _mark(host, "no", caller))
+    note = "refused: only a later yes merges its work, or that of its parts"
+    yield Done(target=item.key, node=host.node_id, changed=True, note=note)
+
+
+@VERBS.add(
+    "workspace.consent",
+    OfItem,
+    route="GET /work/{key}/consent",
+    about="Who has set automerge for an item's work, and whose no stands",
+    row=ItemConsent,
+)
+async def consent(host: Host, args: OfItem, caller: Caller) -> Rows:
+    from crewlet.features.landing.checks.consent.outlook import consent_on  # it imports the tracker
+
+    try:
+        item = await _lineages(host).open_item(args.key)
+        found = await consent_on(host, item)
+    except LogRefusal as error:
+        raise refused(error) from None
+    refused_by = tuple(dict.fromkeys(one.by for one in found.words if one.is_no))
+    has_merges = any(spec.merges for spec in host.company().workspaces.values())
+    yield ItemConsent(
+        key=item.key,
+        automerge=found.automerge,
+        refused_by=refused_by,
+        may_merge=has_merges and item.state not in CLOSED,
+    )
+
+
+def _lineages(host: Host) -> Lineages:
+    found = host.find(Lineages)
+    assert found is not None
+    return found
+
+
+async def _open_item(lineages: Lineages, key: str) -> Detail:
+    item = await lineages.open_item(key)
+    if item.state in CLOSED:
+        raise Refused("not_so", f"{item.key} is {item.state}; reopen it first")
+    return item
+
+
+def _mark(host: Host, effect: Literal["no", "off"], caller: Caller) -> Mark:
+    """Any operator may hold work, as with a comment."""
+    by = author_of(host.company(), caller)
+    name = person_named(host.company(), by.seat or by.name)
+    operation = "workspace.refuse" if effect == "no" else ""
+    return Mark(effect=effect, by=name, at=host.clock.now(), operation=operation)
+
+
+async def _outlook(host: Host, item: Detail) -> str:
+    from crewlet.features.landing.checks.consent.outlook import outlook  # it imports the tracker
+
+    return await outlook(host, item)

@@ -1,0 +1,59 @@
+"""Notices new acts in the lineages of a seat's waiting requests."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from msgspec import Struct
+
+from crewlet.features.landing.checks.keeper import Keeper, is_in_turn
+from crewlet.features.landing.checks.lineage.places import Places, roots_of
+from crewlet.features.landing.checks.lineage.reader import read_consent
+from crewlet.features.landing.checks.machine.inputs import Consented
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.marks.recorder import Recorder
+from crewlet.features.landing.checks.people.holds import Holds
+
+
+class _Seen(Struct, frozen=True):
+    """What a lineage was read for: the row, the last change of its items, and this node's marks."""
+
+    item_ids: tuple[str, ...]
+    signs: tuple[datetime, int, int, bool]
+
+
+class LineageWatch:
+    """A look makes no request to the broker unless something has changed, or it `is_full`.
+
+    Only a full one finds what waits in a mailbox, or what another node has marked."""
+
+    def __init__(self, keeper: Keeper) -> None:
+        self._keeper = keeper
+        self._host = keeper.host
+        self._holds = Holds(keeper.host, keeper.seat, exact=False)
+        self._seen: dict[str, _Seen] = {}
+
+    async def look(self, row: Landing, merge: str, *, is_full: bool) -> None:
+        """Raises as `Keeper` and `read_consent`."""
+        seen = self._seen.get(row.id)
+        if seen and not is_full and seen.signs == await self._signs(row, seen.item_ids):
+            return
+        places = Places(self._host, self._holds.trail)
+        await places.pieces(roots_of(row))
+        item_ids = tuple(one.item.id for one in places.items.values())
+        signs = await self._signs(row, item_ids)
+        async with self._keeper.alone(row) as apply:
+            if self._keeper.rows.get(row.id) != row:
+                return
+            consent = await read_consent(self._host, row, exact=False)
+            await apply(Consented(consent, "" if is_in_turn(self._keeper, row) else merge))
+        self._seen = {id: one for id, one in self._seen.items() if id in self._keeper.rows}
+        self._seen[row.id] = _Seen(item_ids, signs)
+
+    async def _signs(
+        self, row: Landing, item_ids: tuple[str, ...]
+    ) -> tuple[datetime, int, int, bool]:
+        recorder = self._host.find(Recorder)
+        news = recorder.news if recorder else 0
+        last_change = await self._holds.last_change(item_ids)
+        return row.changed_at, last_change, news, is_in_turn(self._keeper, row)

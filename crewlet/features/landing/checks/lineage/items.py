@@ -1,0 +1,145 @@
+"""Finds what people did on one item of a lineage, and agents to its blockers. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from datetime import datetime
+from typing import Final
+
+from crewlet.company import Company
+from crewlet.features.approvals.grammar import read_comment
+from crewlet.features.approvals.names import own_names
+from crewlet.features.landing.checks.lineage.places import ItemPlace
+from crewlet.features.landing.checks.machine.consent import Effect, Touch, Words
+from crewlet.features.landing.checks.machine.thread import Post
+from crewlet.features.landing.checks.marks import declared
+from crewlet.features.landing.checks.marks.messages import person_named
+from crewlet.features.landing.checks.people.elsewhere import OnForge
+from crewlet.features.work.tracker.standing import STOPPED, Act
+from crewlet.features.work.tracker.trail import Blocking, Change
+from crewlet.framework.domains.seats import is_agent, is_person
+from crewlet.sources.native import NODE
+
+_TEXTS: Final = {
+    "title": "(changed the title to) {new}",
+    "body": "(changed the description to) {new}",
+    "state": "(moved it from {old} to {new})",
+    STOPPED: "(stopped a turn)",
+}
+
+
+def where_of(place: ItemPlace) -> str:
+    return f"on its goal {place.item.key}" if place.relation == "goal" else f"on {place.item.key}"
+
+
+def goal_of(place: ItemPlace) -> str:
+    return place.item.key if place.relation == "goal" else ""
+
+
+def changes_of(place: ItemPlace, company: Company) -> list[Change]:
+    """Return what people have done since the task, but for the harmless changes."""
+    return [
+        one
+        for one in place.item.changes
+        if one.act.position > place.task and declared.of_field(one.act.field) != "harmless"
+        if one.act.by != NODE and one.act.is_by_person(lambda name: is_agent(company, name))
+    ]
+
+
+def touches_on(
+    place: ItemPlace,
+    company: Company,
+    forge: OnForge,
+    approvers: Collection[str],
+    own_words: Collection[int] | None,
+) -> Iterator[Touch]:
+    """`forge` has a post for each change, and those that the item has no copy of.
+
+    On the work's own item, its thread has decided that the comments at `own_words` are words."""
+    posts = {one.position: one for one in forge.posts}
+    names = own_names(company, place.item.assignee, forge.login)
+
+    def touch(effect: Effect, post: Post, text: str) -> Touch:
+        words = Words(
+            by=person_named(company, post.by),
+            at=post.at,
+            where=where_of(place),
+            text=text,
+            is_no=effect == "no",
+            goal=goal_of(place),
+        )
+        position = post.position
+        return Touch(
+            effect=effect,
+            place=place.name,
+            words=words,
+            position=position,
+            is_copied=post.place > 0,
+        )
+
+    for change in changes_of(place, company):
+        act = change.act
+        post = posts[act.position]
+        if act.field != "comment":
+            yield touch("words", post, _described(act))
+            continue
+        meaning = read_comment(change.text, names, place.item.key, company.projects).meaning
+        if own_words is not None:
+            is_harmless = act.position not in own_words
+        elif act.position in place.item.yeses and act.by in approvers:
+            yield touch("yes", post, "")
+            continue
+        else:
+            is_yes = meaning == "go-ahead" and act.by in approvers
+            is_harmless = (is_yes or meaning == "courtesy") and not change.is_answer
+        if not is_harmless:
+            yield touch("no" if meaning == "no" else "words", post, change.text)
+    for post in (one for one in forge.posts if not one.position):
+        if post.meaning != "courtesy":
+            yield touch("words", post, f"(wrote on #{post.place})")
+
+
+def _described(act: Act) -> str:
+    if text := _TEXTS.get(act.field):
+        return text.format(old=act.old, new=act.new)
+    parts = (f"{word} {value}" for word, value in (("+", act.new), ("-", act.old)) if value)
+    return f"(changed its {act.field}: {', '.join(parts)})"
+
+
+def blocker_doubts(
+    places: Sequence[ItemPlace], company: Company, yes_at: datetime
+) -> Iterator[str]:
+    """An agent cannot lift what a person has set. A person's yes accepts what came before it.
+
+    Nor can an agent drop a blocker: "Delete the file" may need "Copy the file"."""
+    keys = {one.item.key for one in places}
+    for place in (one for one in places if one.relation != "origin"):
+        key = place.item.key
+        for blocker in (one for one in place.item.blockers if one.key not in keys):
+            is_persons = blocker.is_persons or any(
+                is_person(company, one) for one in blocker.assignees
+            )
+            if lifted := _lifting(blocker, is_persons=is_persons and not blocker.is_part):
+                act, verb = lifted
+                if act.at > yes_at:
+                    yield f"{key} waited for {blocker.key}, which {act.by} has {verb}"
+            elif is_persons and place.relation == "goal" and _still_blocks(blocker):
+                yield f"Its goal {key} waits for {blocker.key}"
+
+
+def _lifting(blocker: Blocking, *, is_persons: bool) -> tuple[Act, str] | None:
+    closing, unlinking = blocker.closing, blocker.unlinking
+    if unlinking is not None and not unlinking.turn:
+        return None
+    if unlinking is not None and (closing is None or closing.position > unlinking.position):
+        return (unlinking, "removed") if is_persons else None
+    if closing is None or not closing.turn or closing.by == NODE:
+        return None
+    if closing.new == "dropped":
+        return closing, "dropped"
+    return (closing, "closed") if is_persons else None
+
+
+def _still_blocks(blocker: Blocking) -> bool:
+    """A goal that waits for its own parts holds none of them."""
+    return blocker.closing is None and blocker.unlinking is None and not blocker.is_part

@@ -1,0 +1,182 @@
+"""Follows work back to each item and conversation that it descends from."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from datetime import datetime
+from typing import Final, Literal, TypeAlias
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from crewlet.broker.coordination.unreadable import UnreadableRow
+from crewlet.features.landing.checks.lineage import upgrade
+from crewlet.features.landing.checks.machine.row import NEVER, Landing
+from crewlet.features.landing.checks.marks.store import ORIGINS, Origin, key_of, was_asked
+from crewlet.features.work.tracker.trail import Traced, Trail
+from crewlet.framework.domains.seats import is_person
+from crewlet.framework.feature import Host
+from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.turns.context import event_of_log
+
+MAX_PLACES: Final = 50
+
+ReadTrail: TypeAlias = Callable[[str], Awaitable[Trail]]
+Relation: TypeAlias = Literal["own", "goal", "origin"]
+"""An `origin` has filed or asked for the work, or is a goal of such an item."""
+
+_NEAREST_FIRST: Final[tuple[Relation, ...]] = ("own", "goal", "origin")
+
+
+class ItemPlace(Struct, frozen=True):
+    """The item's changes up to the position `task` are its task."""
+
+    item: Traced
+    relation: Relation
+    task: int
+
+    @property
+    def name(self) -> str:
+        return f"item {self.item.id}"
+
+
+class ConversationPlace(Struct, frozen=True):
+    """Its messages up to `since` are its task. The turn on `messages` has filed or asked."""
+
+    seat: str
+    conversation: str
+    since: datetime
+    messages: tuple[tuple[str, datetime], ...] = ()
+
+    @property
+    def name(self) -> str:
+        return f"conversation {self.seat} {self.conversation}"
+
+
+def roots_of(row: Landing) -> list[Origin]:
+    """Return the work's own items and conversations."""
+    source = row.source
+    names = list(row.places or (row.chat,))
+    if row.said:
+        names.append(row.chat)
+    if row.has_edits:
+        names.append(source.conversation)
+    names += (f"{TRACKER}:{key}" for key in (*row.keys, row.helps) if key)
+    return [
+        Origin(
+            seat=row.seat,
+            conversation=name,
+            at=row.changed_at,
+            since=NEVER if event_of_log(name) else row.asked_at,
+            was_asked=name == source.conversation and was_asked(row.seat, source.origin.chain),
+        )
+        for name in dict.fromkeys(names)
+        if name
+    ]
+
+
+class Places:
+    """The places of one lineage, by name. `gaps` name the parts that cannot be read.
+
+    Methods raise LogRefusal and StoreUnavailable."""
+
+    def __init__(self, host: Host, read_trail: ReadTrail) -> None:
+        self.items: dict[str, ItemPlace] = {}
+        self.conversations: dict[str, ConversationPlace] = {}
+        self.gaps: list[str] = []
+        self._host = host
+        self._read_trail = read_trail
+
+    async def pieces(self, roots: Iterable[Origin]) -> tuple[frozenset[str], ...]:
+        """Return the places of each root's work, but not for one from which another descends."""
+        found = []
+        for root in roots:
+            seen: set[str] = set()
+            await self._follow(root, "own", seen)
+            found.append(frozenset(seen))
+        return tuple(one for one in found if not any(one < other for other in found))
+
+    async def _follow(
+        self, origin: Origin, relation: Relation, seen: set[str], filed: int = 0
+    ) -> None:
+        """`filed` is the position at which a turn of that place has filed an item, or 0."""
+        if len(seen) >= MAX_PLACES:
+            self.gaps.append(f"more than {MAX_PLACES} items and conversations that lead to it")
+            return
+        kind, _, key = origin.conversation.partition(":")
+        if kind == TRACKER:
+            await self._follow_item(key, relation, seen, filed)
+            return
+        place = self._add_conversation(origin)
+        if place.name in seen:
+            return
+        seen.add(place.name)
+        if event_of_log(origin.conversation) is None:
+            return
+        asker = await self._stored(origin.conversation)
+        if asker is None and origin.was_asked:
+            asker = await upgrade.asker_of(self._host, origin.conversation)
+        if asker is not None:
+            await self._follow(asker, "origin", seen)
+        elif origin.was_asked:
+            self.gaps.append(f"the conversation in which {origin.seat} was asked for it")
+
+    async def _follow_item(self, key: str, relation: Relation, seen: set[str], filed: int) -> None:
+        try:
+            trail = await self._read_trail(key)
+        except Rejected:
+            self.gaps.append(f"{key}, which was purged")
+            return
+        first = trail.items[0]
+        for item in trail.items:
+            is_goal = item is not first
+            place = ItemPlace(
+                item,
+                "goal" if is_goal and relation == "own" else relation,
+                self._end_of_task(item, first.filing.position if is_goal else filed),
+            )
+            self._add_item(place)
+            if place.name not in seen:
+                seen.add(place.name)
+                await self._follow_filing(item, seen)
+
+    async def _follow_filing(self, item: Traced, seen: set[str]) -> None:
+        if item.purged_goal:
+            self.gaps.append(f"the goal {item.purged_goal}, which was purged")
+        if not item.filing.turn:
+            return
+        if origin := await self._stored(item.filing.turn) or upgrade.filer_of(item):
+            await self._follow(origin, "origin", seen, item.filing.position)
+        else:
+            self.gaps.append(f"the conversation in which {item.filing.by} has filed {item.key}")
+
+    def _end_of_task(self, item: Traced, descendant: int) -> int:
+        """An agent first had the item there, unless work had descended from it before.
+
+        If no agent has had it, no agent may have read its comments, so none is a task. A seat that
+        has left the company may have been an agent."""
+        company = self._host.company()
+        given = (one for one in item.assignments if one.new and not is_person(company, one.new))
+        handed_over = next((one.position for one in given), 0)
+        return min(handed_over, descendant or handed_over)
+
+    async def _stored(self, name: str) -> Origin | None:
+        try:
+            return await ORIGINS.get(self._host.store, key_of(name))
+        except UnreadableRow:
+            self.gaps.append("the stored record of its origin")
+            return None
+
+    def _add_item(self, place: ItemPlace) -> None:
+        known = self.items.get(place.name, place)
+        relation = min(known.relation, place.relation, key=_NEAREST_FIRST.index)
+        self.items[place.name] = ItemPlace(place.item, relation, min(known.task, place.task))
+
+    def _add_conversation(self, origin: Origin) -> ConversationPlace:
+        place = ConversationPlace(origin.seat, origin.conversation, origin.since)
+        known = self.conversations.get(place.name, place)
+        messages = (*known.messages, *((id, origin.at) for id in origin.messages))
+        place = replace(place, since=min(known.since, place.since), messages=messages)
+        self.conversations[place.name] = place
+        return place

@@ -1,0 +1,268 @@
+"""Reads the lineage of a landing, and what it says. It raises LogRefusal and StoreUnavailable."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from actors.admin import Refused
+from crewlet.broker.coordination.table import StoreTable
+from crewlet.broker.coordination.unreadable import UnreadableRow
+from crewlet.errors import CrewletError
+from crewlet.events import decode
+from crewlet.features.landing.checks.lineage import items, upgrade
+from crewlet.features.landing.checks.lineage.places import (
+    ConversationPlace,
+    ItemPlace,
+    Places,
+    roots_of,
+)
+from crewlet.features.landing.checks.lineage.rights import may_approve
+from crewlet.features.landing.checks.machine.consent import (
+    Consent,
+    Lineage,
+    Touch,
+    Words,
+    consent_of,
+)
+from crewlet.features.landing.checks.machine.row import NEVER, Landing
+from crewlet.features.landing.checks.machine.thread import Post
+from crewlet.features.landing.checks.marks.messages import marks_in, person_named, text_of
+from crewlet.features.landing.checks.marks.store import (
+    IN_CONVERSATIONS,
+    ON_ITEMS,
+    Mark,
+    Marks,
+    conversation_key,
+    key_of,
+)
+from crewlet.features.landing.checks.people.chats import MAX_READ, Mail, mail_of
+from crewlet.features.landing.checks.people.elsewhere import ForgeThreads, OnForge
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.framework.feature import Host
+from crewlet.storage.history.arguments import ById
+from crewlet.turns.cancelled import has_cancelled
+from crewlet.turns.context import event_of_log
+
+_WITHOUT_TEXT: Final = {
+    "run.stop": "(stopped a run)",
+    "turn.stop": "(stopped a turn)",
+    "workspace.refuse": "(said no)",
+}
+
+
+async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
+    """With `exact`, it includes every confirmed write to the tracker."""
+    consent = consent_of(await LineageReader(host, row, exact=exact).read())
+    known = {one.key: one for one in row.words or ()}
+    opened_at = await upgrade.shown_until(host, row)
+    words = []
+    for one in consent.words:
+        shown_at = opened_at if opened_at and one.at < opened_at else None
+        words.append(known.get(one.key) or replace(await _with_text(host, one), shown_at=shown_at))
+    instructions = [await _with_text(host, one) for one in consent.instructions]
+    lost = [one for one in instructions if not one.text and one.at > row.told_at]
+    doubt = consent.doubt or _unreadable(f"what {one.by} wrote {one.where}" for one in lost)
+    return replace(consent, words=tuple(words), instructions=tuple(instructions), doubt=doubt)
+
+
+async def _with_text(host: Host, words: Words) -> Words:
+    """The lineage keeps no text of a conversation. The history has it, unless it was erased."""
+    if not words.text and words.event_id:
+        with suppress(CrewletError, Refused):
+            found = await host.vitals.history.event(ById(words.event_id))
+            if found.row is not None:
+                return replace(words, text=text_of(decode(bytes(found.event))))
+    return words
+
+
+def _unreadable(gaps: Iterable[str]) -> str:
+    return next((f"The node cannot read {one}, so a person decides." for one in gaps), "")
+
+
+class LineageReader:
+    """For one read. Afterwards, `places` has the lineage's items and conversations."""
+
+    def __init__(self, host: Host, row: Landing, *, exact: bool) -> None:
+        self._host = host
+        self._row = row
+        self._exact = exact
+        self._company = host.company()
+        self._holds = Holds(host, row.seat, exact=exact)
+        self._mail: dict[str, Mail] = {}
+        self._doubts: list[str] = []
+        self._is_cut = False
+        self._awaits_yes = False
+        self.places = Places(host, self._holds.trail)
+
+    async def read(self) -> Lineage:
+        row, places = self._row, self.places
+        pieces = await places.pieces(roots_of(row))
+        touches = []
+        for conversation in places.conversations.values():
+            touches += await self._in_conversation(conversation)
+        for item in places.items.values():
+            touches += await self._on_item(item)
+        yes = row.yes or row.last_yes
+        of_blockers = items.blocker_doubts(
+            [*places.items.values()], self._company, yes.at if yes else NEVER
+        )
+        doubt = next((f"{one}, so a person decides." for one in (*self._doubts, *of_blockers)), "")
+        return Lineage(
+            touches=tuple(touches),
+            pieces=pieces,
+            doubt=doubt or _unreadable(places.gaps),
+            is_cut=self._is_cut,
+            awaits_yes=self._awaits_yes,
+        )
+
+    # -- items --------------------------------------------------------------------------
+
+    async def _on_item(self, place: ItemPlace) -> list[Touch]:
+        item = place.item
+        if item.is_cut:
+            self._cut(f"all changes of {item.key}")
+        changes = items.changes_of(place, self._company)
+        posts = [Post(by=one.act.by, at=one.act.at, position=one.act.position) for one in changes]
+        forge = await self._on_forge(item.id, posts)
+        own_words = await self._own_words(place) if changes else None
+        approvers = self._company.approvers_of(self._row.seat)
+        touches = [*items.touches_on(place, self._company, forge, approvers, own_words)]
+        is_own = self._own_key(place) is not None
+        if is_own:
+            own = {"is_own": True, "is_in_thread": True}
+            touches = [replace(one, words=replace(one.words, **own)) for one in touches]
+        where = items.where_of(place)
+        copies = {one.position: one for one in forge.posts if one.position and one.place}
+        for mark in (await self._marks(ON_ITEMS, key_of(item.id), where)).marks:
+            is_closed = item.closing is not None and item.closing.position > mark.position
+            if mark.effect == "automerge" and (is_closed or not await self._may_give(mark)):
+                continue
+            touch = _touch(mark, place.name, where, is_own=is_own)
+            words = replace(touch.words, goal=items.goal_of(place))
+            if mark.is_comment and mark.position in copies:
+                words = replace(words, at=copies[mark.position].at)
+                touch = replace(touch, is_copied=True)
+            touches.append(replace(touch, words=words))
+        return touches
+
+    def _own_key(self, place: ItemPlace) -> str | None:
+        return next((one.key for one in self._row.items if one.id == place.item.id), None)
+
+    async def _own_words(self, place: ItemPlace) -> Collection[int] | None:
+        if (key := self._own_key(place)) is None:
+            return None
+        return {one.position for one in await self._holds.on_item(self._row, key) if not one.is_yes}
+
+    async def _on_forge(self, item_id: str, posts: Sequence[Post]) -> OnForge:
+        has_forge = any(spec.forge for spec in self._company.workspaces.values())
+        for threads in self._host.provided() if has_forge else ():
+            if isinstance(threads, ForgeThreads):
+                return await threads.complete(item_id, posts)
+        return OnForge(posts)
+
+    # -- conversations ------------------------------------------------------------------
+
+    async def _in_conversation(self, place: ConversationPlace) -> list[Touch]:
+        """The mailbox is read first, because a message is recorded before it leaves."""
+        row = self._row
+        is_task = event_of_log(place.conversation) is not None
+        is_own = place.seat == row.seat and place.conversation in (
+            row.chat,
+            row.source.conversation,
+        )
+        where = f"in {'a task' if is_task else place.conversation} of {place.seat}"
+        waiting = [] if is_task else await self._waiting_in(place, where, is_own=is_own)
+        key = conversation_key(place.seat, place.conversation)
+        stored = await self._marks(IN_CONVERSATIONS, key, where)
+        if stored.cut_at is not None and stored.cut_at > place.since:
+            self._cut(f"all words {where}")
+        marks = list(stored.marks)
+        if is_own and place.conversation == row.chat:
+            marks += self._said()
+        touches = {}
+        for mark in marks:
+            touches[mark.effect, mark.by, mark.at] = _touch(mark, place.name, where, is_own=is_own)
+        for mark, touch in waiting:
+            marks.append(mark)
+            touches[mark.effect, mark.by, mark.at] = touch
+        for mark in marks:
+            if not await self._counts(mark, place):
+                touches.pop((mark.effect, mark.by, mark.at), None)
+        for id, at in place.messages:
+            if await has_cancelled(self._host.store, place.seat, [id], at):
+                self._doubts.append(f"It was done for a task of {place.seat} that was cancelled")
+        return list(touches.values())
+
+    def _said(self) -> list[Mark]:
+        return [
+            Mark(
+                effect="words",
+                by=person_named(self._company, one.by),
+                at=one.read_at or one.at,
+                event_id=one.event_id,
+            )
+            for one in self._row.said
+        ]
+
+    async def _counts(self, mark: Mark, place: ConversationPlace) -> bool:
+        """`automerge` may come with the task. A yes in a chat is only for its request."""
+        if mark.effect == "automerge":
+            return mark.at >= place.since and await self._may_give(mark)
+        return mark.effect != "yes" and mark.at > place.since
+
+    async def _waiting_in(
+        self, place: ConversationPlace, where: str, *, is_own: bool
+    ) -> list[tuple[Mark, Touch]]:
+        if place.seat not in self._mail:
+            self._mail[place.seat] = await mail_of(self._host, place.seat)
+        mail = self._mail[place.seat]
+        if mail.is_cut:
+            self._cut(f"more than {MAX_READ:,} messages in the mailbox of {place.seat}")
+        found = []
+        for event in mail.of(place.conversation):
+            is_unread = is_own and event.id not in self._row.source.origin.triggers
+            for mark in marks_in(event, place.seat, self._company):
+                self._awaits_yes |= is_own and mark.effect == "yes"
+                touch = _touch(mark, place.name, where, is_own=is_own)
+                words = replace(touch.words, text=text_of(event))
+                found.append((mark, replace(touch, words=words, is_unread=is_unread)))
+        return found
+
+    # -- both ---------------------------------------------------------------------------
+
+    async def _marks(self, table: StoreTable[Marks], key: str, where: str) -> Marks:
+        try:
+            return await table.get(self._host.store, key) or Marks()
+        except UnreadableRow:
+            self._cut(f"the stored record of what people did {where}")
+            return Marks()
+
+    async def _may_give(self, mark: Mark) -> bool:
+        giver = mark.giver
+        return giver is not None and await may_approve(
+            self._host, giver, self._row.seat, exact=self._exact
+        )
+
+    def _cut(self, what: str) -> None:
+        self._is_cut = True
+        self.places.gaps.append(what)
+
+
+def _touch(mark: Mark, place: str, where: str, *, is_own: bool) -> Touch:
+    """A note or a stop is shown in no thread, and the agent may not have had it."""
+    is_aside = mark.effect == "words" and bool(mark.operation)
+    words = Words(
+        by=mark.by,
+        at=mark.at,
+        where=f"in a note to a turn {where}" if mark.operation == "seat.tell" else where,
+        text=_WITHOUT_TEXT.get(mark.operation, ""),
+        is_no=mark.effect == "no",
+        is_own=is_own and not is_aside,
+        is_in_thread=is_own and not mark.operation,
+        event_id=mark.event_id,
+    )
+    return Touch(effect=mark.effect, place=place, words=words, position=mark.position)

@@ -1,0 +1,69 @@
+"""Erases the stored parts of lineages from which no open work descends."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import Any, Final
+
+from crewlet.broker.coordination.table import Row, StoreTable
+from crewlet.features.delegation.a2a.events import request_id
+from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.features.landing.checks.lineage.places import Places, roots_of
+from crewlet.features.landing.checks.marks.store import (
+    IN_CONVERSATIONS,
+    ON_ITEMS,
+    ORIGINS,
+    Origin,
+    conversation_key,
+    key_of,
+)
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.work.tracker.trail import open_filings
+from crewlet.framework.feature import Host
+from crewlet.sources.native import TRACKER
+from crewlet.turns.context import log_of_event
+
+KEPT: Final = timedelta(days=30)
+"""The least time, in which an item may be reopened, or a message wait for its turn."""
+
+
+async def sweep(host: Host) -> None:
+    """Raises CrewletError, and may then be repeated."""
+    before = host.clock.now() - KEPT
+    tables: tuple[StoreTable[Any], ...] = (ORIGINS, IN_CONVERSATIONS, ON_ITEMS)
+    old: list[tuple[StoreTable[Any], Row[Any]]] = [
+        (table, row)
+        for table in tables
+        for row in await table.readable(host.store)
+        if row.value.at < before
+    ]
+    needed = await _needed(host) if old else set()
+    for table, row in old:
+        if row.key not in needed:
+            await table.discard(host.store, row.key, row.revision)
+
+
+async def _needed(host: Host) -> set[str]:
+    places = Places(host, Holds(host, "", exact=False).trail)
+    for root in await _open_work(host):
+        await places.pieces([root])
+    needed = set()
+    for place in places.items.values():
+        needed |= {key_of(place.item.id), key_of(place.item.filing.turn)}
+    for one in places.conversations.values():
+        needed |= {conversation_key(one.seat, one.conversation), key_of(one.conversation)}
+    return needed
+
+
+async def _open_work(host: Host) -> list[Origin]:
+    names = [("", f"{TRACKER}:{key}") for key in await open_filings(host.state_logs)]
+    for channel in (stored.channel for stored in await ChannelStore(host.store).all()):
+        names.append((channel.target, log_of_event(request_id(channel.id))))
+    for run in await host.runs.all():
+        tasks = map(log_of_event, run.origin.triggers)
+        names += ((run.handle, name) for name in (run.origin.conversation_identity, *tasks))
+    now = host.clock.now()
+    roots = [Origin(seat=seat, conversation=name, at=now) for seat, name in names if name]
+    rows = await LandingStore(host.store).search()
+    return [*roots, *(root for row in rows if row.has_edits for root in roots_of(row))]

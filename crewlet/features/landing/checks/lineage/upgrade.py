@@ -1,0 +1,42 @@
+"""Releases up to 0.10.0 stored no origins, and no words on a landing. This derives them."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.marks.store import Origin
+from crewlet.features.landing.checks.people.colleagues import questions_behind
+from crewlet.features.work.tracker.trail import Traced
+from crewlet.framework.feature import Host
+from crewlet.sources.native import TRACKER
+from crewlet.turns.context import log_of_event
+
+
+def filer_of(item: Traced) -> Origin | None:
+    """A turn on an item is charged to it. Of a turn in a chat, no words were kept."""
+    if not item.filed_on:
+        return None
+    conversation = f"{TRACKER}:{item.filed_on}"
+    return Origin(seat=item.filing.by, conversation=conversation, at=item.filing.at)
+
+
+async def asker_of(host: Host, task: str) -> Origin | None:
+    """Follow the channels back to an item, or to a task without a conversation."""
+    async for question in questions_behind(host, task):
+        if question.asked_in.startswith(f"{TRACKER}:"):
+            return Origin(
+                seat=question.asker, conversation=question.asked_in, at=question.opened_at
+            )
+        if not question.asked_in and len(question.chain) == 1:
+            conversation = log_of_event(question.work_key)
+            return Origin(seat=question.asker, conversation=conversation, at=question.opened_at)
+    return None
+
+
+async def shown_until(host: Host, row: Landing) -> datetime | None:
+    """Return when such a landing's request was opened. Earlier words do not renew it."""
+    if row.words is not None or not row.request:
+        return None
+    run = await host.runs.find(row.seat, row.request)
+    return None if run is None else run.opened_at

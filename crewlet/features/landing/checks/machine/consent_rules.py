@@ -1,0 +1,65 @@
+"""What the acts of people in its lineage do to a landing. No I/O."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine import sentences
+from crewlet.features.landing.checks.machine.consent import Consent
+from crewlet.features.landing.checks.machine.inputs import Consented
+from crewlet.features.landing.checks.machine.reason import Facts, Merge, Offer, Tell, ruling
+from crewlet.features.landing.checks.machine.row import ENDED, Hold, Landing
+from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
+from crewlet.features.landing.checks.machine.transitions import (
+    entered,
+    quoted,
+    submitted,
+    telling,
+    with_consent,
+)
+
+ASKING: Final = ("waiting", "declined")
+
+
+def consented(row: Landing, given: Consented) -> Landing:
+    consent = given.consent
+    if row.state in ENDED or (consent.awaits_yes and given.shown_at is None):
+        return row  # a new request would be later than that yes, and so void it
+    row = with_consent(row, consent)
+    if given.shown_at is not None:
+        row = quoted(row, given.shown_at)
+    return _reconsidered(row, given) if given.merge else row
+
+
+def _reconsidered(row: Landing, given: Consented) -> Landing:
+    """Withdraw a request whose only causes have ended. The claim stays, so `auto` decides again."""
+    if row.state not in ASKING or row.check is None or head_of(row).waiver:
+        return row
+    match ruling(row, _facts(row, given.merge, given.consent)):
+        case Merge() if row.has_pull:
+            return submitted(row)
+        case Merge():
+            return replace(entered(row, "held"), hold=Hold("check", "its check"))
+        case Tell() as tell:
+            return telling(row, tell)
+        case _:
+            return row
+
+
+def _facts(row: Landing, merge: str, consent: Consent) -> Facts:
+    assert row.check is not None
+    doubt = pull_of(row).compared.doubt if row.has_pull else ""
+    merge = pull_of(row).merge if row.has_pull else merge
+    return Facts(merge=merge, found=row.check, doubt=doubt, consent=consent)
+
+
+def what_still_asks(row: Landing, consent: Consent) -> str:
+    """Return why a request stays although `automerge` is set, or ''."""
+    if row.state not in ASKING or row.check is None:
+        return ""
+    ruled = ruling(with_consent(row, consent), _facts(row, "auto", consent))
+    if isinstance(ruled, Offer):
+        return ruled.why or row.check.doubt or sentences.ASKED_BEFORE
+    return row.check.obstacle if head_of(row).waiver else ""

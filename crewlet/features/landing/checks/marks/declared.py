@@ -1,0 +1,131 @@
+"""Says what each act of a person does to the work in whose lineage it is. No I/O.
+
+Only the harmless acts are listed for the node: whatever is missing here is words. The operations
+are all listed, and a test fails for one that is not.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from fnmatch import fnmatchcase
+from typing import Final, Literal, TypeAlias
+
+Meaning: TypeAlias = Literal["harmless", "words", "yes", "no"]
+
+
+def _names(text: str) -> frozenset[str]:
+    return frozenset(text.split())
+
+
+_OPERATIONS: Final[tuple[tuple[Meaning, str], ...]] = (
+    # A text or a field decides the rest: grammar.py finds courtesy, a yes and a no in it.
+    ("words", "send seat.tell webhook.test work.comment work.set work.purge"),
+    ("words", "run.stop task.cancel turn.stop"),
+    ("yes", "run.answer workspace.automerge workspace.decide"),
+    ("no", "workspace.refuse"),
+    # These only read.
+    ("harmless", "alarms alarms.local answer answer.stream budget.ls channel.ls channel.show"),
+    ("harmless", "artifact.ls artifact.read artifact.show data.export data.get data.ls"),
+    ("harmless", "company.diff company.file company.history company.show consumer.ls"),
+    ("harmless", "events dlq.list dlq.show iam.ls iam.show iam.trail inbox.peek inflight"),
+    ("harmless", "history.conversations history.details history.event history.events"),
+    ("harmless", "history.find history.integrations history.search history.series"),
+    ("harmless", "history.spend history.trace history.turn history.turns history.usage"),
+    ("harmless", "lease.ls lesson.ls lesson.show lesson.stats names node.ls ps report"),
+    ("harmless", "page.diff page.history page.ls page.names page.search page.show page.spaces"),
+    ("harmless", "retention.plan retention.status revision.diff revision.ls revision.show"),
+    ("harmless", "revision.try run.ls run.show schedule.ls search.status secret.ls"),
+    ("harmless", "seat.episodes seat.log seat.prompt seat.requests seat.show seat.waiting"),
+    ("harmless", "seats seats.local skill.ls skill.show stalls.seats state.read status"),
+    ("harmless", "task.delayed task.ls task.progress task.show task.stream todo token.ls"),
+    ("harmless", "tools.ls tools.show top tree turn.position turn.transcript why"),
+    ("harmless", "work.changes work.history work.labels work.load work.ls work.projects"),
+    ("harmless", "work.show workspace.branches workspace.consent workspace.diff workspace.ls"),
+    ("harmless", "task.history workspace.review"),
+    # These pause, resume or reorder work.
+    ("harmless", "drain dlq.drop dlq.replay node.drain node.undrain task.reschedule task.retry"),
+    ("harmless", "seat.attach seat.detach seat.hold seat.move seat.pause seat.quiesce"),
+    ("harmless", "seat.release seat.resume seat.unquiesce tell"),
+    # These give a new task, or belong to a seat's own turn or worker.
+    ("harmless", "ask run.ask run.complete run.fail run.take schedule.run work.new"),
+    # These act on nothing that is in a lineage. `state.write` runs another operation.
+    ("harmless", "apply company.edit backup backup.collect dashboard invite node.label"),
+    ("harmless", "artifact.publish artifact.purge artifact.revoke artifact.set artifact.share"),
+    ("harmless", "artifact.upload data.drop data.import data.put page.new page.purge page.set"),
+    ("harmless", "iam.add iam.end_all iam.rm iam.set secret.set token.create token.revoke"),
+    ("harmless", "lesson.accept lesson.add lesson.reject lesson.rm lesson.undo"),
+    ("harmless", "retention.backed-up retention.evict retention.re-anchor retention.readmit"),
+    ("harmless", "retention.set-capacity retention.snapshot seat.delete seat.retire"),
+    ("harmless", "skill.draft skill.promote skill.put state.write trace.off trace.on"),
+    ("harmless", "alarms.drop_row tools.authorize tools.call tools.login tools.logout"),
+)
+
+OPERATIONS: Final[Mapping[str, Meaning]] = {
+    name: meaning for meaning, names in _OPERATIONS for name in names.split()
+}
+
+HARMLESS_FIELDS: Final = frozenset(
+    {"priority", "due", "budget", "assignee", "followers", "blocked_by"}
+)
+"""Of an item's history. A blocker holds work by itself, and only a person can lift a person's."""
+
+HARMLESS_IN_TIMELINE: Final = _names(
+    # Following, order, dates and milestones
+    "subscribed unsubscribed pinned unpinned pin unpin milestoned demilestoned milestone "
+    "added_deadline modified_deadline removed_deadline project project_board added_to_project "
+    "removed_from_project moved_columns_in_project added_to_project_v2 removed_from_project_v2 "
+    "project_v2_item_status_changed start_tracking stop_tracking cancel_tracking add_time_manual "
+    "delete_time_manual change_time_estimate "
+    # Assigning, and asking for a review
+    "assigned unassigned assignees review_requested review_request_removed review_request "
+    "ready_for_review "
+    # A mention from elsewhere
+    "mentioned referenced cross-referenced connected issue_ref commit_ref comment_ref pull_ref "
+    # A person's own removal of a blocker
+    "remove_dependency blocked_by_removed "
+    # A yes
+    "auto_merge_enabled auto_squash_enabled auto_rebase_enabled pull_scheduled_merge"
+)
+"""The kinds of entry on an issue or a pull request, as GitHub and Gitea name them."""
+
+READ_BY_OWN_RULE: Final = _names(
+    # Posts are copied to the item.
+    "commented comment reviewed review code line-commented commit-commented "
+    # These end or begin the item.
+    "closed close reopened reopen merged merge_pull "
+    # The pull request and git show these, and the node makes them too.
+    "committed pull_push head_ref_force_pushed base_ref_force_pushed head_ref_deleted "
+    "head_ref_restored delete_branch added_to_merge_queue removed_from_merge_queue deployed "
+    "deployment_environment_changed"
+)
+"""The entries that hold work, or are no act on it, without being copied as words."""
+
+_HARMLESS_EVENTS: Final = _names(
+    # Reactions, reading and following
+    "reaction_added reaction_removed emoji emoji.* *_liked *_viewed star.* watch.* "
+    "app_home_opened member_joined_channel member_left_channel message.channel_join "
+    "message.channel_leave pin_added *.pinned *.unpinned "
+    # Milestones, assigning, and asking for a review
+    "*.milestoned *.demilestoned *.assigned *.unassigned issue_assigned "
+    "*.review_requested *.review_request_removed *.ready_for_review "
+    # CI runs in the name of the person who has pushed.
+    "status check_run.* check_suite.* workflow_job.* workflow_run.* pipeline build"
+)
+
+
+def of_operation(name: str) -> Meaning:
+    return OPERATIONS.get(name, "words")
+
+
+def of_field(field: str) -> Meaning:
+    return "harmless" if field in HARMLESS_FIELDS else "words"
+
+
+def of_entry(kind: str) -> Meaning:
+    return "harmless" if kind in HARMLESS_IN_TIMELINE else "words"
+
+
+def of_event(event_type: str) -> Meaning:
+    """For a vendor's event in a conversation."""
+    is_harmless = any(fnmatchcase(event_type, pattern) for pattern in _HARMLESS_EVENTS)
+    return "harmless" if is_harmless else "words"

@@ -1,0 +1,82 @@
+"""Reads what one message in a conversation means for the work that descends from it. No I/O."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from crewlet.company import Company
+from crewlet.events import Event, types
+from crewlet.events.bodies.tasks import Giver
+from crewlet.features.approvals.grammar import read_comment
+from crewlet.features.approvals.names import hides_other_mention, own_names, own_names_in
+from crewlet.features.landing.checks.machine.consent import Effect
+from crewlet.features.landing.checks.marks import declared
+from crewlet.features.landing.checks.marks.store import Mark
+from crewlet.features.work.schedule import events as schedules
+from crewlet.framework.domains.calls import operator
+from crewlet.framework.domains.seats import NAMESAKE
+from crewlet.inbound.acts import act_of
+from crewlet.sources import Notification
+from crewlet.turns.runs.events import ENDS
+
+GUEST: Final = "a guest"
+
+
+def person_named(company: Company, name: str) -> str:
+    """Return one name for a person, whom a verdict, a note and the tracker each name otherwise."""
+    name = name.removeprefix("operator ").removeprefix(NAMESAKE)
+    return operator(company, name).seat or name
+
+
+def marks_in(event: Event, seat: str, company: Company) -> list[Mark]:
+    """Return its words, its approver's yes and its `automerge`, as far as it has them."""
+    if event.type in ENDS:  # it brings the answer to a question, or the reason for a refusal
+        by = event.value("words_by", str, "")
+        return [_mark(event, "words", person_named(company, by))] if by else []
+    if event.type == types.TASK_ASSIGNED:
+        return _of_task(event, seat, company)
+    return _of_notification(event, seat, company)
+
+
+def _of_task(event: Event, seat: str, company: Company) -> list[Mark]:
+    """Only the operation can set `automerge` here. The text and the sender cannot."""
+    signer = event.value("signed", Giver, None)
+    by = signer.name if signer else person_named(company, event.value("sender", str, ""))
+    read = read_comment(event.value("text", str, ""), own_names(company, seat))
+    is_silent = schedules.is_task(event) or (read.meaning == "courtesy" and not read.automerge)
+    marks = [] if is_silent else [_mark(event, "words", by or "a sender")]
+    if signer and event.value("automerge", bool, False):
+        marks.append(Mark(effect="automerge", by=by, at=event.timestamp, giver=signer))
+    return marks
+
+
+def _of_notification(event: Event, seat: str, company: Company) -> list[Mark]:
+    act = act_of(event, company)
+    found = event.value("notification", Notification, None)
+    if act is None or found is None or act.agent or act.is_bot:
+        return []
+    if declared.of_event(found.event_type) == "harmless":
+        return []
+    names = own_names_in(event, act.said, company, seat)
+    read = read_comment(act.said, names)
+    by = act.person or GUEST
+    marks = []
+    if read.meaning == "go-ahead" and act.person in company.approvers_of(seat):
+        marks.append(_mark(event, "yes", by))
+    elif read.meaning != "courtesy":
+        marks.append(_mark(event, "no" if read.meaning == "no" else "words", by))
+    if read.automerge and act.person and not hides_other_mention(event, names):
+        marks.append(Mark(effect="automerge", by=by, at=event.timestamp, giver=Giver(by)))
+    return marks
+
+
+def _mark(event: Event, effect: Effect, by: str) -> Mark:
+    return Mark(effect=effect, by=by, at=event.timestamp, event_id=event.id)
+
+
+def text_of(event: Event) -> str:
+    """Return what the person has written, or else what they did."""
+    if found := event.value("notification", Notification, None):
+        return found.body or f"({found.event_type})"
+    field = "words" if event.type in ENDS else "text"
+    return event.value("note" if event.type == types.AGENT_TURN_STEERED else field, str, "")

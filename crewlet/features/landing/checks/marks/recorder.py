@@ -1,0 +1,269 @@
+"""Stores the parts of lineages that only a seat's node sees: its turns, and its messages.
+
+A conversation has a row only once work descends from it, or a person has acted on its turn. The
+seat's node knows these rows, so a message in any other conversation costs no request.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Final
+
+from msgspec.structs import replace
+
+from actors.delivery import Defer
+from actors.fleet.lease import Fence
+from crewlet.agents.conversation.origins import origin_of
+from crewlet.agents.turn_workspace import open_workspace
+from crewlet.agents.workspaces.service import conversation_of
+from crewlet.broker.coordination.unreadable import UnreadableRow
+from crewlet.broker.queue.decode import conversation_identity, event_of
+from crewlet.errors import StoreUnavailable
+from crewlet.events import Event
+from crewlet.events.ids import is_named
+from crewlet.features.delegation.a2a.events import request_id
+from crewlet.features.landing.checks.machine.consent import Consent
+from crewlet.features.landing.checks.machine.row import NEVER, Landing
+from crewlet.features.landing.checks.marks import tasks
+from crewlet.features.landing.checks.marks.messages import marks_in
+from crewlet.features.landing.checks.marks.store import (
+    IN_CONVERSATIONS,
+    ON_ITEMS,
+    ORIGINS,
+    Mark,
+    Marks,
+    Origin,
+    conversation_key,
+    key_of,
+    was_asked,
+)
+from crewlet.features.work.tracker.lookup import read_item
+from crewlet.framework.feature import Host
+from crewlet.sources.native import TRACKER
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.context import conversation_in, event_of_log, log_of_event
+from crewlet.turns.contract.turn import Outcome, Suspend, Turn
+from crewlet.turns.hooks import Call
+from crewlet.turns.inquiry import reply_id
+from crewlet.turns.pending import PendingTurn
+
+AGAIN_S: Final = 2.0
+
+
+@dataclass
+class Running:
+    """A turn on this node. `row` is its checkout's landing, with the `consent` at its start."""
+
+    turn: Turn
+    row: Landing | None = None
+    consent: Consent | None = None
+    origin: Origin | None = None
+    has_filed: bool = False
+
+
+@dataclass
+class _Seat:
+    """`keys` are those of its conversations' rows. `unkept` has the words of its latest messages
+    in each other conversation, whose turn may yet file or ask."""
+
+    fence: Fence | None
+    keys: set[str]
+    unkept: dict[str, list[Mark]] = field(default_factory=dict)
+
+
+class Recorder:
+    """`news` counts the marks that this node has stored. Methods raise StoreUnavailable."""
+
+    def __init__(self, host: Host) -> None:
+        self.running: dict[str, Running] = {}
+        self.news = 0
+        self._host = host
+        self._seats: dict[str, _Seat] = {}
+
+    # -- messages -----------------------------------------------------------------------
+
+    async def take_messages(self, work: PendingTurn) -> Defer | None:
+        """It comes before the steps that take an answer out of the messages."""
+        handle = work.seat.handle
+        events = [event_of(message) for message in work.messages]
+        conversation = conversation_identity(events[0])
+        if conversation.startswith(f"{TRACKER}:"):
+            return None
+        try:
+            if conversation:
+                await self._keep(handle, conversation, events, work.partition.fence)
+            for event in () if conversation else events:
+                marks = marks_in(event, handle, self._host.company())
+                if given := [one for one in marks if one.effect == "automerge"]:
+                    await self.mark(handle, log_of_event(event.id), *given)
+        except UnreadableRow:
+            return None  # its reader has a person decide
+        except StoreUnavailable as error:
+            return Defer(f"a person's words could not be recorded: {error}", AGAIN_S)
+        return None
+
+    async def _keep(
+        self, handle: str, conversation: str, events: Sequence[Event], fence: Fence | None
+    ) -> None:
+        company = self._host.company()
+        marks = [one for event in events for one in marks_in(event, handle, company)]
+        marks = [one for one in marks if one.effect != "yes"]
+        seat = self._seats.get(handle)
+        if seat is None or seat.fence != fence:
+            keys = await IN_CONVERSATIONS.keys(self._host.store, f"{handle}.")
+            seat = self._seats[handle] = _Seat(fence, set(keys))
+        key = conversation_key(handle, conversation)
+        if any(one.effect == "automerge" for one in marks):
+            await self.mark(handle, conversation, *marks)
+        elif marks and key in seat.keys:
+            await self._add_if_kept(seat, key, marks)
+        if marks and key not in seat.keys:
+            seat.unkept.pop(key, None)
+            seat.unkept[key] = marks
+            if len(seat.unkept) > tasks.MAX_TASKS:
+                del seat.unkept[next(iter(seat.unkept))]
+
+    async def _add_if_kept(self, seat: _Seat, key: str, marks: Sequence[Mark]) -> None:
+        def added(row: Marks | None) -> Marks | None:
+            return row and row.adding(*marks)
+
+        changed = await IN_CONVERSATIONS.change(self._host.store, key, added, None)
+        self.news += 1
+        if changed.value is None:  # the sweep has ended it
+            seat.keys.discard(key)
+
+    def has_marks(self, handle: str, conversation: str) -> bool:
+        """False if the seat's conversation surely has no row."""
+        seat = self._seats.get(handle)
+        return seat is None or conversation_key(handle, conversation) in seat.keys
+
+    # -- acts ---------------------------------------------------------------------------
+
+    async def mark(self, handle: str, conversation: str, *marks: Mark) -> None:
+        """For a conversation that is no item, call it only on the seat's node."""
+        kind, _, key = conversation.partition(":")
+        if kind != TRACKER:
+            await self._change(handle, conversation, lambda row: row.adding(*marks))
+        elif item := await read_item(self._host.state_logs, key):
+            await self.mark_item(item.id, *marks)
+
+    async def mark_item(self, item_id: str, *marks: Mark) -> None:
+        def added(row: Marks) -> Marks:
+            return replace(row.adding(*marks), at=self._host.clock.now())
+
+        await ON_ITEMS.change(self._host.store, key_of(item_id), added, Marks())
+        self.news += 1
+
+    async def _change(
+        self, handle: str, conversation: str, change: Callable[[Marks], Marks]
+    ) -> None:
+        key = conversation_key(handle, conversation)
+        seat = self._seats.get(handle)
+        unkept = seat.unkept.get(key, []) if seat else []
+
+        def changed(row: Marks) -> Marks:
+            return replace(change(row.adding(*unkept)), at=self._host.clock.now())
+
+        await IN_CONVERSATIONS.change(self._host.store, key, changed, Marks())
+        self.news += 1
+        if seat is not None:
+            seat.keys.add(key)
+            seat.unkept.pop(key, None)
+
+    # -- turns --------------------------------------------------------------------------
+
+    async def wrap(self, call: Call, turn: Turn) -> Outcome | Stopped:
+        running = self.running[turn.turn_id] = Running(turn)
+        try:
+            outcome = await call(turn)
+            if isinstance(outcome, Suspend):  # its task stays open, and may yet file or ask
+                with suppress(StoreUnavailable):  # a handler that has ended is not run again
+                    await self._open_task(running)
+            return outcome
+        finally:
+            if self.running.get(turn.turn_id) is running:
+                del self.running[turn.turn_id]
+
+    async def place_of(self, turn: Turn) -> str:
+        """The turns of a model on one task have one place, also if it has no checkout."""
+        if conversation_in(turn) or open_workspace(turn) is not None:
+            return conversation_of(turn)
+        return (await origin_of(self._host.store, turn)).conversation
+
+    async def task_time(self, turn: Turn) -> datetime | None:
+        """Return the time of the turn's task in its conversation, if it is known."""
+        handle, conversation = turn.seat.handle, conversation_in(turn)
+        row = None
+        if self.has_marks(handle, conversation) and not conversation.startswith(f"{TRACKER}:"):
+            with suppress(UnreadableRow):
+                key = conversation_key(handle, conversation)
+                row = await IN_CONVERSATIONS.get(self._host.store, key)
+        known = row.tasks if row else ()
+        still_open = await tasks.open_among(self._host, turn, known)
+        if len(still_open) < len(known):
+            await self._change(handle, conversation, lambda row: replace(row, tasks=still_open))
+        return tasks.time_of(turn, still_open)
+
+    async def before_filing(self, turn: Turn) -> None:
+        running = self.running.get(turn.turn_id)
+        if running is not None and not running.has_filed:
+            origin = await self._open_task(running)
+            await ORIGINS.put(self._host.store, key_of(turn.turn_id), origin, check=False)
+            running.has_filed = True
+
+    async def before_asking(self, turn_id: str, channel: str) -> None:
+        """Outside a conversation, a handler without a model gets the reply as a task of its own."""
+        if (running := self.running.get(turn_id)) is None:
+            return
+        origin = await self._open_task(running, channel)
+        messages = [request_id(channel)]
+        if not conversation_in(running.turn):
+            messages.append(reply_id(channel))
+        for id in messages:
+            await ORIGINS.put(self._host.store, key_of(log_of_event(id)), origin, check=False)
+
+    async def _open_task(self, running: Running, *channels: str) -> Origin:
+        """From now on, the turn's conversation keeps who writes in it."""
+        turn = running.turn
+        origin = running.origin = running.origin or await self._origin_of(running)
+        if event_of_log(origin.conversation) or origin.conversation.startswith(f"{TRACKER}:"):
+            return origin
+        said = running.row.said if running.row else ()
+        marks = [
+            Mark(effect="words", by=one.by, at=one.read_at or one.at, event_id=one.event_id)
+            for one in said
+        ]
+
+        def opened(row: Marks) -> Marks:
+            still_open = tasks.adding(row.tasks, turn.turn_id, origin.since, channels)
+            return replace(row.adding(*marks), tasks=still_open)
+
+        with suppress(UnreadableRow):
+            await self._change(origin.seat, origin.conversation, opened)
+        return origin
+
+    async def _origin_of(self, running: Running) -> Origin:
+        turn = running.turn
+        since = NEVER
+        if running.row is not None and running.row.chat == conversation_in(turn):
+            since = running.row.asked_at
+        elif conversation_in(turn):
+            since = await self.task_time(turn) or NEVER
+        return Origin(
+            seat=turn.seat.handle,
+            conversation=await self.place_of(turn),
+            at=self._host.clock.now(),
+            since=since,
+            was_asked=was_asked(turn.seat.handle, turn.delegation_chain),
+            messages=tuple(one.id for one in turn.events if is_named(one.id)),
+        )
+
+
+def consent_at_start(host: Host, turn: Turn) -> Consent:
+    """Return what the lineage of the turn's checkout said when the turn began."""
+    recorder = host.find(Recorder)
+    running = recorder.running.get(turn.turn_id) if recorder else None
+    return (running and running.consent) or Consent()
