@@ -7,7 +7,7 @@ import pytest
 
 from tests.test_tidy import SOURCES, calls, fail_on, name_of, nodes_of
 
-pytestmark = pytest.mark.certifies(3250)
+pytestmark = pytest.mark.certifies(3252)
 
 SIMULATIONS = ("actors/simulation/", "crewlet/testing/")
 PRODUCT = [path for path in SOURCES if not name_of(path).startswith(SIMULATIONS)]

@@ -98,7 +98,7 @@ class Saboteur:
 
 @pytest.mark.real
 @pytest.mark.quick
-@pytest.mark.certifies(3250, 3251)
+@pytest.mark.certifies(3250, 3251, 3252)
 def test_each_chore_is_named_by_the_alarm_and_goes_on(monkeypatch, tmp_path):
     saboteur = Saboteur(monkeypatch)
     expected = set(declared()) - OF_OTHER_NODES.keys()
