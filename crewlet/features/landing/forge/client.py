@@ -24,7 +24,9 @@ from crewlet.sources.fields import Payload
 
 T = TypeVar("T")
 
-_VERDICTS: Final = ("APPROVED", "CHANGES_REQUESTED", "REQUEST_CHANGES", "DISMISSED")
+_NO_VERDICT: Final = ("COMMENTED", "COMMENT", "PENDING", "REQUEST_REVIEW")
+"""The states of a review that only comments, is a draft or is asked for. Any other is a verdict,
+and one that is unknown counts as a request for changes."""
 _RENAMINGS: Final = ("renamed", "change_title")
 
 log = structlog.get_logger(__name__)
@@ -224,7 +226,7 @@ class Forge(ABC):
         for one in listed:
             by = fields.name(one, "user", "login")
             has_approved = fields.text(latest.get(by), "state") == "APPROVED"
-            if one.get("state") in _VERDICTS:
+            if one.get("state") not in _NO_VERDICT:
                 latest[by] = one
             elif one.get("state") == "REQUEST_REVIEW" and has_approved:
                 del latest[by]
