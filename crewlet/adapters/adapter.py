@@ -31,7 +31,7 @@ class Adapter(ABC):
 
     name: ClassVar[str]
 
-    def __init__(self, stream: bool) -> None:
+    def __init__(self, stream: bool = False) -> None:
         self._streams = stream
         install()
 
@@ -83,7 +83,7 @@ class Adapter(ABC):
 
     async def _until_stopped(self, run: FrameworkRun) -> object:
         """A stop cancels the framework at once, except that it waits for a seat's tool."""
-        with watching(run.watch):
+        with watching(run.meter.watch):
             working = asyncio.create_task(self.drive(run))
         stopping = asyncio.create_task(run.turn.stopping())
         try:

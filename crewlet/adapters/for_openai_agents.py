@@ -180,7 +180,7 @@ class _Reporter(RunHooks[Any]):
         tools = [(one.description, one.params_json_schema) for one in _functions(agent)]
         sent = [system_prompt, *input_items, *tools]
         self._limit = agent.model_settings.resolve(self._config.model_settings).max_tokens
-        self._run.watch.reason = ""
+        self._run.meter.watch.reason = ""
         await self._run.before_request(self, name, sent, self._limit)
 
     async def on_llm_end(self, context: Any, agent: Any, response: Any) -> None:
@@ -196,7 +196,7 @@ class _Reporter(RunHooks[Any]):
         text = "".join(ItemHelpers.extract_text(one) or "" for one in output)
         written = text + "".join(call.arguments for call in calls)
         await self._run.meter.end(self, usage, calls=bool(calls), written=written)
-        reason = self._run.watch.reason
+        reason = self._run.meter.watch.reason
         check_answer(reason, has_calls=bool(calls))
         if finish_of(reason) == "declined" and text:  # else the SDK raises its own error
             raise declined(reason)

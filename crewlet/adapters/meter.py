@@ -25,8 +25,8 @@ log = structlog.get_logger(__name__)
 class Meter:
     """A `key` names a request from `begin` to `end` or `fail`; several may be open."""
 
-    def __init__(self, turn: Turn, phase: Phase, watch: Watch) -> None:
-        self._watch = watch
+    def __init__(self, turn: Turn, phase: Phase) -> None:
+        self.watch = Watch()
         self._has_warned = False
         self._turn = turn
         self._phase = phase
@@ -78,7 +78,7 @@ class Meter:
             stop_reason = "tool_use" if calls else "end"
             size = len(written.encode(errors="replace"))
             if not usage.input_tokens:
-                size = max(size, self._watch.take_uncounted_bytes())
+                size = max(size, self.watch.take_uncounted_bytes())
                 self._warn_of_estimate()
             await payment.end(Ending(usage=usage, output_bytes=size, stop_reason=stop_reason))
 

@@ -15,10 +15,10 @@ from typing import Any, Final
 
 from msgspec import Struct, structs
 
-from crewlet.adapters.endings import CUT, EMPTY, declined
+from crewlet.adapters.endings import CUT, EMPTY, check_answer, declined
 from crewlet.adapters.inner_calls import InnerCalls
 from crewlet.adapters.meter import Meter
-from crewlet.adapters.watch import Watch, watching
+from crewlet.adapters.watch import watching
 from crewlet.agents import prompt
 from crewlet.agents.briefing import Briefing, keep_system, keep_tools
 from crewlet.agents.builtin_tools import definition_of
@@ -89,8 +89,7 @@ class FrameworkRun:
         self.session = session
         self.phase = phase
         self.tools = [_fitted(tool) for tool in briefing.tools]
-        self.watch = Watch()
-        self.meter = Meter(turn, phase, self.watch)
+        self.meter = Meter(turn, phase)
         self.inner_calls = InnerCalls(session.log)
         self.halt: Exception | None = None
         self.calling = asyncio.Lock()
@@ -229,7 +228,8 @@ class FrameworkRun:
         return text
 
     def check_finish(self, reason: str | None) -> None:
-        """Take the finish reason of the last answer, after `check_answer`. Raises NoAnswer."""
+        """Take the finish reason of the last answer. Raises NoAnswer."""
+        check_answer(reason, has_calls=False)
         if finish_of(reason) == "declined":
             raise declined(reason)
         self._remark = CUT if finish_of(reason) == "cut" else ""

@@ -377,9 +377,10 @@ def test_geminis_ends_without_content_and_its_retry_delay_are_read():
         step = {"candidates": [{"finishReason": reason}], "usageMetadata": usage}
         return ask_once(Vendor(step), SDKS["gemini"])
 
-    for reason in ("MALFORMED_FUNCTION_CALL", "UNEXPECTED_TOOL_CALL", "OTHER", "STOP"):
-        reply = ending(reason)
-        assert (reply.text, reply.calls, reply.usage.output_tokens) == ("", (), 100)
+    for reason in ("MALFORMED_FUNCTION_CALL", "UNEXPECTED_TOOL_CALL", "OTHER"):
+        assert (ending(reason).kind, ending(reason).usage.output_tokens) == ("broken", 100)
+    reply = ending("STOP")
+    assert (reply.text, reply.calls, reply.usage.output_tokens) == ("", (), 100)
     assert ending("SAFETY").kind == ending("IMAGE_SAFETY").kind == "declined"
     blocked = httpx.Response(200, json={"promptFeedback": {"blockReason": "OTHER"}})
     assert ask_once(Vendor(blocked), SDKS["gemini"]).kind == "declined"

@@ -274,3 +274,16 @@ async def test_a_program_reads_what_it_remembered_in_another_conversation(compan
             await acme.node.send("dev", "work")
             await acme.ended(count)
     assert after(acme.runs[1], "--resume") is None and "Ship Mondays" in acme.runs[1]["stdin"]
+
+
+@pytest.mark.long
+@pytest.mark.certifies(3105)
+@in_loop
+async def test_a_message_that_the_vendor_refuses_as_invalid_gets_three_attempts(company):
+    error = {"is_error": True, "result": "API Error: 400 odd", "api_error_status": 400}
+    refused, probe = {"result": error}, {}
+    again = [refused, refused, probe]  # in its session, and then in a new one
+    async with company(refused, probe, *again, *again) as acme:
+        await acme.node.send("dev", "work")
+        (dead,) = await until(lambda: acme.recorded(types.DEAD_LETTER_STORED))
+        assert "after 3 attempts: claude: API Error: 400 odd" in dead.summary
