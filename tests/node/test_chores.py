@@ -39,8 +39,8 @@ OF_OTHER_NODES = {
     "item-watch *": "a turn on an item",
     "bases *": "a repository",
     "landings *": "a repository",
+    "lineage": "a repository",
     "forge": "a forge",
-    "forge-poll": "a forge",
     "*-poll": "a polled repository",
     "*-poller": "a polled repository",
 }
@@ -97,7 +97,6 @@ class Saboteur:
 
 
 @pytest.mark.real
-@pytest.mark.quick
 @pytest.mark.certifies(3250, 3251, 3252)
 def test_each_chore_is_named_by_the_alarm_and_goes_on(monkeypatch, tmp_path):
     saboteur = Saboteur(monkeypatch)

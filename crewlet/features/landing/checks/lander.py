@@ -82,7 +82,7 @@ class Lander:
         watch = partial(self._watch_bases, MergesByHand(self._keeper), Leftovers(self._keeper))
         bases = Chore(f"bases {self._seat}", watch, LOAD_S)
         looks = Chore(f"landings {self._seat}", self._look, LOOK_S, wake=self._keeper.changed)
-        watching = asyncio.create_task(self._host.chores.run(bases), name=bases.name)
+        watching = self._host.chores.create_task(bases)
         try:
             await self._host.chores.run(looks)
         finally:
