@@ -145,7 +145,12 @@ function Listing({ all, query, open }) {
   }
   const choice = useOperator() && { chosen, choose };
   const whole = ids.length > 0 && ids.length === rows.length;
-  const oldestFirst = [...ids].reverse();
+  const sent = (letter) => Date.parse(letter.sent_at ?? letter.at);
+  const oldestFirst = rows
+    .filter((letter) => chosen.has(letter.id))
+    .reverse()
+    .sort((one, other) => sent(one) - sent(other))
+    .map((letter) => letter.id);
   const actions =
     choice &&
     html`<span class="muted" role="status">${number(ids.length)} selected</span>
@@ -165,6 +170,7 @@ function Listing({ all, query, open }) {
     ${all.length === LISTED &&
     html`<p class="banner warn">
       These are the newest ${number(LISTED)}. Older ones appear as you replay or drop these.
+      To replay all in the order in which they were sent, run <code>crewlet dlq replay --all</code>.
     </p>`}
     <${Card} title="By seat and reason" actions=${actions}>
       <${Groups} rows=${rows} choice=${choice} />
