@@ -11,9 +11,11 @@ from actors.admin import Refused
 from actors.system import LoopClock
 from crewlet.broker.coordination.store import TOKENS
 from crewlet.broker.memory import MemoryBroker
+from crewlet.company.secret import Secret
 from crewlet.web.api import mcp_endpoint, sockets, tokens
 from crewlet.web.api.authenticator import MARK_EVERY_S, Authenticator
 from crewlet.web.api.guard import Login, json_body
+from crewlet.web.api.proxy import TrustedProxy
 from crewlet.web.api.tokens import Holder
 from crewlet.web.artifacts.tickets import Tickets
 from tests.guards.virtual import now, virtual
@@ -86,8 +88,9 @@ async def test_a_token_that_has_ended_admits_nothing(end):
     assert await asyncio.wait_for(socket, 0.5) == sockets.POLICY_VIOLATION
 
 
+@pytest.mark.parametrize("way", ["request", "maker"])
 @virtual
-async def test_an_act_does_not_rely_on_a_copy_that_lags(monkeypatch):
+async def test_an_act_does_not_rely_on_a_copy_that_lags(way, monkeypatch):
     near, far = await two_nodes()
     heard = near.auth._heard
     late = asyncio.get_running_loop().call_later
@@ -95,7 +98,35 @@ async def test_an_act_does_not_rely_on_a_copy_that_lags(monkeypatch):
     grant, secret = await far.auth.tokens.create("ci", "operator", 100, "ann")
     assert await near.auth.check(secret, "token")
     await far.auth.revoke("ci")
-    assert near.auth.valid(grant) and not await near.auth.token(grant.id, fresh=True)
+    assert near.auth.valid(grant)
+    if way == "request":
+        assert await is_refused(near.login.confirmed(grant))
+    else:
+        assert not await near.auth.token(grant.id, fresh=True)
+
+
+@virtual
+async def test_a_token_ends_with_its_person_and_a_proxy_counts_only_with_people():
+    near, _ = await two_nodes()
+    grant, secret = await near.auth.tokens.create("ci", "operator", 100, "ann")
+    assert await near.auth.check(secret, "token")
+    near.login.bindings = AsyncMock(company=lambda: SimpleNamespace(iam=False))
+    near.login.bindings.resolve.return_value = None
+    assert await is_refused(near.login.current(grant))
+    settings = SimpleNamespace(header="x-user", secret=Secret("s"))
+    proxy = TrustedProxy(settings, None, near.login.bindings, None)
+    assert not proxy.speaks_in(Request({"type": "http", "headers": [(b"x-user", b"ann")]}))
+
+
+@virtual
+async def test_a_token_from_before_people_is_not_bound_as_its_namesake():
+    near, _ = await two_nodes()
+    old, _ = await near.auth.tokens.create("ci", "viewer", 100, "ann")
+    await near.auth.revoke("ci")
+    await asyncio.sleep(1)
+    new, _ = await near.auth.tokens.create("ci", "admin", 100, "bob")
+    bound, has_written = await near.auth.tokens.bind(old, Holder("ann", "1", 1))
+    assert (bound.role, has_written, await near.auth.tokens.get("ci")) == ("viewer", False, new)
 
 
 @virtual
@@ -152,6 +183,11 @@ async def test_a_persons_tokens_and_logins_are_limited_and_no_others(monkeypatch
     made = [("a", bob), ("b", ann), ("c", ann), ("d", ann)]
     calls = (store.create(name, "viewer", 60, "root", holder=holder) for name, holder in made)
     assert [await is_refused(call) for call in calls] == [False, False, False, True]
+    assert await store.login_code("viewer", 60, "root", holder=ann)
+    for name in "xyz":  # these belong to no person
+        await store.create(name, "viewer", 60, "root")
+        codes.append(await store.login_code("viewer", 60, "root"))
+    assert all([await near.auth.check(code, "link") for code in codes[-3:]])
 
 
 @virtual

@@ -4,6 +4,7 @@ import asyncio
 import json
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import httpx
 import pytest
@@ -68,6 +69,7 @@ class Chat:
         if self.errors:
             raise self.errors.pop()
         self.heard.append(headers[":delivery"].removesuffix("@bot"))
+        assert headers[":delivery"].endswith("@bot") or "reaction" in body.decode()
         return True
 
     async def tell(self, *frames):
@@ -144,6 +146,20 @@ async def test_a_new_connection_goes_on_after_the_last_post_or_fetches(end, quer
         chat.post("b")
         await chat.tell(hello("two"))
         assert chat.heard == ["a", "b"]
+
+
+@virtual
+async def test_posts_are_fetched_once_the_store_answers_again(monkeypatch):
+    chat = Chat(monkeypatch)
+    async with chat.listening():
+        chat.post("a")
+        with monkeypatch.context() as patch:
+            get = AsyncMock(side_effect=StoreUnavailable("away"))
+            patch.setattr(chat.client.store, "get", get)
+            await chat.tell(hello("two"))
+            assert 1 < get.call_count < 5 and len(chat.wires) == 1
+        await asyncio.sleep(60)
+        assert chat.heard == ["a"]
 
 
 @virtual
