@@ -4,10 +4,11 @@ import json
 import sys
 from types import SimpleNamespace
 
+import httpx
 import pytest
 
 from tests.cli.test_prompt import Terminal
-from tests.features.landing.checks.shop import call, mend, run, running, work
+from tests.features.landing.checks.shop import call, claim, mend, run, running, work
 from tests.features.landing.forge.team import working
 from tests.stories.test_pull_requests import forge  # noqa: F401 - a fixture
 
@@ -39,7 +40,7 @@ def terminal(shop, *words):
 
 
 @pytest.mark.quick
-@pytest.mark.certifies(3050, 3052)
+@pytest.mark.certifies(3050, 3052, 3057)
 def test_one_pass_merges_sends_back_answers_and_skips(shop):
     merged, _ = waits(shop, "echo a > a.txt; echo 'left-pad==1' > requirements.txt; touch uv.lock")
     back, _ = waits(shop, "echo 80 > b.txt", *mend("echo 90 > b.txt"))
@@ -58,8 +59,10 @@ def test_one_pass_merges_sends_back_answers_and_skips(shop):
         ("q quit >", "y"),
         ("q quit >", "n"),
         ("What must change", "It is 90\r"),
+        ("Automerge?", "y"),
         ("q quit >", "s"),
         ("q quit >", "2"),
+        ("Automerge?", "\r"),
     ]:
         screen.until(prompt)
         screen.type(keys)
@@ -67,8 +70,8 @@ def test_one_pass_merges_sends_back_answers_and_skips(shop):
     assert screen.process.wait(20) == 0
 
     shop.reaches(merged, "done")
-    shop.after(back, 2)
-    assert "It is 90" in shop.requests[back][-1] and not shop.has("dev", "b.txt")
+    shop.reaches(back, "done")
+    assert shop.git("dev", "git show main:b.txt") == "90"
     assert shop.waiting(skipped) == [left]
     assert [one["choice"] for one in shop.item(asked)["comments"] if "choice" in one] == ["Blue"]
 
@@ -119,6 +122,41 @@ def test_approve_reports_on_each_id_and_takes_a_key(shop):
     assert "no request" in rows[0]["error"] and other["commit"][:7] in rows[2]["note"]
     shop.reaches(first, "done")
     shop.reaches(second, "done")
+
+
+@pytest.mark.certifies(3051)
+def test_a_key_does_not_merge_past_the_words_of_another_person():
+    bob = [{"name": "Ops", "roles": [{"name": "Bob", "kind": "human"}]}]
+    with running({"dev": ASK}, units=bob, iam=True, first_admin="ada") as shop:
+        own, _ = waits(shop, "echo a > a.txt", claim(), "Noted.")
+        other, _ = waits(shop, "echo b > b.txt", claim(), "Noted.")
+        token = shop.text("token", "create", "t", "--role", "operator", "--person", "bob").strip()
+        url = f"{shop.call('status')[0]['dashboard'].rstrip('/')}/work/{other}/comments"
+        headers = {"Authorization": f"Bearer {token}"}
+        httpx.post(url, json={"text": "Not before 1.4"}, headers=headers).raise_for_status()
+        shop.write("work.comment", key=own, text="Why a?")
+        for key in (own, other):
+            shop.after(key, 2)
+        (request,) = shop.wait(lambda: shop.waiting(other))
+        shop.wait(lambda: shop.waiting(own))
+        assert "| Not before 1.4" in shop.text("review")
+
+        done = shop.command("approve", own, other)
+        assert done.returncode == 4
+        assert b"Not before 1.4" in done.stderr and request["id"].encode() in done.stderr
+        shop.reaches(own, "done")
+        assert shop.waiting(other) == [request]
+
+
+@pytest.mark.certifies(3058)
+def test_a_long_reason_is_kept_whole(shop):
+    key, _ = waits(shop, "echo 80 > price.txt")
+    reason = "Two things:\n> the price is 80\n" + "\U0001f600" * 15_000 + "\nThe end."
+    shop.text("refuse", key, reason)
+    shop.after(key, 2)
+    for text in (shop.requests[key][-1], "".join(shop.comments(key))):
+        assert "the price is 80" in text and "The end." in text
+        assert text.count("\U0001f600") >= 15_000
 
 
 @pytest.mark.certifies(3053)

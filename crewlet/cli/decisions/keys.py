@@ -19,10 +19,11 @@ QUIT: Final = "q"
 _END_OF_INPUT: Final = ("", "\x03", "\x04")
 
 
-def choose(question: str, choices: Mapping[str, str]) -> str:
-    """Return the key of a choice. What was typed before the question appeared is dropped.
+def choose(question: str, choices: Mapping[str, str], default: str = "") -> str:
+    """Return the key of a choice. Enter gives the `default`, if there is one.
 
-    Otherwise a second press would say yes to something that was not on the screen."""
+    What was typed before the question appeared is dropped. Otherwise a second press would say yes
+    to something that was not on the screen."""
     fd = sys.stdin.fileno()
     before = termios.tcgetattr(fd)
     keys = "  ".join(f"{click.style(key, bold=True)} {what}" for key, what in choices.items())
@@ -32,9 +33,11 @@ def choose(question: str, choices: Mapping[str, str]) -> str:
             pass
         click.echo(f"{question}{keys} > ", nl=False)
         # A pasted text arrives in one piece, and so matches no choice.
-        while (key := os.read(fd, 1024).decode(errors="replace").lower()) not in choices:
-            if key in _END_OF_INPUT:
+        key = ""
+        while key not in choices:
+            if (key := os.read(fd, 1024).decode(errors="replace").lower()) in _END_OF_INPUT:
                 raise EOFError
+            key = default if key == "\r" else key
     finally:
         termios.tcsetattr(fd, termios.TCSADRAIN, before)
     click.echo(choices[key])

@@ -17,9 +17,9 @@ from msgspec import Struct
 from crewlet.cli import stdout as sink
 from crewlet.cli.decisions import keys, text
 from crewlet.cli.decisions.needs import Row, needs, reviews
-from crewlet.cli.decisions.settle import accept, decide_merge, settle
+from crewlet.cli.decisions.settle import accept, decide_merge, say_no, settle
 from crewlet.cli.exits import Failed
-from crewlet.cli.node_client import NoNode, NoReply, command_for
+from crewlet.cli.node_client import NoNode, NoReply, ask, command_for
 from crewlet.cli.options import examples, remote_options
 from crewlet.cli.output import Output, encode, note
 from crewlet.cli.state import StateCall
@@ -180,7 +180,7 @@ def _take_up(listed: Case, place: str, data: Path, person: str | None) -> str:
                 return "skipped" if key == SKIP else "quit"
             said = _act_on(key, case, draft, data)
         try:
-            rows = _settle(case, said, data)
+            rows = _settle(case, said, data, automerge=_wants_automerge(case, said, data))
         except (NoNode, NoReply):
             raise
         except Failed as failed:
@@ -220,12 +220,25 @@ def _act_on(key: str, case: Case, draft: str, data: Path) -> str | None:
     return f"no: {reason}" if reason else "no"
 
 
-def _settle(case: Case, said: str, data: Path) -> list[Row]:
+def _wants_automerge(case: Case, said: str, data: Path) -> bool:
+    """Offer it after words, which would otherwise make the node ask again."""
+    is_answer = case.kind in ("question", "asked")
+    if not (is_answer or (case.kind in ("merge", "review") and said != "yes")):
+        return False
+    (status,) = map(json.loads, ask(data, "status"))
+    choices = {YES: "merge it when it passes", NO: "ask me first"}
+    return bool(status.get("merges")) and keys.choose("Automerge?  ", choices, NO) == YES
+
+
+def _settle(case: Case, said: str, data: Path, *, automerge: bool) -> list[Row]:
+    is_item = case.kind == "review" or (case.review is not None and not case.review["request"])
+    if is_item and said != "yes":
+        return say_no(case.id, said.removeprefix("no: "), data, automerge=automerge)
     if case.review:
-        return decide_merge(case.review, said, data)
-    if case.kind == "review" and said == "yes":  # work that has passed meanwhile was not shown
+        return decide_merge(case.review, said, data, automerge=automerge)
+    if is_item:  # work that has passed meanwhile was not shown
         return accept(case.id, data)
-    return settle(case.row, said, data)
+    return settle(case.row, said, data, automerge=automerge)
 
 
 def _show_diff(case: Case, data: Path) -> None:

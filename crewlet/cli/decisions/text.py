@@ -51,7 +51,7 @@ def _quoted(text: str) -> list[str]:
 def words_lines(words: Iterable[Row]) -> Iterator[str]:
     for one in words:
         when = f"{datetime.fromisoformat(one['at']).astimezone():%a %H:%M}"
-        yield visible(f"{one['by']}, {one['where']}, {when}")
+        yield visible(f"{one['by']} {one['where']}, {when}")
         yield from map(visible, _quoted(one["text"]))
 
 
@@ -63,6 +63,7 @@ def of_merge(review: Row) -> Facts:
     yield "check", [review["check"]]
     yield "pull", [review["pull_request"]]
     yield "why", [review["why"]]
+    yield "automerge", [review["automerge"] and f"is set by {review['automerge']}"]
     yield "findings", [review["findings"], *quoted_lines(review["quotes"])]
     yield "words", list(words_lines(review["words"]))
 

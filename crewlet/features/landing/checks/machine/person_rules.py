@@ -124,7 +124,8 @@ def _declined(row: Landing, verdict: Verdict) -> Landing:
 def _sent_back(row: Landing, verdict: Verdict) -> Landing:
     row = replace(entered(row, "pushed"), send_backs=row.send_backs + 1)
     for key in row.claims or row.keys:
-        row = owing(row, Comment(key, sentences.sent_back(verdict)), SetState(key, "doing"))
+        comments = (Comment(key, text) for text in sentences.sent_back(verdict))
+        row = owing(row, *comments, SetState(key, "doing"))
     return owing(row, Wake(verdict))
 
 

@@ -18,6 +18,9 @@ from crewlet.turns.contract.branch import listed
 from crewlet.turns.runs.request import Verdict
 
 REASON_CHARS: Final = 4000
+"""Of a reviewer's reason."""
+COMMENT_CHARS: Final = 10_000
+"""So many characters of a person's reason fit into one comment, whatever their size in bytes."""
 QUOTED: Final = 8
 QUOTE_CHARS: Final = 160
 """How many of people's words a request quotes, and how much of each."""
@@ -320,10 +323,16 @@ def no_answer_needed(found: Finding) -> str:
     return f"No answer is needed now.\n{code_block(found.text)}"
 
 
-def sent_back(verdict: Verdict) -> str:
-    """The tracker refuses a NUL."""
-    lines = cut(verdict.text, REASON_CHARS).replace("\x00", "").splitlines()
-    return "\n".join([f"{verdict.by} sent the work back:", "", *(f"> {line}" for line in lines)])
+def sent_back(verdict: Verdict) -> list[str]:
+    """Return the comments that have the whole reason. The tracker refuses a NUL."""
+    text = verdict.text.replace("\x00", "")
+    pieces = [text[at : at + COMMENT_CHARS] for at in range(0, len(text) or 1, COMMENT_CHARS)]
+    comments = []
+    for number, piece in enumerate(pieces, 1):
+        part = f" ({number} of {len(pieces)})" if len(pieces) > 1 else ""
+        quoted = (f"> {line}" for line in piece.splitlines())
+        comments.append("\n".join([f"{verdict.by} sent the work back{part}:", "", *quoted]))
+    return comments
 
 
 def closed_unmerged(key: str, branches: list[str]) -> str:

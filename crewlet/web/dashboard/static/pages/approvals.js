@@ -8,8 +8,9 @@ import { counted } from "../format.js";
 import { html } from "../lib.js";
 import { coverage } from "../live.js";
 import { href } from "../router.js";
+import { AutomergeField, automergeOf } from "./parts/automerge.js";
 import { Chips, ConversationLink, IdLink } from "./parts/bits.js";
-import { actionOf, publicationOf } from "./parts/code.js";
+import { MERGE, actionOf, publicationOf } from "./parts/code.js";
 import { Publication, Words, indented } from "./parts/requests.js";
 
 const EVERY_S = 5;
@@ -28,10 +29,11 @@ function Request({ run }) {
 
 function Answers({ run }) {
   if (!useOperator()) return html`<p class="muted">Only an operator can answer here.</p>`;
+  const about = { handle: run.handle, run_id: run.run_id };
   const button = (label, text, props, children) =>
     html`<${ActButton}
       verb="run.answer"
-      args=${({ words }) => ({ handle: run.handle, run_id: run.run_id, text: text(words?.trim()) })}
+      args=${(values) => ({ ...about, text: text(values.words?.trim()), ...automergeOf(values) })}
       label=${label}
       done=${([row]) => `${run.handle}: ${row.note}`}
       ...${props}
@@ -40,8 +42,9 @@ function Answers({ run }) {
   const request = html`<${Request} run=${run} />`;
   const yes = () => "yes";
   const no = (words) => (words ? `no: ${words}` : "no");
-  const why = html`<${Words} label="Reason for the seat (optional)" />`;
-  const answer = html`${request}<${Words} label="Your answer" required />`;
+  const why = html`<${Words} label="Reason for the seat (optional)" />
+    ${run.tool === MERGE && html`<${AutomergeField} />`}`;
+  const answer = html`${request}<${Words} label="Your answer" required /><${AutomergeField} />`;
   const held = counted(run.held_messages, "held message");
   let buttons = [
     button("Answer", (words) => words, { primary: true, confirm: `Answer ${run.handle}` }, answer),

@@ -46,6 +46,8 @@ export function MergeFacts({ review }) {
       <${Prose} text=${check} /> ${url && html`<${Link} url=${url}>Pull request<//>`}
     </p>
     ${why && html`<p class="said"><${Prose} text=${why} /></p>`}
+    ${review.automerge &&
+    html`<p class="said muted">Automerge is set by <${Name} handle=${review.automerge} />.</p>`}
     ${findings && html`<p class="banner warn"><span><${Prose} text=${findings} /></span></p>`}
     <${Quotes} quotes=${review.quotes} />
     <${WordsSince} words=${review.words} />

@@ -1,6 +1,7 @@
 // The buttons of an item in review for which no merge waits.
 
 import { ActButton, Confirm, notify, notifyFailure } from "../../components.js";
+import { hasMerges } from "../../domains.js";
 import { html, useState } from "../../lib.js";
 import { write } from "../../writes.js";
 import { automergeOf } from "./automerge.js";
@@ -17,11 +18,17 @@ const SEND_BACK = {
 /** It goes to the item's assignee, who need not be the seat that did the work. */
 function SendBack({ item }) {
   const [open, setOpen] = useState(false);
+  const back = itemForm(item, "send back", SEND_BACK);
+  // The no is stored first, so that it also counts for later work and for the item's parts.
+  async function run(values, form) {
+    if (hasMerges.get()) await form.act("workspace.refuse", { key: item.key });
+    return back.run(values, form);
+  }
   return html`<button type="button" class="ghost" data-key="s" aria-label="Send back ${item.key}"
       onClick=${() => setOpen(true)}>Send back</button>
     ${open &&
     html`<${Confirm} title="Send ${item.key} back" label="Send back"
-      ...${itemForm(item, "send back", SEND_BACK)} onDone=${() => notify(`Sent ${item.key} back`)}
+      ...${back} run=${run} onDone=${() => notify(`Sent ${item.key} back`)}
       onClose=${() => setOpen(false)}><${WhatMustChange} /><//>`}`;
 }
 
