@@ -64,7 +64,9 @@ class Fleet:
         client = self.broker.client(f"n{len(self.chat.heads)}")
         async with Node(company, turn=self._turn, broker=client, web=False, admin=False) as node:
             node.queue.add_listener(self._on_event)
-            await until(lambda: all(one.state == state for one in node.edge.mattermost.accounts))
+            await until(
+                lambda: all(one.state == state for one in node.edge.chats["mattermost"].accounts)
+            )
             yield node
 
     async def expect(self, *worked: tuple[str, str, str]) -> None:
@@ -167,7 +169,7 @@ def test_posts_are_fetched_after_a_lost_connection_and_by_the_next_node() -> Non
         chat.write("ann", "@ops too")
         async with fleet.node("dev") as node:
             await fleet.expect(("dev", "dmdev", "between nodes"), ("ops", "town:p4", "@ops too"))
-            assert (node.edge.mattermost.accounts[0].fetched, fleet.gaps) == (2, [])
+            assert (node.edge.chats["mattermost"].accounts[0].fetched, fleet.gaps) == (2, [])
 
     play(test)
 
@@ -177,7 +179,7 @@ def test_posts_are_fetched_after_a_lost_connection_and_by_the_next_node() -> Non
 def test_a_failed_fetch_is_on_record_and_is_retried_while_new_posts_arrive() -> None:
     async def test(fleet: Fleet, chat: Mattermost) -> None:
         async with fleet.node("listener") as node:
-            [status] = node.edge.mattermost.accounts
+            [status] = node.edge.chats["mattermost"].accounts
             chat.failing["/channels"] = 502
             chat.disconnect()
             chat.write("ann", "@dev missed")
@@ -210,7 +212,7 @@ def test_posts_that_cannot_be_fetched_are_a_gap_on_record(monkeypatch: pytest.Mo
             town, direct = fleet.gaps
             assert "Town" in town and "limit is 3 posts" in town
             assert "HTTP 403" in direct
-            assert node.edge.mattermost.accounts[0].last_gap == direct
+            assert node.edge.chats["mattermost"].accounts[0].last_gap == direct
 
     play(test)
 

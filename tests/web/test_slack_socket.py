@@ -119,7 +119,7 @@ def test_an_event_is_acknowledged_only_after_it_is_stored(monkeypatch: pytest.Mo
 @pytest.mark.field("VC4")
 def test_a_refused_token_is_reported_without_stopping_the_other_app() -> None:
     async def test(slack: Slack, node: Node) -> None:
-        good, bad = node.edge.slack.accounts
+        good, bad = node.edge.chats["slack"].accounts
         await until(lambda: (good.state, bad.state) == ("connected", "disconnected"))
         assert "invalid_auth" in bad.note and "connections:write" in bad.note
         assert {"xapp-1", "xoxb-2"} <= set(node.company.integrations.secrets())
