@@ -184,6 +184,8 @@ def _as_verdict(text: str) -> str:
     """Return `yes`, `no` or `no: REASON`. Any other text is a reason."""
     from crewlet.features.approvals.grammar import read_answer  # `todo` starts without it
 
+    if text.startswith("no: "):  # the reason keeps its quotations
+        return text
     said = read_answer(text)
     return f"no: {said.text}" if said.text else said.answer
 

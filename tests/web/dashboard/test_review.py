@@ -121,6 +121,23 @@ def test_a_selection_does_not_pass_to_a_new_commit(shop, open_tab):
     assert shop.waiting(changed) == [request]
 
 
+def test_a_dialog_stays_while_the_rows_above_it_are_settled(shop, open_tab):
+    *above, key = (waits(shop, f"echo {one} > {one}.txt") for one in "abcd")
+    tab = open_tab(shop)
+    main = tab.go("/")
+    main.locator(".row", has_text=key).get_by_role("button", name="Send back").click()
+    tab.page.keyboard.type("It is ")
+    tab.context.set_offline(True)  # so that the three rows go at once
+    for one in above:
+        shop.say(one, "yes")
+    tab.context.set_offline(False)
+    main.locator(".row", has_text=above[-1]).wait_for(state="detached")
+    assert main.locator("dialog:modal").count() == 1
+    answer(tab, "wrong")
+    shop.after(key, 2)
+    assert "It is wrong" in shop.requests[key][-1]
+
+
 @pytest.mark.certifies(3053, 3056)
 def test_work_has_one_row_after_a_move_and_keeps_its_merge(shop, open_tab):
     moved, reopened, reassigned = (waits(shop, f"echo {one} > {one}.txt") for one in "abc")
@@ -157,6 +174,11 @@ def test_a_goal_is_filed_with_automerge_and_shows_its_diff(shop, open_tab, axe):
     dialog = tab.page.get_by_role("dialog")
     dialog.get_by_label("Title").fill("Count")
     dialog.get_by_label("Automerge").check()
+    tab.page.keyboard.press("Escape")
+    dialog.wait_for(state="detached")
+    tab.page.keyboard.press("c")
+    dialog.get_by_text("Your draft is restored").wait_for()
+    dialog.locator(".automerge input:not(:checked)").check()
     tab.shot("review-new-item")
     dialog.get_by_role("button", name="File it").click()
     tab.page.get_by_text("is set by").wait_for()

@@ -1,6 +1,6 @@
 // The first page: what waits for the person at this browser. Each row is settled in its place.
 
-import { get, session, useGet, useLoad, useOperator } from "../api.js";
+import { get, session, useLoad, useOperator } from "../api.js";
 import { Avatar, Empty, Failure, Icon, Loaded, Name, Page, Prose } from "../components.js";
 import { Rows, Section, Time, notify } from "../components.js";
 import { Markdown } from "../components/markdown.js";
@@ -18,7 +18,7 @@ import { MergeRow, MergeSelected, idOf } from "./parts/merge-row.js";
 import { Missing, Report } from "./parts/report.js";
 import { Answers, Request, WaitsForOthers } from "./parts/requests.js";
 import { MergeButtons, MergeChased, ReviewButtons } from "./parts/review.js";
-import { focusRow, useRowKeys } from "./parts/row-keys.js";
+import { focusRow, useKeptFocus, useRowKeys } from "./parts/row-keys.js";
 import { useSeats } from "./parts/status.js";
 import { UnfinishedRow } from "./parts/unfinished.js";
 import { StateMark, itemPath } from "./parts/work.js";
@@ -33,6 +33,7 @@ const failed = (error) => notify(error.message, "bad");
 
 function Group({ title, icon, rows, Row, keyOf = (row) => row.id }) {
   const [shown, setShown] = useRemembered(title, SHOWN);
+  useKeptFocus();
   const more = html`<button type="button" class="link show-more" aria-label="Show more: ${title}"
     onClick=${() => setShown(shown + 3 * SHOWN)}>Show more</button>`;
   return html`<${Section} title=${title} icon=${icon} count=${rows.length}
@@ -96,8 +97,8 @@ function ItemRow({ row: item, children = null }) {
 function ReviewRow({ row: item }) {
   const branches = useBranches(item.key).data?.rows ?? [];
   const mark = MARKS[branches[0]?.check?.verdict] ?? (branches[0]?.unpushed && "not pushed");
-  const isReady = branches.some((work) => work.mergeable);
-  const result = useGet(isReady ? "/reviews" : null, { of: item.key });
+  const ready = branches.find((work) => work.mergeable);
+  const result = useLoad(ready?.head, () => get("/reviews", { of: item.key }));
   const [review] = result.data?.rows ?? [];
   const work = branches.find(({ head, mergeable }) => mergeable && head === review?.commit);
   if (work) {

@@ -12,6 +12,7 @@ import { href, setQuery } from "../router.js";
 import { Hold, State, causeOf, labelOf, sentNote } from "../states.js";
 import { word } from "../words.js";
 import { Conversation, newName } from "./chat.js";
+import { AutomergeField, automergeOf } from "./parts/automerge.js";
 import { costOf } from "./parts/bits.js";
 import { BudgetForm, SeatForm } from "./parts/company-forms.js";
 import { FormButton, modelOf, useCompany } from "./parts/company.js";
@@ -71,7 +72,7 @@ function TurnChoice({ handle }) {
 
 function Acts({ seat, working }) {
   const { handle } = seat;
-  const withText = ({ text }) => ({ handle, text });
+  const withText = ({ text, ...values }) => ({ handle, text, ...automergeOf(values) });
   const toTurn = ({ text, turn_id }) => ({ handle, text, turn_id });
   const release = (reason) =>
     html`<${ActButton} key=${reason} verb="seat.release" args=${{ handle, reason }}
@@ -95,7 +96,7 @@ function Acts({ seat, working }) {
     <//>
     <${ActButton} verb="send" args=${withText} label="Send a task" confirm="New task for ${handle}"
       done=${() => sentNote(`The task is in the inbox of ${handle}`, [handle])}>
-      <${Message} label="Task" />
+      <${Message} label="Task" /><${AutomergeField} />
     <//>`;
 }
 

@@ -1,7 +1,7 @@
 // The keys that move through the rows of the inbox, and the dialog that lists all keys.
 
 import { Dialog, Rows } from "../../components.js";
-import { html, useEffect } from "../../lib.js";
+import { html, useEffect, useLayoutEffect } from "../../lib.js";
 
 const ROW = ".inbox .rows > .row";
 /** @type {[string, string][]} */
@@ -27,6 +27,19 @@ export function focusRow(row) {
   row?.setAttribute("tabindex", "-1");
   row?.focus({ preventScroll: true });
   row?.scrollIntoView({ block: row.offsetHeight > innerHeight / 2 ? "start" : "nearest" });
+}
+
+/** When rows above it are settled, Preact may move a row's element. The browser then takes its
+ *  focus away, and makes its open dialog an ordinary element. */
+export function useKeptFocus() {
+  const had = /** @type {HTMLElement} */ (document.activeElement);
+  useLayoutEffect(() => {
+    if (!had?.isConnected || document.activeElement !== document.body) return;
+    const dialog = had.closest("dialog");
+    dialog?.removeAttribute("open");
+    dialog?.showModal();
+    had.focus({ preventScroll: true });
+  });
 }
 
 function focused({ target }) {
