@@ -115,7 +115,10 @@ def test_a_turn_is_refused_the_review(shop):
 @pytest.mark.certifies(3051)
 def test_approve_reports_on_each_id_and_takes_a_key(shop):
     first, request = waits(shop, "echo a > a.txt")
-    second, other = waits(shop, "echo b > b.txt")
+    second, _ = waits(shop, "echo b > b.txt", claim(), "Noted.")
+    shop.text("work", "comment", second, "Why b?")  # the giver's own words stop nothing
+    shop.after(second, 2)
+    (other,) = shop.wait(lambda: shop.waiting(second))
     done = shop.command("approve", "approval-0000000000", request["id"], second, "-o", "json")
     rows = json.loads(done.stdout)
     assert done.returncode == 4 and [one["changed"] for one in rows] == [False, True, True]

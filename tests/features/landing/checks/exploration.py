@@ -118,6 +118,7 @@ def inputs_for(row):
     yield "no, or expiry", decided(row, "no")
     yield "a reason", decided(row, "no", "Add VAT")
     yield "the item is closed or taken away", inputs.Withdrawn((ITEM.key,))
+    yield "a yes to work that was set aside", inputs.Restored(row.head)
     yield "a new assignee", inputs.Moved("other")
     yield "the repository refuses", inputs.Refused(row.head, "Refused.")
     if row.state in ("held", "waiting", "declined", "approved"):
