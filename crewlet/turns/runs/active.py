@@ -39,6 +39,8 @@ class ActiveRuns:
         self._store = store
         self._holds = holds
         self._cache: defaultdict[str, dict[str, StoredRun]] = defaultdict(dict)
+        self._holding: defaultdict[str, set[str]] = defaultdict(set)
+        """The runs that hold each seat. Each message asks, also while a thousand others wait."""
         self._hold_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.on_request: Callable[[str], None] = lambda handle: None
         self.on_change: Callable[[Run], None] = lambda run: None
@@ -50,7 +52,7 @@ class ActiveRuns:
         return [stored.run for runs in self._cache.values() for stored in runs.values()]
 
     def holds(self, handle: str) -> bool:
-        return any(run.holds_inbox for run in self.of(handle))
+        return bool(self._holding[handle])
 
     def asking(self, handle: str) -> Sequence[Run]:
         return [run for run in self.of(handle) if run.state is RunState.ASKING and not run.request]
@@ -58,11 +60,16 @@ class ActiveRuns:
     def begin(self, handle: str, rows: Sequence[StoredRun]) -> None:
         """Replace the cached runs of a newly acquired seat."""
         self._cache[handle] = {}
+        self._holding[handle] = set()
         for stored in rows:
             self.remember(stored)
 
     def remember(self, stored: StoredRun) -> StoredRun:
         run = stored.run
+        if run.holds_inbox:
+            self._holding[run.handle].add(run.run_id)
+        else:
+            self._holding[run.handle].discard(run.run_id)
         if run.told:
             self._cache[run.handle].pop(run.run_id, None)
         else:
@@ -85,6 +92,7 @@ class ActiveRuns:
         def apply(run: Run | None) -> Run:
             if run is None:
                 self._cache[handle].pop(run_id, None)
+                self._holding[handle].discard(run_id)
                 raise NoRun(f"there is no run {run_id!r} of {handle}; `crewlet run ls {handle}`")
             return step(run, given)
 

@@ -1,0 +1,95 @@
+"""The time of a page of `history` among 1,000 turns and among 100,000.
+
+Half of the turns are in the conversation that is read. Their events go straight into the node's
+event store, spread over its last ten days, because a node would need ten minutes to run them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+import time
+from collections.abc import Iterator
+from datetime import datetime, timedelta
+from statistics import median
+from typing import Final
+
+from benchmarks.report import Report
+from crewlet import Node, Turn
+from crewlet.company import parse_company
+from crewlet.events import Event, Trace, encode
+from crewlet.events.bodies import AgentTurnCompleted, AgentTurnStarted, TaskAssigned
+from crewlet.events.ids import new_id
+from crewlet.storage.event_store.rows import Key, micros
+from crewlet.storage.history.cursor import cursor_of
+
+SPAN: Final = timedelta(days=10)
+PAGE: Final = 50
+BATCH: Final = 1000
+
+
+def run(*, quick: bool) -> Report:
+    report = Report("history")
+    small, large = (400, 800) if quick else (1000, 100_000)
+    usual, among_many = (asyncio.run(page_ms(turns)) for turns in (small, large))
+    for page, took_ms in usual.items():
+        report.add(page, f"among {small:,} turns", "ms", took_ms)
+        report.add(
+            page, f"among {large:,} turns", "ms", among_many[page], among_many[page] / took_ms
+        )
+    return report
+
+
+async def _answer(turn: Turn) -> str:
+    return "done"
+
+
+async def page_ms(turns: int) -> dict[str, float]:
+    company = parse_company("{name: Bench, roles: [{name: dev}]}")
+    with tempfile.TemporaryDirectory() as data:
+        async with Node(company, turn=_answer, data=data, web=False) as node:
+            start = node.clock.now() - SPAN
+            for first in range(0, turns, BATCH):
+                numbers = range(first, min(first + BATCH, turns))
+                events = (one for n in numbers for one in _turn(n, start + SPAN * n / turns))
+                await node.record.insert(list(map(encode, events)), durable=False)
+            middle = cursor_of("events", Key(micros(start + SPAN / 2), ""))
+            return {
+                "the newest page of 50": await _median_ms(node, "long", "", PAGE),
+                "a page from the middle": await _median_ms(node, "long", middle, PAGE),
+                "a conversation of one task": await _median_ms(node, "customer-1", "", 1),
+            }
+
+
+async def _median_ms(node: Node, conversation: str, before: str, answers: int) -> float:
+    took_ms = []
+    for _ in range(21):
+        began = time.monotonic()
+        page = await node.history("dev", conversation, PAGE, before)
+        took_ms.append(1000 * (time.monotonic() - began))
+        if sum(one.state == "done" for one in page.exchanges) != answers:
+            raise RuntimeError(f"a page of {conversation} lacks answers")
+    return median(took_ms)
+
+
+def _turn(number: int, at: datetime) -> Iterator[Event]:
+    key = f"chat:customer-{number}" if number % 2 else "chat:long"
+    trace, task, turn = Trace.root(), new_id(), f"turn-{new_id()}"
+    asked = TaskAssigned(handle="dev", text="q" * 300)
+    payload = {"conversation_identity": key}
+    yield Event.new(asked.TYPE, id=task, at=at, trace=trace, payload=payload, body=asked)
+    started = AgentTurnStarted(
+        turn_id=turn, agent_id="dev", agent_role="dev", triggers=(task,), conversation_key=key
+    )
+    yield Event.new(started.TYPE, at=at + timedelta(seconds=0.1), trace=trace, body=started)
+    ended = AgentTurnCompleted(
+        turn_id=turn,
+        agent_id="dev",
+        agent_role="dev",
+        triggers=(task,),
+        conversation_key=key,
+        outcome="ack",
+        answer="a" * 700,
+        summary="dev finished a turn",
+    )
+    yield Event.new(ended.TYPE, at=at + timedelta(seconds=1), trace=trace, body=ended)
