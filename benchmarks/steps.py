@@ -23,7 +23,7 @@ STEPS: Final = 200
 
 def run(*, quick: bool) -> Report:
     report = Report("steps")
-    beside_dbos(report, rounds=1 if quick else 3, span_s=0.05 if quick else 0.5)
+    beside_dbos(report, rounds=1 if quick else 3, span_s=0.05 if quick else 0.3)
     asyncio.run(late_steps(report, tasks=2 if quick else 10, earlier=10 if quick else 1000))
     return report
 
