@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import tempfile
 import time
-from collections.abc import Iterator
-from datetime import datetime, timedelta
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime, timedelta
 from statistics import median
 from typing import Final
 
@@ -30,21 +31,32 @@ BATCH: Final = 1000
 
 def run(*, quick: bool) -> Report:
     report = Report("history")
-    small, large = (400, 800) if quick else (1000, 100_000)
-    usual, among_many = (asyncio.run(page_ms(turns)) for turns in (small, large))
-    for page, took_ms in usual.items():
-        report.add(page, f"among {small:,} turns", "ms", took_ms)
-        report.add(
-            page, f"among {large:,} turns", "ms", among_many[page], among_many[page] / took_ms
-        )
+    asyncio.run(measure(report, (400, 800) if quick else (1000, 100_000)))
     return report
+
+
+async def measure(report: Report, sizes: tuple[int, int]) -> None:
+    """The sizes take turns, and a ratio refers to the smaller one."""
+    middle = cursor_of("events", Key(micros(datetime.now(UTC) - SPAN / 2), ""))
+    pages = {
+        "the newest page of 50": ("long", "", PAGE),
+        "a page from the middle": ("long", middle, PAGE),
+        "a conversation of one task": ("customer-1", "", 1),
+    }
+    async with _filled(sizes[0]) as small, _filled(sizes[1]) as large:
+        for name, page in pages.items():
+            rounds = [[await _page_ms(node, *page) for node in (small, large)] for _ in range(41)]
+            usual, among_many = map(median, zip(*rounds, strict=True))
+            report.add(name, f"among {sizes[0]:,} turns", "ms", usual)
+            report.add(name, f"among {sizes[1]:,} turns", "ms", among_many, among_many / usual)
 
 
 async def _answer(turn: Turn) -> str:
     return "done"
 
 
-async def page_ms(turns: int) -> dict[str, float]:
+@asynccontextmanager
+async def _filled(turns: int) -> AsyncIterator[Node]:
     company = parse_company("{name: Bench, roles: [{name: dev}]}")
     with tempfile.TemporaryDirectory() as data:
         async with Node(company, turn=_answer, data=data, web=False) as node:
@@ -53,23 +65,16 @@ async def page_ms(turns: int) -> dict[str, float]:
                 numbers = range(first, min(first + BATCH, turns))
                 events = (one for n in numbers for one in _turn(n, start + SPAN * n / turns))
                 await node.record.insert(list(map(encode, events)), durable=False)
-            middle = cursor_of("events", Key(micros(start + SPAN / 2), ""))
-            return {
-                "the newest page of 50": await _median_ms(node, "long", "", PAGE),
-                "a page from the middle": await _median_ms(node, "long", middle, PAGE),
-                "a conversation of one task": await _median_ms(node, "customer-1", "", 1),
-            }
+            yield node
 
 
-async def _median_ms(node: Node, conversation: str, before: str, answers: int) -> float:
-    took_ms = []
-    for _ in range(21):
-        began = time.monotonic()
-        page = await node.history("dev", conversation, PAGE, before)
-        took_ms.append(1000 * (time.monotonic() - began))
-        if sum(one.state == "done" for one in page.exchanges) != answers:
-            raise RuntimeError(f"a page of {conversation} lacks answers")
-    return median(took_ms)
+async def _page_ms(node: Node, conversation: str, before: str, answers: int) -> float:
+    began = time.monotonic()
+    page = await node.history("dev", conversation, PAGE, before)
+    took_ms = 1000 * (time.monotonic() - began)
+    if sum(one.state == "done" for one in page.exchanges) != answers:
+        raise RuntimeError(f"a page of {conversation} lacks answers")
+    return took_ms
 
 
 def _turn(number: int, at: datetime) -> Iterator[Event]:

@@ -61,3 +61,38 @@ def test_answered_and_waiting_tasks_keep_their_ids(tmp_path, commit):
     play("old", f"await node.request('dev', 'a', id='a'); {leave_b}")
     repeat = "print([await node.request('dev', 'x', id=id) for id in 'ab'])"
     assert play("new", repeat) == "['a by old', 'b by new']"
+
+
+WAITS = """
+import asyncio, sys
+from crewlet import Nak, Node, Suspend
+from crewlet.company import parse_company
+
+async def turn(turn):
+    if turn.events[0].type == "task_assigned":
+        return Suspend("manager")
+    await turn.step("pay", print)
+    return Nak("again") if turn.attempt == 1 else "paid"
+
+async def main():
+    company = parse_company("{name: Acme, roles: [{name: dev}]}")
+    async with Node(company, turn=turn, web=False) as node:
+        await node.send("dev", "refund", id="a", conversation="ada")
+        while not await node.runs.all("dev"):
+            await asyncio.sleep(0.02)
+        if sys.argv[1] == "new":
+            await node.runs.completed("dev", "manager", "yes")
+            await node.request("dev", "refund", id="a")
+            (one,) = (await node.history("dev", "ada")).exchanges
+            print(one.text, one.answer)
+
+asyncio.run(main())
+"""
+
+
+def test_a_task_that_the_last_release_suspended_gets_steps_and_is_in_the_history(tmp_path):
+    for release, code in (("old", checkout(tmp_path / "code", LAST_RELEASE)), ("new", ROOT)):
+        command = [sys.executable, "-c", WAITS, release]
+        printed = subprocess.check_output(command, cwd=tmp_path, env=environment(code), text=True)
+    _key_once, history = printed.splitlines()
+    assert history == "refund paid"

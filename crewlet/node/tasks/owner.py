@@ -36,7 +36,7 @@ from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.ledger import TAKEN, Result, resumed_key
 from crewlet.turns.pending import PendingTurn, StopRequest
 from crewlet.turns.runs.events import ENDS, triggers_of
-from crewlet.turns.runs.state_machine import Run, waits_for
+from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 
 AGAIN_S: Final = 1.0
 SWEEP_S: Final = 600.0
@@ -350,7 +350,7 @@ def _progress(turns: list[PendingTurn], runs: list[Run], inquiries: list[Inquiry
         running = turns[0].running
         return "" if running is None else running.latest_progress
     if runs:
-        is_asking = runs[0].question is not None and not runs[0].holds
+        is_asking = runs[0].state is RunState.ASKING
         return f"waits for {waits_for(runs[0]) if is_asking else f'the run {runs[0].run_id}'}"
     colleagues = [handle for one in inquiries for handle in one.awaits]
     return f"waits for {', '.join(colleagues)}" if colleagues else ""
