@@ -91,7 +91,7 @@ def checked_id(id: str) -> str:
 )
 @remote_options
 def show(handle: str, id: str, follow: bool, data: Path, out: Output) -> None:
-    """Show the state of a task, its steps, and its progress or result.
+    """Show a task's state, steps, and progress or result.
 
     ID is the one that `crewlet send --id` or a program gave the task.
     """

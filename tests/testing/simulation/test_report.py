@@ -41,7 +41,7 @@ def shop(key):
         return None
 
     page = section("guide/handlers.md", "Outside effects")
-    (code,) = re.findall(r"(?s)```python\n(.*?)```", page)
+    *_, code = re.findall(r"(?s)```python\n(.*?)```", page)
     names = {"Turn": Turn, "billing": SimpleNamespace(charge=charge)}
     exec(code.replace("=event.id", f"={key}"), names)
     return names["bill"], {"once": once}
