@@ -70,8 +70,8 @@ def test_the_reason_for_sending_work_back_is_on_the_item(shop, more):
     shop.after(key)
     shop.say(key, f"no, are you sure?{more}")
     texts = [one["text"] for one in shop.after(key, 2)["comments"]]
-    (reason,) = (text for text in texts if "sent the work back" in text)
-    assert "\n> are you sure?" in reason
+    reason = "".join(text for text in texts if "sent the work back" in text)
+    assert reason.count("\n> are you sure?") == 1 and reason.count("😀") == more.count("😀")
     assert "It is right." in texts[-1]
 
 
