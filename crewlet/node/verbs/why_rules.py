@@ -429,6 +429,9 @@ RULES: Final[tuple[Rule, ...]] = (
 
 def _idle(facts: Facts) -> Reason:
     text = f"nothing holds {facts.handle} up: it is idle, and no message waits"
+    if runs := [run for run in facts.runs if not (run.holds_seat or run.over)]:
+        command = f"crewlet run ls {facts.handle}"
+        text += f"; its tasks wait for {counted(len(runs), 'run')} (`{command}`)"
     return Reason("idle", f"{text}; `crewlet report` lists items that are blocked or stopped")
 
 

@@ -169,7 +169,7 @@ def _encoded(name: str, result: object) -> bytes:
     try:
         value = as_json(result)
     except Exception:  # encoding may run the value's own code
-        what = f"a {type(result).__name__[:100]} that is not JSON"
+        what = f"a value that is not JSON ({type(result).__name__[:100]})"
         raise StepFailed(f"the step {name!r} returned {what}; {final}") from None
     if len(value) > MAX_VALUE_BYTES:
         what = f"{len(value)} bytes of JSON, and the limit is {MAX_VALUE_BYTES}"

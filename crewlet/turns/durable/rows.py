@@ -2,7 +2,7 @@
 
 | key, after `HANDLE.TASK.SINCE.` | row                                                  |
 |---------------------------------|------------------------------------------------------|
-| `NAME`                          | a finished step, with its value or that value's parts |
+| `NAME`                          | a finished step, with its value or its list of parts |
 | `NAME.PART`                     | a part of a large value, written before its step     |
 | `begun`                         | the task's keys are in use, and no step has finished |
 

@@ -180,7 +180,7 @@ def test_a_value_that_cannot_be_stored_fails_the_task_even_if_the_handler_catche
         return "all is well"
 
     async def test(shop):
-        for text, why in [("object", "a list that is not JSON"), ("large", f"{MIB + 1} bytes")]:
+        for text, why in [("object", "a value that is not JSON"), ("large", f"{MIB + 1} bytes")]:
             with pytest.raises(TaskFailed, match=f"the step 'refund' returned {why}") as failed:
                 await shop.far.request("dev", text)
             assert failed.value.outcome == "abandon"

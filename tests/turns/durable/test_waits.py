@@ -82,6 +82,7 @@ def test_a_task_resumes_with_its_steps_after_months_and_can_be_cancelled():
         await shop.far.send("dev", "b", id="b")
         await shop.reaches("b", "running", "waits for the run b")
         await shop.later(100)
+        assert "its tasks wait for 2 runs" in str(await shop.verb("why", handle="dev"))
         await shop.far.cancel("dev", "b")
         await shop.far.runs.completed("dev", "a", "yes")
         await shop.drained()
