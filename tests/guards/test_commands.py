@@ -9,7 +9,7 @@ import pytest
 
 from crewlet.agents.handlers import command
 from crewlet.agents.processes.process import ChildProcess
-from crewlet.agents.processes.run import _Child
+from crewlet.agents.processes.run import KeptChild
 from crewlet.errors import TurnStopped
 from crewlet.turn import Misconfigured, Nak, Unavailable
 from crewlet.turns.contract.outcomes import TimedOut
@@ -116,7 +116,7 @@ async def test_a_failed_start_costs_an_attempt_only_for_its_content(
 @pytest.mark.parametrize("chunks", [[b"abcdefghi"], [b"ab", b"cdefg", b"hi"]])
 @virtual
 async def test_long_output_keeps_its_head_and_tail_however_it_arrives(chunks):
-    child = _Child(head=3, tail=4)
+    child = KeptChild(head=3, tail=4)
     for chunk in chunks:
         child.pipe_data_received(1, chunk)
     assert (child.stdout, child.dropped, child.tail) == (b"abc", 2, b"fghi")

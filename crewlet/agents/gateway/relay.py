@@ -9,6 +9,8 @@ SETTINGS is `PORT,MEMORY_MB,PROCESSES,START,FORWARDS,SOCKET`. SOCKET and PORT na
 the port is the program's proxy. START is given in a container, which gets the program's variables
 under that name. MEMORY_MB and PROCESSES are limits, or 0. FORWARDS has a word `ADDRESS=HOST:PORT`
 for each further port. On macOS SOCKET is empty, because the gateway itself listens on the port.
+
+Without a PROGRAM, it waits for the words of one on stdin, as `request_for` writes them.
 """
 
 from __future__ import annotations
@@ -274,6 +276,20 @@ def java_proxy(port: int) -> str:
     return "".join([*options, *(f" -Daether.{t}.useSystemProperties=true" for t in transports)])
 
 
+def request_for(argv: list[str]) -> bytes:
+    """Raises ValueError. The number comes first, so that no half of a command ever runs."""
+    if any("\0" in word for word in argv):
+        raise ValueError("embedded null byte")
+    return b"".join(os.fsencode(word) + b"\0" for word in (str(len(argv)), *argv))
+
+
+def _requested() -> tuple[str, ...]:
+    count, *words = os.fsdecode(sys.stdin.buffer.read()).split("\0")
+    if count != str(len(words) - 1):
+        os._exit(KILLED)
+    return tuple(words[:-1])
+
+
 def main(text: str, *argv: str) -> int:
     *numbers, start, forwards, path = text.split(",", 5)
     port, memory_mb, processes = map(int, numbers)
@@ -301,6 +317,7 @@ def main(text: str, *argv: str) -> int:
         # Several commands can use up the machine together. The kernel then ends one of them.
         with suppress(OSError), open("/proc/self/oom_score_adj", "wb") as score:
             score.write(b"1000")
+    argv = argv or _requested()
     ignored_by_python = (signal.SIGPIPE, signal.SIGXFSZ)
     try:
         child = os.posix_spawnp(argv[0], argv, variables, setsigdef=ignored_by_python)

@@ -25,12 +25,18 @@ class Ended(Struct, frozen=True, kw_only=True):
     messages: tuple[str, ...] = ()
 
 
-class _Child(ChildProcess):
-    def __init__(self, head: int, tail: int) -> None:
+class KeptChild(ChildProcess):
+    """Keeps the first `head` and the last `tail` bytes of its output."""
+
+    def __init__(self, head: int = 0, tail: int = 0) -> None:
         self._first_messages: list[str] = []
         super().__init__(head, Lines(self._first_messages.append))
         self.tail = bytearray()
         self.dropped = 0
+        self._tail_bytes = tail
+
+    def keep(self, head: int, tail: int) -> None:
+        self._most = head
         self._tail_bytes = tail
 
     def messages(self) -> tuple[str, ...]:
@@ -57,13 +63,17 @@ async def run_process(
     tail: int = 0,
     stdin: bytes = b"",
     stop: asyncio.Future[None] | None = None,
+    started: KeptChild | None = None,
 ) -> Ended:
     """Keep the first `head` and the last `tail` bytes of stdout. The process's group ends with it.
 
-    Raises OSError or ValueError if it cannot start.
+    `started` is that process, if it runs already and waits for its `stdin`. Raises OSError or
+    ValueError if it cannot start.
     """
-    child = _Child(head, tail)
-    await child.start(argv, variables, folder)
+    child = started or KeptChild()
+    child.keep(head, tail)
+    if started is None:
+        await child.start(argv, variables, folder)
     try:
         child.write(stdin)
         try:

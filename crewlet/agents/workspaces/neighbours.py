@@ -13,6 +13,7 @@ from typing import Final
 MAX_ENTRIES: Final = 200
 """Entries of one folder that are looked at. Each command's start pays for them."""
 
+_SIGNS: Final = ("node.lock", "jetstream", "manifest.json")
 _SOCKET: Final = re.compile(rb" (/.*)/crewlet\.sock$", re.MULTILINE)
 
 
@@ -21,26 +22,29 @@ def data_near(folders: Sequence[Path]) -> set[Path]:
 
     One that contains any of `folders` is left out, because a turn needs those.
     """
-    near = {one for folder in folders for one in _subfolders(folder)}
+    near = {one for folder in folders for one in _subfolders(str(folder))}
     near |= {one for folder in list(near)[:20] for one in _subfolders(folder)}
-    found = filter(_holds_data, near | set(_with_socket()))
+    found = map(Path, filter(_holds_data, near | set(_with_socket())))
     return {one for one in found if not any(folder.is_relative_to(one) for folder in folders)}
 
 
-def _subfolders(folder: Path) -> Iterator[Path]:
+def _subfolders(folder: str) -> Iterator[str]:
     with suppress(OSError), os.scandir(folder) as entries:
         some = islice(entries, MAX_ENTRIES)
-        yield from (Path(one.path) for one in some if one.is_dir(follow_symlinks=False))
+        yield from (one.path for one in some if one.is_dir(follow_symlinks=False))
 
 
-def _with_socket() -> Iterator[Path]:
+def _with_socket() -> Iterator[str]:
     with suppress(OSError):
         for folder in _SOCKET.findall(Path("/proc/net/unix").read_bytes()):
-            yield Path(os.fsdecode(folder))
+            yield os.fsdecode(folder)
 
 
-def _holds_data(folder: Path) -> bool:
+def _holds_data(name: str) -> bool:
     """Whether it is a node's data folder, a broker's store or a backup."""
+    if not any(os.access(f"{name}/{sign}", os.F_OK) for sign in _SIGNS):
+        return False
+    folder = Path(name)
     manifest = folder / "manifest.json"
     with suppress(OSError):
         if (folder / "node.lock").is_file() or any((folder / "jetstream").glob("*/streams")):

@@ -112,10 +112,11 @@ def installed() -> list[Path]:
     for entry in os.get_exec_path():
         if entry.startswith("/"):
             with suppress(OSError):
-                found += _needed_by(Path(entry), Path(entry).stat().st_mtime_ns)
+                found += _needed_by(folder := Path(entry), folder.stat().st_mtime_ns)
     if (xcode := _xcode()) is not None:
         found += [one for one in Path(xcode[0][0]).parents if one.suffix == ".app"]
-    return [path for path in dict.fromkeys(found) if not _home().is_relative_to(path)]
+    around_home = {_home(), *_home().parents}
+    return [path for path in dict.fromkeys(found) if path not in around_home]
 
 
 def _roots() -> dict[str, Path]:

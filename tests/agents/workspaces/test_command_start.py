@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
+from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import psutil
@@ -12,7 +13,7 @@ import pytest
 
 from crewlet.agents.gateway import relay
 from crewlet.agents.processes import process_group
-from crewlet.agents.workspaces.sandbox import confined
+from crewlet.agents.workspaces.sandbox import confined, existing
 from tests.agents.workspaces.conftest import needs_bwrap, sh
 
 pytestmark = pytest.mark.real
@@ -76,3 +77,24 @@ def test_zombies_are_waited_for_only_after_a_fork(monkeypatch, afterwards, waits
     monkeypatch.setattr(asyncio, "sleep", sleep := AsyncMock())
     assert asyncio.run(process_group.left_in(7)) == 0
     assert sleep.await_count == waits
+
+
+def test_a_path_is_resolved_as_the_system_does(tmp_path, monkeypatch) -> None:
+    sh(tmp_path, "mkdir -p a/b/c; ln -s a/b link; ln -s ../../link/c a/b/up; ln -s / root")
+    monkeypatch.chdir(tmp_path)
+    names = ["a/b", "link/c", "link/..", "link/../b/up", "root/usr", str(tmp_path / "link/up/..")]
+    for name in names:
+        assert existing([Path(name), Path("root"), Path("none")]) == {Path(name).resolve()}
+
+
+def relay_with(stdin: bytes) -> subprocess.CompletedProcess[bytes]:
+    words = [sys.executable, "-I", "-S", relay.__file__, "0,0,0,,,"]
+    return subprocess.run(words, input=stdin, capture_output=True)
+
+
+@pytest.mark.certifies(3206)
+def test_a_waiting_relay_runs_a_whole_request_or_nothing() -> None:
+    request = relay.request_for(["printf", "[%s]", "a b\n", "", "ü"])
+    assert relay_with(request).stdout.decode() == "[a b\n][][ü]"
+    for cut in (0, request.index(b"a b"), len(request) - 1):
+        assert relay_with(request[:cut]).stdout == b""

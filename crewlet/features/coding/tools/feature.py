@@ -29,6 +29,7 @@ from crewlet.features.coding.tools.lazy_setup import LazySetup
 from crewlet.features.coding.tools.loss import keep_loss
 from crewlet.features.coding.tools.preparation import prepared, try_sandbox
 from crewlet.features.coding.tools.shell import Shell
+from crewlet.features.coding.tools.spare import Spare
 from crewlet.features.coding.tools.workbench import Workbench
 from crewlet.framework.feature import Host, Parts
 from crewlet.turns.attempt import Stopped
@@ -149,7 +150,9 @@ class Coding:
             if _is_reported(turn):
                 await keep_loss(turn)
             with TemporaryDirectory(prefix="crewlet-turn-", ignore_cleanup_errors=True) as home:
-                shell = Shell(turn, workspace.path if workspace else Path(home), Path(home), cache)
+                spare = Spare()
+                folder = workspace.path if workspace else Path(home)
+                shell = Shell(turn, folder, Path(home), cache, spare)
                 await self._try_sandbox(turn, shell)
                 agents = agents_of(turn)
                 if workspace is None or agents is None or agents.workspaces is None:
@@ -166,6 +169,7 @@ class Coding:
                     yield
                 finally:
                     del self._benches[workspace.path]
+                    await spare.close()
 
     async def _try_sandbox(self, turn: Turn, shell: Shell) -> None:
         """Raises SeatBlocked. A model waits for a run only if its keys are new to this node."""

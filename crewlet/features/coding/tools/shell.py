@@ -10,6 +10,8 @@ from typing import Final, Literal
 
 from msgspec import structs
 
+from actors import syscalls
+from crewlet.agents.gateway.relay import request_for
 from crewlet.agents.job import Job, job_of
 from crewlet.agents.long_results import call_for
 from crewlet.agents.processes.environment import absolute_path, child_environment
@@ -20,6 +22,7 @@ from crewlet.agents.turn_workspace import sandboxed
 from crewlet.agents.workspaces.toolchains import PROJECT_BIN, tool_variables
 from crewlet.common.redaction import known_secrets, redacted_for_storage
 from crewlet.features.coding.tools.files import MAX_CHARS, masked
+from crewlet.features.coding.tools.spare import Spare, plan_of
 from crewlet.turns.contract.turn import Turn
 
 _KEPT_BYTES: Final = 64 * 1024
@@ -48,11 +51,17 @@ _CREDENTIALS: Final = (
 class Shell:
     """`home` is a folder that lasts for the job. Without a `cache`, packages are downloaded to it.
 
-    Methods raise OSError and ValueError."""
+    With a `spare`, make one call at a time. Methods raise OSError and ValueError."""
 
     def __init__(
-        self, turn: Turn | Job, checkout: Path, home: Path, cache: Path | None = None
+        self,
+        turn: Turn | Job,
+        checkout: Path,
+        home: Path,
+        cache: Path | None = None,
+        spare: Spare | None = None,
     ) -> None:
+        self._spare = spare
         self._job = job_of(turn)
         self._checkout = checkout
         self._home = home
@@ -65,11 +74,13 @@ class Shell:
         timeout_s: float,
         by: Literal["agent", "setup", "node"] = "agent",
         kept_bytes: int = _KEPT_BYTES,
+        expects_more: bool = False,
     ) -> Ended:
         """Run a script with these arguments. Its errors go to stdout too.
 
         A script of the `node` takes no program from the checkout. `setup` also finds those that
-        were installed with crewlet, after all others."""
+        were installed with crewlet, after all others. With `expects_more`, the sandbox of the next
+        call is started as soon as this one has ended."""
         user = Path(os.path.expanduser("~"))  # noqa: ASYNC240, PTH111 - it never raises
         variables = child_environment("basic") | _VARIABLES | self._job.variables
         variables |= {"HOME": str(self._home), "PATH": absolute_path()}
@@ -77,21 +88,28 @@ class Shell:
             variables |= self._job.workspace.fetch_env
         spec = self._job.spec
         variables |= tool_variables(spec, self._home, self._cache or self._home / ".cache")
-        if by == "setup":
-            variables["PATH"] += os.pathsep + absolute_path()
-        elif by == "agent":  # in the script, because the variables also start the sandbox
+        # In the script, because the variables also start the sandbox.
+        if by == "setup" and not spec.wrapper:
+            script = f'PATH="$PATH":{shlex.quote(absolute_path())}; {script}'
+        elif by == "agent":
             script = f'PATH={shlex.quote(str(self._checkout / PROJECT_BIN))}:"$PATH"; {script}'
         bash = None if spec.wrapper else shutil.which("bash")  # an image may lack it
+        program = [bash or "sh", "-c", f"exec 2>&1; {script}", "sh", *args]
         hidden = [user / name for name in _CREDENTIALS]
+        writable = [self._home, *filter(None, [self._cache])]
+        uses_bwrap = spec.is_closed and not spec.wrapper and not syscalls.MACOS
+        spare = self._spare if uses_bwrap else None
+        stdin = request_for(program) if spare else b""
         argv = sandboxed(
-            [bash or "sh", "-c", f"exec 2>&1; {script}", "sh", *args],
+            [] if spare else program,
             turn=self._job,
-            writable=filter(None, [self._home, self._cache]),
+            writable=writable,
             hidden=hidden,
             variables=variables,
             folder=self._checkout,
-            connects=by != "node",
+            connects=by != "node" or spare is not None,
         )
+        plan = spare and plan_of(argv, variables, self._checkout, [self._checkout, *writable])
         async with watched(self._job, self._home, self._cache) as command:
             ended = await run_process(
                 argv,
@@ -101,7 +119,11 @@ class Shell:
                 head=kept_bytes,
                 tail=kept_bytes,
                 stop=command.stop,
+                stdin=stdin,
+                started=await spare.take(plan) if spare and plan else None,
             )
+        if spare and plan and expects_more:
+            spare.start(plan)
         if command.note:
             return structs.replace(ended, code=KILLED, stderr=f"error: {command.note}")
         return ended if by == "node" else self._explained(ended, hidden)

@@ -166,7 +166,9 @@ class Workbench:
     async def _run(self, run: offer.Run) -> ToolResult:
         """A command that fails has still run, and may have written, so the call has succeeded."""
         timeout_s = run.timeout_s or offer.TIMEOUT_S
-        ended = await self._shell.run(run.command, timeout_s=timeout_s, kept_bytes=COMMAND_BYTES)
+        ended = await self._shell.run(
+            run.command, timeout_s=timeout_s, kept_bytes=COMMAND_BYTES, expects_more=True
+        )
         stopped = f"stopped after at most {timeout_s:g} s (`timeout_s`)"
         end = stopped if ended.code is None else f"exit code {ended.code}"
         output, note = await asyncio.to_thread(all_output, ended)

@@ -1,0 +1,80 @@
+"""Starts the sandbox of a model's next call while the model thinks.
+
+It has only the relay, which waits for a program on its stdin. It runs one call and ends with it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import tempfile
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from msgspec import Struct
+
+from actors.tasks import cancel_and_wait
+from crewlet.agents.processes.run import KeptChild
+
+
+class Plan(Struct, frozen=True):
+    """All that a sandbox depends on. Two equal plans give equal sandboxes."""
+
+    argv: Sequence[str]
+    variables: Mapping[str, str]
+    folder: Path
+    files: list[tuple[int, int, int]]
+
+
+def plan_of(
+    argv: Sequence[str], variables: Mapping[str, str], folder: Path, writable: Collection[Path]
+) -> Plan:
+    """A mount belongs to a file and not to its name. An editor that saves a hidden `.env` makes a
+    new file, which a sandbox from before would show."""
+    busy = {"/", "/dev", "/dev/shm", "/proc", "/tmp", tempfile.gettempdir()}  # noqa: S108
+    busy |= {os.path.realpath(path) for path in writable}
+    files = []
+    for name in dict.fromkeys(word for word in argv if word.startswith("/")):
+        with suppress(OSError):
+            found = os.lstat(name)
+            files.append((found.st_dev, found.st_ino, 0 if name in busy else found.st_ctime_ns))
+    return Plan(argv, variables, folder, files)
+
+
+class Spare:
+    """At most one waiting sandbox. Its owner must `close` it."""
+
+    def __init__(self) -> None:
+        self._waiting: tuple[Plan, KeptChild, asyncio.Task[bool]] | None = None
+
+    def start(self, plan: Plan) -> None:
+        """Call it after `take`. The call that has just ended does not wait for it."""
+        child = KeptChild()
+
+        async def starts() -> bool:
+            with suppress(OSError, ValueError):  # the next call meets that error itself
+                await child.start(plan.argv, plan.variables, plan.folder)
+                return True
+            return False
+
+        self._waiting = (plan, child, asyncio.create_task(starts()))
+
+    async def take(self, plan: Plan) -> KeptChild | None:
+        """Return the sandbox if it was started by an equal plan. Any other is ended."""
+        if self._waiting is not None:
+            planned, child, starting = self._waiting
+            if planned == plan and await starting and child.exit_code is None:
+                self._waiting = None
+                return child
+        await self.close()
+        return None
+
+    async def close(self) -> None:
+        if self._waiting is not None:
+            _, child, starting = self._waiting
+            self._waiting = None
+            try:
+                await cancel_and_wait(starting)
+            finally:
+                child.close()
