@@ -15,7 +15,6 @@ from typing import Final, TypeAlias
 from crewlet.agents.services import agents_of
 from crewlet.agents.turn_workspace import open_workspace
 from crewlet.agents.workspaces.clone import HEADS
-from crewlet.agents.workspaces.git import GitFailed, git
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.contract.workspace import Workspace
@@ -111,11 +110,8 @@ def instruction_files(paths: Sequence[str]) -> list[str]:
 
 async def base_paths(workspaces: Workspaces, workspace: Workspace) -> list[str]:
     clone = workspaces.checkout_of(workspace).clone
-    try:
-        names = await git(clone.path, "ls-tree", "-rz", "--name-only", HEADS + workspace.base)
-    except GitFailed:  # an empty repository has no branch
-        return []
-    return [path for path in names.split("\0") if path]
+    base = (await clone.heads(workspace.base)).get(HEADS + workspace.base, "")
+    return [row.partition("\t")[2] for row in await clone.files(base)]
 
 
 def listed(names: Sequence[str]) -> str:

@@ -29,10 +29,13 @@ _KEEP_CRLF: Final = ("text=auto", "-text", "!text crlf=auto", "!text -crlf", "!t
 """With these attributes, git itself leaves a committed CRLF alone."""
 
 
-async def exempt_files(tree: Tree, edited: Collection[str] = ()) -> list[str]:
+async def exempt_files(
+    tree: Tree, edited: Collection[str] = (), rules: str | None = None
+) -> list[str]:
     """Call it after git has written a commit's files. Return the names of the exempt ones.
 
-    A file is written again if its conversion has changed, unless it is `edited`."""
+    A file is written again if its conversion has changed, unless it is `edited`. `rules` is the
+    text of the commit's files `.gitattributes`, if the caller has it."""
     file = tree.git_dir / "info/attributes"
     lines = []
     with suppress(FileNotFoundError):
@@ -40,7 +43,9 @@ async def exempt_files(tree: Tree, edited: Collection[str] = ()) -> list[str]:
     others = [line for line in lines if not line.endswith(_UNCONVERTED)]
     if others != lines:  # they would hide the attributes from the search
         file.write_bytes(b"".join(line + b"\n" for line in others))
-    names = await _contradicting(tree)
+    if rules is None:
+        rules = "".join(await _grep(tree, "-h", "-e", "", "--", "*.gitattributes"))
+    names = await _contradicting(tree, rules)
     own = [*map(_line_for, names)]
     if own:
         file.parent.mkdir(exist_ok=True)
@@ -59,21 +64,19 @@ def note_on(names: list[str]) -> str:
     )
 
 
-async def _contradicting(tree: Tree) -> list[str]:
+async def _contradicting(tree: Tree, rules: str) -> list[str]:
     """The search reads the committed bytes, so it finds no edit and needs no time of a file."""
-    words = "text|eol|crlf|ident|lfs|encoding"
-    used = "".join(await _grep(tree, "-h", "-o", "-E", words, "--", "*.gitattributes"))
     found: set[str] = set()
-    if re.search("text|eol|crlf", used):
+    if re.search("text|eol|crlf", rules):
         converted = (f":(exclude,attr:{attributes})" for attributes in _KEEP_CRLF)
         found.update(await _grep(tree, "-l", "\r$", "--", *converted))
-    if "ident" in used:
+    if "ident" in rules:
         found.update(await _grep(tree, "-l", r"\$Id:[^$]*\$", "--", ":(attr:ident)"))
-    if "lfs" in used:
+    if "lfs" in rules:
         in_lfs = ("--", ":(attr:filter=lfs)")
         filled = set(await _grep(tree, "-l", "-e", "", *in_lfs))  # an empty file is a pointer
         found |= filled - set(await _grep(tree, "-l", "^oid sha256:", *in_lfs))
-    if "encoding" in used:
+    if "encoding" in rules:
         found.update(await _misencoded(tree))
     return sorted(found)
 

@@ -39,6 +39,7 @@ from crewlet.agents.workspaces.merged import MergedWork, copy_glob, copy_name, r
 from crewlet.agents.workspaces.replay import replay
 from crewlet.agents.workspaces.snapshot import SNAPSHOT, Snapshot
 from crewlet.agents.workspaces.tree import (
+    LFS,
     PUSHED,
     Damaged,
     Tree,
@@ -48,7 +49,7 @@ from crewlet.agents.workspaces.tree import (
 )
 from crewlet.common import disk
 from crewlet.common.wording import counted
-from crewlet.turns.contract.branch import NAMED_FILES, Branch, FileChange, MergeRecord
+from crewlet.turns.contract.branch import NAMED_FILES, Branch, MergeRecord
 
 MAX_COMMITS: Final = 50
 MAX_FILES: Final = 200
@@ -135,7 +136,9 @@ class Checkout:
         self._base = base
         self._index = Index()
         self._exempt: list[str] = []
-        self._compared: dict[tuple[str, str], tuple[FileChange, ...]] = {}
+        self._made_at = ""
+        self.is_new = False
+        """Whether this object has made the checkout, which then had no work of its own."""
         self.fetched_head = ""
         """The branch's commit in the repository at the last `create` or `update`."""
         self.starts: tuple[str, ...] = ()
@@ -161,6 +164,8 @@ class Checkout:
         self.starts = new.starts
         self.has_base = new.has_base
         self.unfilled = new.unfilled
+        self.is_new = True
+        self._made_at = new._made_at
         return notes
 
     async def update(self, fetched: Fetched) -> list[str]:
@@ -204,11 +209,13 @@ class Checkout:
             head = await self._head()
         else:
             move = await self._move_for(found, upstream)
-            whole = move == "stay" or await tree.fetch_lfs(upstream.target)
+            lacks_lfs = is_empty and LFS not in await self.clone.attributes(upstream.target)
+            whole = move == "stay" or lacks_lfs or await tree.fetch_lfs(upstream.target)
             moved = move != "stay" and await self._move(move, upstream.target)
             head = upstream.target if moved else found.head
         if head and is_empty:
             refs.create(tree.git_dir, PUSHED, head)
+            self._made_at = head
         elif head and head == upstream.target:
             await tree.git("update-ref", PUSHED, head)
         lacks = await self._lacks(head, upstream)
@@ -280,7 +287,8 @@ class Checkout:
             await submodules.registered(tree)
         lease = ("--force-with-lease", "--force-if-includes") if force else ()
         try:
-            if await tree.uses_lfs("HEAD"):  # its hook does not run
+            # The hook of LFS does not run.
+            if await self._index.has_attributes(tree) and await tree.uses_lfs("HEAD"):
                 await tree.git("lfs", "push", "origin", "HEAD")
             options = ("--quiet", *lease, *push_options(tree.url))
             await tree.git("push", *options, "origin", f"HEAD:{HEADS}{branch}")
@@ -352,9 +360,9 @@ class Checkout:
             unpushed = unpushed and await self.unpushed()  # a push to a URL moves no ref here
         head = known.get(HEADS + name, "")
         base = known.get(HEADS + self._base, "")
-        files = await self._changes(base, head)
+        files = await self.clone.changes(base, head)
         if not files and base != old_base:  # it was merged during the turn
-            files = await self._changes(old_base, head)
+            files = await self.clone.changes(old_base, head)
         others = tuple(to for to in pushes if to != name and known.get(HEADS + to) == pushes[to])
         is_own = not head or name in pushes or await self._contains("HEAD", head)
         return Branch(
@@ -374,11 +382,6 @@ class Checkout:
         tree = await self._reclaimed()
         changed = (entry[3:] for entry in await tree.status("-unormal"))
         return (*changed, *await self._ignored(tree))[:NAMED_FILES]
-
-    async def _changes(self, base: str, head: str) -> tuple[FileChange, ...]:
-        if (base, head) not in self._compared:
-            self._compared = {(base, head): await changes_between(self.clone.path, base, head)}
-        return self._compared[base, head]
 
     async def differs_from(self, base: str) -> bool:
         """Whether the commits since `base` change a file."""
@@ -417,7 +420,12 @@ class Checkout:
         return Snapshot(await self._reclaimed(), self.origin.branch)
 
     async def files(self) -> list[str]:
-        """Return a line with the name and the object of each file that git tracks."""
+        """Return a line with the name and the object of each file that git tracks.
+
+        Of a new checkout, these are the files with which it was made."""
+        if self.is_new:  # the clone has listed them already
+            rows = (row.split(" ", 2) for row in await self.clone.files(self._made_at))
+            return [f"{mode} " + rest.replace("\t", " 0\t", 1) for mode, _, rest in rows]
         return await self._index.entries(await self._reclaimed())
 
     async def commit_edits(self, message: str) -> None:
@@ -443,7 +451,8 @@ class Checkout:
         The bare clone gets that commit at once, before any process could change it here."""
         tree = self._tree
         had_submodules = (self.path / ".gitmodules").exists()
-        await tree.fetch_lfs(head)
+        if await self._may_need_lfs(await self._head(), head):
+            await tree.fetch_lfs(head)
         try:
             await tree.git("merge", "--quiet", "--no-ff", "--no-gpg-sign", "-m", message, head)
         except GitFailed as error:
@@ -458,6 +467,11 @@ class Checkout:
         for name in self.unfilled:  # their old files must make nothing pass
             await asyncio.to_thread(remove_tree, self.path / name)
         return await self._copy_to_clone(head)
+
+    async def _may_need_lfs(self, base: str, head: str) -> bool:
+        changed = (one.path for one in await self.clone.changes(base, head))
+        has_new_rules = any(name.endswith(".gitattributes") for name in changed)
+        return has_new_rules or LFS in await self.clone.attributes(base)
 
     async def replay(self, base: str, head: str, commits: Split) -> tuple[str, str]:
         """Like `merge`, for `replay.replay`. Return the new commit, and what it leaves out."""
@@ -641,7 +655,8 @@ class Checkout:
             log.warning("workspace_diverged", path=str(self.path), error=str(error))
             await self._undo_half_move()
             return False
-        self._exempt = await attributes.exempt_files(tree, edited)
+        rules = await self.clone.attributes(target) if is_new else None
+        self._exempt = await attributes.exempt_files(tree, edited, rules)
         self._moving_file.unlink(missing_ok=True)
         return True
 

@@ -12,17 +12,23 @@ from typing import Final
 
 import structlog
 
+from crewlet.agents.workspaces.branch import changes_between
 from crewlet.agents.workspaces.durable import flush_repository, remove_ref_locks
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git, run_git
 from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.salvage import has_empty_object, salvage
 from crewlet.agents.workspaces.tree import quoted, remove_tree
+from crewlet.turns.contract.branch import FileChange
 
 HEADS: Final = "refs/heads/"
 TAGS: Final = "refs/tags/"
 
 MAX_LOOSE: Final = 16
 """With more packs or loose refs, the clone is packed. Most git commands would open each of them."""
+
+MAX_ANSWERS: Final = 16
+MAX_ANSWER_CHARS: Final = 16_000_000
+"""Limits of what `remembered` keeps, for all answers together."""
 
 DISTRUSTED: Final = "distrusted"
 """With this file, which a power cut leads to, the next fetch makes the clone anew."""
@@ -38,6 +44,8 @@ class BareClone:
         self.lock = asyncio.Lock()
         self._was_used = False
         self._fetched: Mapping[str, str] = {}
+        self._answers: dict[tuple[str, ...], str] = {}
+        self._compared: dict[tuple[str, str], tuple[FileChange, ...]] = {}
 
     @property
     def hash(self) -> str:
@@ -87,12 +95,15 @@ class BareClone:
         others = [TAGS, *([also] if also else [])]
         # As a pattern, a ref that does not exist is no error.
         refspecs = [f"+{prefix}*:{prefix}*" for prefix in (*branches, *others)]
-        fetch = ("fetch", "--quiet", "--prune", "--update-shallow", "--no-write-fetch-head")
+        fetch = ("fetch", "--prune", "--update-shallow", "--no-write-fetch-head")
         tidying = "--no-auto-gc" if only else "--auto-gc"  # each turn starts with a whole fetch
-        await git(self.path, *fetch, tidying, "--", url, *refspecs, env=env)
+        ended = await run_git(self.path, *fetch, tidying, "--", url, *refspecs, env=env)
         await flush_repository(url)  # the node is about to record what it has found there
         if not only:
             await self._pack()
+        if known and not also and not ended.messages:  # git names each ref that it has changed
+            self._fetched = {ref: known[ref] for ref in known if ref.startswith((HEADS, TAGS))}
+            return dict(self._fetched)
         listed = tuple(branches) if known else (HEADS,)
         kept = {
             ref: commit
@@ -146,6 +157,36 @@ class BareClone:
             return {ref: self._fetched[ref] for ref in refs if ref in self._fetched}
         return await self._refs(refs or [HEADS])
 
+    async def remembered(self, *args: str) -> str:
+        """Run git, unless it has just answered this. Name objects by their ids, and not by refs."""
+        said = self._answers.pop(args, None)
+        if said is None:
+            said = await git(self.path, *args)
+        self._answers[args] = said
+        while (
+            len(self._answers) > MAX_ANSWERS
+            or sum(map(len, self._answers.values())) > MAX_ANSWER_CHARS
+        ):
+            del self._answers[next(iter(self._answers))]
+        return said
+
+    async def files(self, commit: str) -> list[str]:
+        """Return a line for each file: its mode, kind and object, and after a tab its name."""
+        said = await self.remembered("ls-tree", "-r", "-z", commit) if commit else ""
+        return said.split("\0")[:-1]
+
+    async def attributes(self, commit: str) -> str:
+        """Return the text of all of a commit's files `.gitattributes`."""
+        rows = (row.split() for row in await self.files(commit) if row.endswith(".gitattributes"))
+        blobs = [row[2] for row in rows if row[1] == "blob"]
+        return await self.remembered("show", *dict.fromkeys(blobs)) if blobs else ""
+
+    async def changes(self, base: str, head: str) -> tuple[FileChange, ...]:
+        """See `changes_between`."""
+        if (base, head) not in self._compared:
+            self._compared = {(base, head): await changes_between(self.path, base, head)}
+        return self._compared[base, head]
+
     async def default_branch(self, url: str, env: Mapping[str, str], *, ask: bool) -> str:
         """Return '' if there is none. The last answer is used unless `ask` is set."""
         file = self.path / "default-branch"
@@ -188,6 +229,7 @@ class BareClone:
         await self._ask(url, env, "clone", *options, "--", url, str(new))
         await salvage(self.path, new)
         self._fetched = {}
+        self._answers = {}
         await asyncio.to_thread(self._replace_by, new)
 
     def _replace_by(self, new: Path) -> None:

@@ -32,6 +32,9 @@ class Index:
     async def has_submodules(self, tree: Tree) -> bool:
         return any(entry.startswith("160000 ") for entry in await self.entries(tree))
 
+    async def has_attributes(self, tree: Tree) -> bool:
+        return any(entry.endswith(".gitattributes") for entry in await self.entries(tree))
+
     async def untracked(self, tree: Tree, names: Sequence[str]) -> list[str]:
         tracked = {entry.partition("\t")[2] for entry in await self.entries(tree)}
         return [name for name in names if name not in tracked]

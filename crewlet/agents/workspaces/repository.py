@@ -113,12 +113,22 @@ class Repository(Struct, frozen=True):
 
     async def commits(self, base: str, head: str) -> tuple[tuple[Commit, ...], int]:
         """Return the latest commits that `base` lacks, oldest first, and the number of all."""
-        span = f"{base}..{head}" if base else head
-        form = f"--format=%H %<({SUBJECT_CHARS},trunc)%s"
-        listing = await self.git("log", "-z", "--no-show-signature", form, span, "--")
-        entries = [entry.partition(" ") for entry in listing.split("\0") if entry]
+        entries = await self._log(base, head)
         latest = reversed(entries[:MAX_COMMITS])
-        return tuple(Commit(id, subject.strip()) for id, _, subject in latest), len(entries)
+        return tuple(Commit(ids[0], subject.strip()) for ids, subject in latest), len(entries)
+
+    async def is_straight_ahead(self, base: str, head: str) -> bool:
+        """Whether `head` is `base` with further commits, of which none is a merge."""
+        family = [ids for ids, _ in await self._log(base, head)]
+        return all(len(ids) == 2 for ids in family) and any(ids[1] == base for ids in family)
+
+    async def _log(self, base: str, head: str) -> list[tuple[list[str], str]]:
+        """Return the id and the parents of each commit that `base` lacks, and its subject."""
+        span = f"{base}..{head}" if base else head
+        form = f"--format=%H %P%x09%<({SUBJECT_CHARS},trunc)%s"
+        listing = await self.clone.remembered("log", "-z", "--no-show-signature", form, span, "--")
+        entries = (entry.partition("\t") for entry in listing.split("\0") if entry)
+        return [(ids.split(), subject) for ids, _, subject in entries]
 
     async def merge_of(self, base: str, head: str) -> str:
         """Return the commit that merged `head` into `base`, or else `head` itself."""

@@ -24,6 +24,9 @@ PUSHED: Final = "refs/crewlet/pushed"
 """The last commit of this tree that was in the repository. All before it is no unpushed work,
 even after a force-push, or after the branch was merged and deleted."""
 
+LFS: Final = "filter=lfs"
+"""The attribute of a file that Git LFS holds."""
+
 Config: TypeAlias = Mapping[str, Mapping[str, str]]
 
 _REDIRECTS: Final = ("config", "config.worktree", "commondir", "objects/info/alternates")
@@ -113,7 +116,7 @@ class Tree(Struct, frozen=True, kw_only=True):
 
     async def uses_lfs(self, commit: str) -> bool:
         return shutil.which("git-lfs") is not None and await self.succeeds(
-            "grep", "--quiet", "--fixed-strings", "filter=lfs", commit, "--", "*.gitattributes"
+            "grep", "--quiet", "--fixed-strings", LFS, commit, "--", "*.gitattributes"
         )
 
     async def fetch_lfs(self, commit: str) -> bool:

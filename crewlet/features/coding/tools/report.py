@@ -67,7 +67,7 @@ async def reporting(
     if seen.start != log.start:
         checkout = workspaces.checkout_of(workspace)
         seen = Seen(start=log.start, before=checkout.fetched_head, refused=seen.refused)
-        if adopted_by(turn) is None:
+        if adopted_by(turn) is None and not checkout.is_new:
             with suppress(*_UNREADABLE):
                 seen.left = await checkout.unpushed()
         await _save(log, seen)

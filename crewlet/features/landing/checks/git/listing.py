@@ -27,8 +27,7 @@ Listing: TypeAlias = Mapping[str, Entry]
 
 
 async def listing_of(repository: Repository, commit: str) -> Listing:
-    said = await repository.git("ls-tree", "-r", "-z", commit) if commit else ""
-    rows = (row.partition("\t") for row in said.split("\0")[:-1])
+    rows = (row.partition("\t") for row in await repository.clone.files(commit))
     return {path: Entry(*facts.split()) for facts, _, path in rows}
 
 

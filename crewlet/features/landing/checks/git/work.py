@@ -17,9 +17,10 @@ async def work_on(branch: Branch, handle: str, repository: Repository) -> Work:
     if not branch.files:
         return work
     commits, count = await repository.commits(branch.base, branch.head)
+    is_ahead = await repository.is_straight_ahead(branch.base, branch.head)
     return structs.replace(
         work,
-        start=await repository.fork_point(branch.base, branch.head),
+        start=branch.base if is_ahead else await repository.fork_point(branch.base, branch.head),
         commits=tuple(Commit(one.id, one_line(one.subject, SUBJECT_CHARS)) for one in commits),
         commit_count=count,
         files=tuple(structs.replace(one, path=shown(one.path)) for one in branch.files[:MAX_FILES]),

@@ -16,6 +16,9 @@ from crewlet.agents.workspaces.git import GitFailed, git
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.company.sections.workspace import WorkspaceSpec
 
+_roots: dict[Path, tuple[int, set[str]]] = {}
+"""The first commits of the few checkouts around the node's own files, and when they were read."""
+
 
 def checkouts_around(paths: Iterable[Path]) -> set[Path]:
     folders = {folder for path in paths for folder in (path, *path.parents)}
@@ -23,12 +26,32 @@ def checkouts_around(paths: Iterable[Path]) -> set[Path]:
 
 
 async def is_checkout_of(repository: Repository, folder: Path) -> bool:
-    """Whether they share history, whatever their URLs are. If git cannot tell, they do."""
-    try:
-        roots = await git(folder / ".git", "rev-list", "--max-parents=0", "--all")
-    except GitFailed:
-        return True
-    return any([await repository.has(root) for root in roots.split()])
+    return bool(await _checkouts_among(repository, [folder]))
+
+
+async def _checkouts_among(repository: Repository, folders: Iterable[Path]) -> set[Path]:
+    """Return those that share its history, whatever their URLs are. If git cannot tell, they do."""
+    roots: dict[Path, set[str]] = {}
+    unknown = set()
+    for folder in folders:
+        try:
+            roots[folder] = await _roots_of(folder / ".git")
+        except (GitFailed, OSError):
+            unknown.add(folder)
+    if not (asked := "".join(f"{root}\n" for some in roots.values() for root in some)):
+        return unknown
+    check = ("cat-file", "--batch-check=%(objectname)")
+    present = (await git(repository.clone.path, *check, stdin=asked.encode())).split("\n")
+    return unknown | {folder for folder, some in roots.items() if not some.isdisjoint(present)}
+
+
+async def _roots_of(git_dir: Path) -> set[str]:
+    """Git reads the whole history for them. A commit or a checkout there changes the folder."""
+    changed_ns = os.lstat(git_dir).st_ctime_ns
+    if _roots.get(git_dir, (0,))[0] != changed_ns:
+        said = await git(git_dir, "rev-list", "--max-parents=0", "--all")
+        _roots[git_dir] = (changed_ns, set(said.split()))
+    return _roots[git_dir][1]
 
 
 async def hidden_sources(
@@ -42,9 +65,8 @@ async def hidden_sources(
     if spec.is_local:
         trees.add(Path(repository.url.removeprefix("file://").removesuffix("/.git")))
     imported = (Path(one) for one in sys.path if one.startswith("/"))
-    for other in checkouts_around([company, *tools, *imported]) - trees:
-        if await is_checkout_of(repository, other):
-            trees.add(other)
+    others = checkouts_around([company, *tools, *imported]) - trees
+    trees |= await _checkouts_among(repository, others)
     needed = [company, *tools, *_named_in(spec, company)]
     return {
         path: path.relative_to(tree) for tree in trees for path in _outermost(tree, tracked, needed)

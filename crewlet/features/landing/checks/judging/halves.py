@@ -26,7 +26,7 @@ async def restored_by(repository: Repository, base: str, head: str, merge: str) 
 
     The branch's own merges count too, except in files that it has changed since. Raises GitFailed
     and GitTooOld."""
-    if not base:
+    if not base or await repository.is_straight_ahead(base, head):
         return set()
     clone = _Clone(repository)
     restored, unclear = await clone.replay(head, base, merge)
