@@ -131,8 +131,10 @@ def _by_request(inner: socket.socket, path: str) -> socket.socket:
     head, rest = _head_from(inner)
     if (outer := _own_server(inner, head)) is None:
         outer = connect(path)
-        outer.sendall(head)
-    outer.sendall(rest)
+        # One write: the gateway may refuse the head and close, and a second write would then fail.
+        outer.sendall(head + rest)
+    elif rest:
+        outer.sendall(rest)
     return outer
 
 
