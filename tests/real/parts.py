@@ -132,6 +132,7 @@ PARTS = {
     ),
     "orms": Part(pip, "django==5.2.20 sqlalchemy==2.1.10 psycopg[binary]==3.3.11"),
     "postgresql": Part(conda, "postgresql=17"),
+    "toolchains": Part(conda, "go=1.26 deno=2.8 uv=0.12 nodejs=24 pnpm=10"),
     "compose": Part(conda, "docker-compose"),
     "docker-py": Part(pip, "docker==7.1.0"),
     "llama.cpp": Part(conda, "llama.cpp=9222=cpu*"),
