@@ -8,6 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
+from crewlet.common.redaction import redacted_for_storage
 from crewlet.features.approvals.grammar import APPROVE, has_words, read_comment
 from crewlet.features.approvals.names import own_names
 from crewlet.features.landing.checks.machine.thread import Post, second_of, was_shown
@@ -23,11 +24,13 @@ from crewlet.features.landing.forge.ordering import most_ahead
 from crewlet.features.landing.forge.people import People
 from crewlet.features.landing.forge.posts import post_of
 from crewlet.features.landing.polling.deliveries import Delivery
+from crewlet.features.landing.polling.other_posts import DISMISSAL
 from crewlet.features.work.tracker.queries import start_of
 from crewlet.features.work.tracker.results import Detail
 from crewlet.sources import fields
 from crewlet.sources.mentions import mentions
 from crewlet.sources.native import TRACKER
+from crewlet.storage.statelog.envelope import Author
 from crewlet.turns.runs.state_machine import Run
 
 MAX_COUNTED: Final = 100
@@ -72,8 +75,8 @@ class Copying:
             await self._note("", is_approval=not is_no_yes)
         if not text:
             return
-        meaning = read_comment(text, self._names, self._item.key).meaning
-        is_yes = meaning == "go-ahead" and self._by.name in self._approvers
+        read = read_comment(text, self._names, self._item.key)
+        is_yes = read.meaning == "go-ahead" and self._by.name in self._approvers
         later = await self._later_requests() if is_yes else []
         if not all(map(merge_of, later)):
             await self._say_too_early()
@@ -81,9 +84,25 @@ class Copying:
         # A guest's comment answers no request.
         is_stale = timing != "timely"
         is_void = self._is_edit or is_stale or (bool(later) and not await self._was_shown())
+        is_void = is_void or (read.automerge and not self._is_whole(text))
         await self._announce()
         by = replace(self._by, guest=self._by.guest or is_void)
-        people = await self._answers_for(text)
+        await self._write(text, by, op_id, await self._answers_for(text))
+
+    async def of_act(self, text: str, op_id: str, *, is_writers: bool) -> None:
+        """An act without a text of its own, such as a label. It answers no question or request."""
+        if not is_writers:
+            await self._note(text)
+            return
+        await self._announce()
+        await self._write(text, replace(self._by, guest=True), op_id, set())
+
+    def _is_whole(self, text: str) -> bool:
+        """Whether the text is the post as written: no comment on a line, and no cut one."""
+        body = redacted_for_storage(fields.text(post_of(self._one), "body"))
+        return self._one.event != DISMISSAL and text.split() == body.split()
+
+    async def _write(self, text: str, by: Author, op_id: str, people: set[str]) -> None:
         position = await Board(self._host).comment(self._item, text, by, op_id, people)
         copy = replace(self._copy, position=position)
         await self._links.change(self._item.id, lambda link: _with_copy(link, copy))

@@ -16,13 +16,15 @@ import structlog
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.inputs import Stale
-from crewlet.features.landing.forge import issues, posts, upgrade
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.forge import acts, issues, posts, upgrade
 from crewlet.features.landing.forge.client import Forge
 from crewlet.features.landing.forge.copying import MAX_COUNTED, Copying, sender_of
+from crewlet.features.landing.forge.description import commit_title
 from crewlet.features.landing.forge.filing import ENDINGS, HAND_OVERS, Filing, author_of, has_quoted
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.links import Link
-from crewlet.features.landing.forge.posts import Wordings
+from crewlet.features.landing.forge.posts import Wording, Wordings
 from crewlet.features.landing.forge.round import Round
 from crewlet.features.landing.polling.cursors import Cursor
 from crewlet.features.landing.polling.deliveries import EDITED_AT, Delivery, seconds
@@ -32,6 +34,7 @@ from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.results import Detail
+from crewlet.sources.fields import Payload
 from crewlet.storage.statelog.domain import Rejected
 
 _EVENTS: Final = (*HAND_OVERS, *ENDINGS)
@@ -125,6 +128,7 @@ class Intake:
             await self._take_posts(thread, thread.history[:index])
             await self._take_event(thread, event)
         refusal = await self._take_posts(thread, thread.history)
+        await self._take_acts(thread)
         await self._take_edit(thread)
         if refusal:
             raise PostFailed("refused", refusal)
@@ -195,6 +199,31 @@ class Intake:
             await copying.of_writer(round.op_id(post), timing)
         else:
             await self._links.change(item.id, lambda link: _counting(link, post))
+
+    async def _take_acts(self, thread: Thread) -> None:
+        """The wordings of the thread have each act that its item has got."""
+        round = self._round
+        if (item := await round.item_of(thread.number)) is None or not _is_open(item):
+            return
+        rows = await LandingStore(round.host.store).of_item(item.id)
+        titles = {one for row in rows if row.pull for one in (row.pull.title, commit_title(row))}
+        found = acts.words_among(thread.history, round.ages.filed(item), self._seat_for, titles)
+        known = (await self._links.wordings(self._address, thread.number) if found else None) or {}
+        for one in (one for one in found if one.id not in known):
+            await round.host.disabled.confirm()
+            standing = await round.people.standing(sender_of(one))
+            if standing in ("writer", "unknown"):
+                login = await self._forge.me()
+                copying = Copying(self._forges, self._forge, round.people, one, item, login)
+                text = acts.text_of(one, thread.number)
+                with suppress(Rejected):  # the item was purged
+                    await copying.of_act(text, round.op_id(one), is_writers=standing == "writer")
+            taken = {one.id: Wording("", one.at)}
+            await self._links.add_wordings(self._address, thread.number, taken)
+
+    def _seat_for(self, change: Payload) -> str:
+        round = self._round
+        return issues.seat_for(change, self._address.vendor, round.company, round.seats)
 
     async def _take_edit(self, thread: Thread) -> None:
         """No forge names the editor. Only on a writer's issue must that be a writer."""

@@ -30,7 +30,7 @@ async def read_issue(api: VendorApi, repo: str, number: int) -> Payload:
 class Histories:
     """For one repository. Methods raise PostFailed.
 
-    With `all_words`, a history also has the posts of other_posts.py, and an edited comment has
+    With `all_words`, a history also has all that other_posts.py finds, and an edited comment has
     the time of its edit."""
 
     def __init__(self, api: VendorApi, repo: str, *, all_words: bool) -> None:
@@ -58,8 +58,11 @@ class Histories:
         number = fields.number(issue, "number")
         lines = await lists.whole(self._api, f"{path}/comments") if pull else []
         timeline = await lists.whole(self._api, f"{self._path}/issues/{number}/timeline")
-        others = other_posts.of_github(pull, timeline) if pull and self._all_words else ()
-        return [*deliveries(issue, pull, timeline, lines), *others]
+        found = deliveries(issue, pull, timeline, lines)
+        if not self._all_words:
+            return found
+        others = other_posts.of_github(pull, timeline) if pull else ()
+        return [*found, *others, *other_posts.entries(issue, pull, timeline)]
 
     async def _of_gitea(self, issue: Payload, pull: Payload, path: str) -> list[Delivery]:
         reviews = await lists.reviews(self._api, path) if pull else []
@@ -76,4 +79,5 @@ class Histories:
                 lines = await lists.whole(self._api, f"{path}/reviews/{one['review_id']}/comments")
                 timeline[index] = other_posts.with_lines(one, lines, entries)
         others = other_posts.of_gitea(pull, timeline, reviews)
-        return [*deliveries(issue, pull, timeline, []), *others]
+        all_entries = other_posts.entries(issue, pull, timeline)
+        return [*deliveries(issue, pull, timeline, []), *others, *all_entries]

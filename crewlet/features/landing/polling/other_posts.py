@@ -1,4 +1,4 @@
-"""Finds the words on a pull request that are neither a comment nor a review. No I/O."""
+"""Finds what people did in a thread, other than a comment or a review. No I/O."""
 
 from __future__ import annotations
 
@@ -13,9 +13,12 @@ from crewlet.sources.fields import Payload
 REPLY: Final = "reply"
 ON_COMMIT: Final = "commit"
 DISMISSAL: Final = "dismissal"
+ENTRY: Final = "entry"
 
 _BY_PROTECTION: Final = "New commits pushed, approval review dismissed automatically"
 """Gitea writes this in the name of the person who has pushed. No field marks it."""
+
+_BARE_DISMISSAL: Final = "An approval was dismissed."
 
 _OUTDATED_WITHIN_S: Final = 60.0
 
@@ -44,6 +47,17 @@ def of_gitea(
             yield from _dismissal(entry, reason, pull)
 
 
+def entries(issue: Payload, pull: Payload, timeline: Sequence[Payload]) -> Iterator[Delivery]:
+    """Yield each entry with its `kind`, also one that the node does not know."""
+    thread = {"pull_request": pull} if pull else {"issue": issue}
+    for entry in timeline:
+        kind = fields.text(entry, "event") or fields.text(entry, "type")
+        at = seconds(entry, "created_at")
+        payload = {name: entry.get(name) for name in ("label", "assignee", "rename", "new_title")}
+        payload |= {"action": ENTRY, "kind": kind, "sender": entry.get("actor"), **thread}
+        yield Delivery(f"{ENTRY}-{entry.get('id') or f'{kind}-{at:.0f}'}", at, ENTRY, payload)
+
+
 def with_lines(entry: Payload, listed: Sequence[Payload], timeline: Sequence[Payload]) -> Payload:
     """Give a review in Gitea's timeline its own `lines`, and the `replies` to them."""
     pushes = [seconds(one, "created_at") for one in timeline if one.get("type") == "pull_push"]
@@ -66,10 +80,9 @@ def _is_outdated(line: Payload, pushes: Sequence[float]) -> bool:
 
 
 def _dismissal(entry: Payload, reason: str, pull: Payload) -> Iterator[Delivery]:
-    if reason.strip():
-        post = {"id": entry.get("id"), "created_at": entry.get("created_at")}
-        post |= {"user": entry.get("actor"), "body": f"An approval was dismissed:\n\n{reason}"}
-        yield _post(DISMISSAL, post, pull)
+    body = f"An approval was dismissed:\n\n{reason}" if reason.strip() else _BARE_DISMISSAL
+    post = {"id": entry.get("id"), "created_at": entry.get("created_at")}
+    yield _post(DISMISSAL, post | {"user": entry.get("actor"), "body": body}, pull)
 
 
 def _post(kind: str, post: Payload, pull: Payload) -> Delivery:

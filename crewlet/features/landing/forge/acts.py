@@ -1,0 +1,60 @@
+"""Finds what people did on an issue or a pull request without a text, and is not harmless. No I/O.
+
+The item gets each such act as a comment, so a label holds a merge just as words do.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from typing import Final
+
+from crewlet.features.landing.checks.marks import declared
+from crewlet.features.landing.forge.markup import printable
+from crewlet.features.landing.polling.deliveries import Delivery
+from crewlet.features.landing.polling.other_posts import ENTRY
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+_RENAMINGS: Final = ("renamed", "change_title")
+_LABELS: Final = {"labeled": "Added", "unlabeled": "Removed"}
+
+
+def words_among(
+    history: Sequence[Delivery],
+    filed_at: float,
+    hands_over: Callable[[Payload], object],
+    own_titles: Collection[str],
+) -> list[Delivery]:
+    """The issue's item was filed at that time of the forge. The node gives those titles itself.
+
+    What came with the hand-over is the task. The edit of an issue has its new title."""
+    entries = [one for one in history if one.event == ENTRY]
+    of_issue = [one for one in entries if "issue" in one.payload]
+    hand_overs = (one.at for one in of_issue if hands_over(one.payload))
+    start = min(hand_overs, default=0.0)
+
+    def is_words(one: Delivery) -> bool:
+        kind = one.payload["kind"]
+        if declared.of_entry(kind) == "harmless" or kind in declared.READ_BY_OWN_RULE:
+            return False
+        if "issue" not in one.payload:
+            return kind not in _RENAMINGS or _title_in(one) not in own_titles
+        is_task = one.at <= start or one.at < filed_at
+        return not (is_task or kind in _RENAMINGS or hands_over(one.payload))
+
+    return [*filter(is_words, entries)]
+
+
+def text_of(one: Delivery, number: int) -> str:
+    kind = one.payload["kind"]
+    if kind in _LABELS:
+        what = f'{_LABELS[kind]} the label "{fields.short(one.payload, "label", "name")}"'
+    elif kind in _RENAMINGS:
+        what = f'Changed the title to "{_title_in(one)}"'
+    else:
+        what = f"Made the change `{kind}`"
+    return " ".join(printable(f"{what} on #{number}.").split())
+
+
+def _title_in(one: Delivery) -> str:
+    return fields.short(one.payload, "rename", "to") or fields.short(one.payload, "new_title")
