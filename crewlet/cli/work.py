@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, Final
@@ -11,6 +12,7 @@ import click
 from crewlet.cli import stdout as sink
 from crewlet.cli import work_write
 from crewlet.cli.exits import Failed
+from crewlet.cli.node_client import ask
 from crewlet.cli.output import Output, encode, note
 from crewlet.cli.remote_command import group
 from crewlet.cli.state import Json, StateCall, read_options
@@ -117,6 +119,9 @@ def show(call: StateCall, out: Output, key: str, web: bool) -> None:
     with suppress(Failed):  # a turn may not read them
         if branches := branches_of(call.data, item["key"]):
             item["branches"] = branches
+        if item["state"] not in ("done", "dropped"):
+            (consent,) = map(json.loads, ask(call.data, "workspace.consent", {"key": key}))
+            item |= {name: consent[name] for name in ("automerge", "refused_by") if consent[name]}
         for part in item["children"] if out.format == "table" else ():
             part["verdict"] = verdict_on(call.data, part)
     if out.format == "table":

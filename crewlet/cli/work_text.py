@@ -46,6 +46,8 @@ def _facts(item: Json) -> Iterator[tuple[str, list[str]]]:
         usd = item["cost"]["cost_usd"] + item.get("parts_cost_usd", 0)
         yield "with parts", [", ".join(_spent(tokens, usd))]
     yield "budget", [f"{one['usd']:.2f} USD for {one['key']}" for one in item.get("budgets", ())]
+    yield "automerge", [f"set by {item['automerge']}"] if "automerge" in item else []
+    yield "refused by", [", ".join(item.get("refused_by", ()))]
     yield "opened", [f"{item['opened_at']} by {item['opened_by']}"]
     yield "changed", [f"{item['changed_at']} by {item['changed_by']}"]
     for work in item.get("branches", ()):

@@ -54,7 +54,8 @@ def test_a_correction_asks_although_the_last_turn_was_given_it(shop):
     shop.write("work.comment", key=goal, text=REQUIRED)
     shop.plans[key] = work(A)
     shop.write("work.set", key=key, priority="high", state="doing")
-    assert f"its goal {goal}" in why_asked(shop, key)
+    why_asked(shop, key)
+    assert f"its goal {goal}" in shop.waiting(key)[0]["words"][0]
     assert REQUIRED in shop.requests[key][1]
 
 

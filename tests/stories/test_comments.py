@@ -37,9 +37,10 @@ def offered(shop, *later):
     return key
 
 
-def ada_says(shop, key, text, **how):
+def ada_says(shop, key, text, ask=None, **how):
     by = replace(operator(shop.host.company(), "ada"), **how)
-    shop.on_node(shop.host.state_logs.write(ADD_COMMENT, AddComment(key=key, text=text), by=by))
+    comment = AddComment(key=key, text=text, ask=ask)
+    shop.on_node(shop.host.state_logs.write(ADD_COMMENT, comment, by=by))
 
 
 def told(forge, number):

@@ -84,9 +84,9 @@ def test_a_move_during_the_turn_ends_its_claim_and_makes_auto_ask(shop):
 
 
 @pytest.mark.certifies(1530)
-def test_a_person_who_marks_running_work_as_begun_stops_nothing(shop):
-    key = shop.file("dev", meanwhile(move, shop, "ENG-1", "person"), *work(A))
-    assert shop.after(key)["state"] == "done"
+def test_a_person_who_marks_running_work_as_begun_ends_no_claim(shop):
+    shop.after(key := shop.file("dev", meanwhile(move, shop, "ENG-1", "person"), *work(A)))
+    assert shop.despite_words(key)["state"] == "done"
 
 
 @pytest.mark.certifies(1530)

@@ -242,7 +242,7 @@ def test_only_a_yes_merges_while_the_mailbox_is_too_long_to_read(shop, monkeypat
 
     monkeypatch.setattr(chats, "MAX_READ", 2)
     send(shop, shop.task(meanwhile(fill), *finished(A)))
-    assert sentences.DISCUSSED in outcome(shop)
+    assert "messages in the mailbox of dev" in outcome(shop)
     shop.text("approve", shop.call("todo")[0]["id"])
     shop.wait(lambda: shop.has("dev", "a.txt"))
 

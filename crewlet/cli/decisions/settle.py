@@ -52,7 +52,7 @@ def say_no(id: str, reason: str, data: Path, *, automerge: bool = False) -> list
     if not ITEM_KEY.fullmatch(id):
         return decide(id, text, data, automerge=automerge)
     stored = _act(data, "workspace.refuse", {"key": id}) if _may_merge(id, data) else []
-    if not stored or _awaits_verdict(row_of(id, data), data):
+    if not stored or _awaits_verdict(row_of(id, data), reason, data):
         return decide(id, text, data, automerge=automerge)
     if reason:
         StateCall(data, True, {})("work.comment", {"key": id, "text": reason})
@@ -75,13 +75,13 @@ def _may_merge(key: str, data: Path) -> bool:
     return False
 
 
-def _awaits_verdict(row: Row, data: Path) -> bool:
+def _awaits_verdict(row: Row, reason: str, data: Path) -> bool:
     """Whether the no also answers a question, a review, or for work that is pushed."""
     if row["kind"] in _DECIDED and row["kind"] != "review":
         return True
     item = StateCall(data, True, {}).read("work.show", {"key": row["id"], "comments": 1})
     has_work = any(one["request"] or _may_land(one) for one in branches_of(data, row["id"]))
-    return has_work or item["state"] == "review"
+    return has_work or bool(reason and item["state"] == "review")
 
 
 def decide(id: str, text: str, data: Path, *, automerge: bool = False) -> list[Row]:

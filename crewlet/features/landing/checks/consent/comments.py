@@ -17,7 +17,7 @@ from crewlet.features.landing.checks.people.items import CLOSED, ItemWriter
 from crewlet.features.work.tracker.queries import start_of
 from crewlet.framework.domains.seats import is_person
 from crewlet.framework.feature import Host
-from crewlet.sources.native import NAMESAKE_OF, TRACKER, Change, Delivery
+from crewlet.sources.native import BY_MACHINE, NAMESAKE_OF, TRACKER, Change, Delivery
 from crewlet.storage.statelog.operation_id import derived_op_id
 
 
@@ -26,7 +26,8 @@ async def take(host: Host, delivery: Delivery, change: Change) -> None:
     lineages = host.find(Lineages)
     said = str(change.metadata.get("said", ""))
     # A reopening on a forge has the comments of others in its own.
-    is_own = change.event_type.startswith("comment") and NAMESAKE_OF not in change.metadata
+    is_comment = change.event_type.startswith("comment")
+    is_own = is_comment and change.metadata.keys().isdisjoint((NAMESAKE_OF, BY_MACHINE))
     names = own_names(host.company(), str(change.metadata.get("assignee", "")))
     if lineages is None or not sets_automerge(said, names):
         return

@@ -8,21 +8,23 @@ from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import inputs, sentences
 from crewlet.features.landing.checks.machine.row import ENDED, Landing
 from crewlet.features.landing.checks.marks.messages import person_named
+from crewlet.features.landing.checks.store import LandingStore
 from crewlet.framework.feature import Host
 
 
 async def current_request(host: Host, handle: str, run_id: str, *, is_yes: bool) -> str:
     """Return the request that has renewed `run_id`, or else that. Raises Refused for such a yes."""
-    keepers = host.find(Keepers)
-    if keepers is None or (keeper := keepers.latest(handle)) is None:
-        raise Refused("not_so", f"{handle} is just starting; try again", exit=1)
-    rows = await keeper.store.open(handle)
+    rows = await LandingStore(host.store).open(handle)
     row = next((one for one in rows if run_id in (one.request, *one.outdated)), None)
     if row is None or row.state in ENDED:
         return run_id
-    if is_yes:
-        await expect_shown(keeper, row, run_id=run_id)
-    return row.request if row.state == "waiting" and not is_yes else run_id
+    if not is_yes:
+        return row.request if row.state == "waiting" else run_id
+    keepers = host.find(Keepers)
+    if keepers is None or (keeper := keepers.latest(handle)) is None:
+        raise Refused("not_so", f"{handle} is just starting; try again", exit=1)
+    await expect_shown(keeper, row, run_id=run_id)
+    return run_id
 
 
 async def expect_shown(keeper: Keeper, row: Landing, *, run_id: str = "", by: str = "") -> Landing:

@@ -81,9 +81,13 @@ def touches_on(
         act = change.act
         post = posts[act.position]
         if act.field != "comment":
-            yield touch("words", post, _described(act))
+            is_accepted = (act.field, act.old, act.new) == ("state", "review", "done")  # a yes
+            if place.relation == "own" or not is_accepted:
+                yield touch("words", post, _described(act))
             continue
-        meaning = read_comment(change.text, names, place.item.key, company.projects).meaning
+        read = read_comment(change.text, names, place.item.key, company.projects)
+        is_void = read.automerge and act.by not in approvers
+        meaning = "words" if is_void and read.meaning == "courtesy" else read.meaning
         if own_words is not None:
             is_harmless = act.position not in own_words
         elif act.position in place.item.yeses and act.by in approvers:

@@ -31,6 +31,7 @@ from crewlet.features.landing.checks.machine.consent import (
 from crewlet.features.landing.checks.machine.row import NEVER, Landing
 from crewlet.features.landing.checks.machine.thread import Post
 from crewlet.features.landing.checks.marks.messages import marks_in, person_named, text_of
+from crewlet.features.landing.checks.marks.recorder import Recorder
 from crewlet.features.landing.checks.marks.store import (
     IN_CONVERSATIONS,
     ON_ITEMS,
@@ -72,6 +73,9 @@ async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
 async def _with_text(host: Host, words: Words) -> Words:
     """The lineage keeps no text of a conversation. The history has it, unless it was erased."""
     if not words.text and words.event_id:
+        recorder = host.find(Recorder)
+        if recorder is not None and (text := recorder.unread_note(words.event_id)):
+            return replace(words, text=text)
         with suppress(CrewletError, Refused):
             found = await host.vitals.history.event(ById(words.event_id))
             if found.row is not None:

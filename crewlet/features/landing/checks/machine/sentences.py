@@ -50,7 +50,7 @@ FOREIGN: Final = "It has commits of a person, so a person decides."
 DISCUSSED: Final = "has written about this work, so a person decides."
 REFUSED: Final = "has said no to this work, so a person decides."
 SAME_COMMIT: Final = "This commit was refused, and automerge merges only a new one."
-NO_TEXT: Final = "(the text is no longer stored)"
+NO_TEXT: Final = "(its text is not stored)"
 STRANDED: Final = "No later turn took it up after a colleague's reply, so a person decides."
 FLAGGED: Final = (
     "The model's provider has stopped a turn on this work as unsafe, so a person decides."

@@ -41,7 +41,7 @@ _OPERATIONS: Final[tuple[tuple[Meaning, str], ...]] = (
     ("harmless", "tools.ls tools.show top tree turn.position turn.transcript why"),
     ("harmless", "work.changes work.history work.labels work.load work.ls work.projects"),
     ("harmless", "work.show workspace.branches workspace.consent workspace.diff workspace.ls"),
-    ("harmless", "task.history workspace.review"),
+    ("harmless", "task.history workspace.parts_diff workspace.review"),
     # These pause, resume or reorder work.
     ("harmless", "drain dlq.drop dlq.replay node.drain node.undrain task.reschedule task.retry"),
     ("harmless", "seat.attach seat.detach seat.hold seat.move seat.pause seat.quiesce"),
@@ -91,6 +91,7 @@ HARMLESS_IN_TIMELINE: Final = _names(
 READ_BY_OWN_RULE: Final = _names(
     # Posts are copied to the item.
     "commented comment reviewed review code line-commented commit-commented "
+    "review_dismissed dismiss_review "
     # These end or begin the item.
     "closed close reopened reopen merged merge_pull "
     # The pull request and git show these, and the node makes them too.

@@ -61,9 +61,10 @@ def _of_notification(event: Event, seat: str, company: Company) -> list[Mark]:
     read = read_comment(act.said, names)
     by = act.person or GUEST
     marks = []
-    if read.meaning == "go-ahead" and act.person in company.approvers_of(seat):
+    is_approver = act.person in company.approvers_of(seat)
+    if read.meaning == "go-ahead" and is_approver:
         marks.append(_mark(event, "yes", by))
-    elif read.meaning != "courtesy":
+    elif read.meaning != "courtesy" or (read.automerge and not is_approver):
         marks.append(_mark(event, "no" if read.meaning == "no" else "words", by))
     if read.automerge and act.person and not hides_other_mention(event, names):
         marks.append(Mark(effect="automerge", by=by, at=event.timestamp, giver=Giver(by)))

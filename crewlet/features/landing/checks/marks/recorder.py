@@ -6,6 +6,7 @@ seat's node knows these rows, so a message in any other conversation costs no re
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -28,7 +29,7 @@ from crewlet.features.delegation.a2a.events import request_id
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.row import NEVER, Landing
 from crewlet.features.landing.checks.marks import tasks
-from crewlet.features.landing.checks.marks.messages import marks_in
+from crewlet.features.landing.checks.marks.messages import marks_in, person_named
 from crewlet.features.landing.checks.marks.store import (
     IN_CONVERSATIONS,
     ON_ITEMS,
@@ -44,10 +45,11 @@ from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.turns.attempt import Stopped
-from crewlet.turns.context import conversation_in, event_of_log, log_of_event
-from crewlet.turns.contract.turn import Outcome, Suspend, Turn
+from crewlet.turns.context import conversation_in, event_of_log, log_of_event, node_context
+from crewlet.turns.contract.turn import Note, Outcome, Suspend, Turn
 from crewlet.turns.hooks import Call
 from crewlet.turns.inquiry import reply_id
+from crewlet.turns.notes import fate_id, is_told
 from crewlet.turns.pending import PendingTurn
 
 AGAIN_S: Final = 2.0
@@ -88,17 +90,17 @@ class Recorder:
     async def take_messages(self, work: PendingTurn) -> Defer | None:
         """It comes before the steps that take an answer out of the messages."""
         handle = work.seat.handle
-        events = [event_of(message) for message in work.messages]
-        conversation = conversation_identity(events[0])
-        if conversation.startswith(f"{TRACKER}:"):
-            return None
+        by_conversation = defaultdict(list)
+        for event in map(event_of, work.messages):
+            by_conversation[conversation_identity(event)].append(event)
         try:
-            if conversation:
-                await self._keep(handle, conversation, events, work.partition.fence)
-            for event in () if conversation else events:
+            for event in by_conversation.pop("", ()):
                 marks = marks_in(event, handle, self._host.company())
                 if given := [one for one in marks if one.effect == "automerge"]:
                     await self.mark(handle, log_of_event(event.id), *given)
+            for conversation, events in by_conversation.items():
+                if not conversation.startswith(f"{TRACKER}:"):
+                    await self._keep(handle, conversation, events, work.partition.fence)
         except UnreadableRow:
             return None  # its reader has a person decide
         except StoreUnavailable as error:
@@ -178,6 +180,7 @@ class Recorder:
     async def wrap(self, call: Call, turn: Turn) -> Outcome | Stopped:
         running = self.running[turn.turn_id] = Running(turn)
         try:
+            await self._mark_restored_notes(turn)
             outcome = await call(turn)
             if isinstance(outcome, Suspend):  # its task stays open, and may yet file or ask
                 with suppress(StoreUnavailable):  # a handler that has ended is not run again
@@ -186,6 +189,24 @@ class Recorder:
         finally:
             if self.running.get(turn.turn_id) is running:
                 del self.running[turn.turn_id]
+
+    async def _mark_restored_notes(self, turn: Turn) -> None:
+        """A note that has outlasted its node may have no mark."""
+        for note in _unread_notes(turn) if turn.attempt > 1 else ():
+            by = person_named(self._host.company(), note.by)
+            mark = Mark(
+                effect="words",
+                by=by,
+                at=note.sent_at,
+                operation="seat.tell",
+                event_id=fate_id(note),
+            )
+            await self.mark(turn.seat.handle, await self.place_of(turn), mark)
+
+    def unread_note(self, event_id: str) -> str:
+        """Return the text of a note whose event is not recorded yet, or ''."""
+        notes = (note for one in self.running.values() for note in _unread_notes(one.turn))
+        return next((note.text for note in notes if fate_id(note) == event_id), "")
 
     async def place_of(self, turn: Turn) -> str:
         """The turns of a model on one task have one place, also if it has no checkout."""
@@ -267,3 +288,8 @@ def consent_at_start(host: Host, turn: Turn) -> Consent:
     recorder = host.find(Recorder)
     running = recorder.running.get(turn.turn_id) if recorder else None
     return (running and running.consent) or Consent()
+
+
+def _unread_notes(turn: Turn) -> list[Note]:
+    context = node_context(turn)
+    return [*filter(is_told, context.told.unread)] if context and context.told else []

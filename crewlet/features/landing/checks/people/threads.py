@@ -61,6 +61,8 @@ async def thread_of(host: Host, row: Landing, record: Record) -> Thread:
         if not post.position:
             return post
         read = read_comment(comments[post.position].text, names, item.key, company.projects)
+        if read.automerge and read.meaning == "courtesy" and not post.is_approver:
+            return post
         return replace(post, meaning=read.meaning, run_id=read.run_id, reason=read.reason)
 
     start = end_of_task(company, record.changes)

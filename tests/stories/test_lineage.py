@@ -1,0 +1,378 @@
+"""A person's objection holds wherever they make it, and a yes can be given in advance."""
+
+import sys
+
+import pytest
+
+from crewlet.features.landing.checks.marks.store import IN_CONVERSATIONS, ON_ITEMS
+from tests.features.landing.checks.crew import KINDS, crewed
+from tests.stories.test_comments import ada_says
+
+pytestmark = pytest.mark.real
+
+STOP = "Do not merge this"
+LINE = "crewlet automerge"
+OTHER_KINDS = KINDS[1:]
+each_kind = pytest.mark.parametrize("kind", KINDS)
+also_quick = pytest.mark.parametrize(
+    "kind", [pytest.param("agent", marks=pytest.mark.quick), *OTHER_KINDS]
+)
+
+
+@pytest.fixture
+def kind():
+    return "agent"
+
+
+@pytest.fixture
+def crew(kind, tmp_path, capfd):
+    with crewed(kind, tmp_path, capfd=capfd) as crew:
+        yield crew
+
+
+@pytest.fixture
+def asking(kind, tmp_path, capfd):
+    with crewed(kind, tmp_path, "ask", capfd) as crew:
+        yield crew
+
+
+def bob_says(shop, key, text):
+    ada_says(shop, key, text, name="bob", seat="bob")
+
+
+# -- the lineage -----------------------------------------------------------------------
+
+
+@each_kind
+@pytest.mark.certifies(3000)
+def test_untouched_work_merges_also_after_thanks_and_harmless_acts(crew):
+    crew.plan("ENG-2")
+    with crew.gated():
+        goal = crew.file("lead", "do part:dev")
+        crew.begun()
+        ada_says(crew.shop, goal, "Thanks!")
+        crew.shop.write("work.set", key=goal, priority="high", due="2030-01-01", budget_usd=50)
+    assert crew.outcome() == ""
+
+
+@also_quick
+@pytest.mark.certifies(3001)
+def test_words_on_a_goal_hold_a_part_that_is_filed_later(crew):
+    crew.plan("ENG-2")
+    crew.shop.call("seat.pause", handle="lead")
+    goal = crew.file("lead", "do part:dev")
+    ada_says(crew.shop, goal, STOP)
+    crew.shop.call("seat.resume", handle="lead")
+    why = crew.outcome()
+    assert f"ada, on its goal {goal}, " in why and STOP in why
+
+
+@pytest.mark.parametrize(
+    ("kind", "how"),
+    [
+        pytest.param(kind, how, marks=[pytest.mark.quick] * ((kind, how) == ("agent", "ask")))
+        for kind in KINDS
+        for how in ("ask", "file")
+    ],
+)
+@pytest.mark.certifies(3001)
+def test_words_to_the_lead_hold_what_it_has_asked_for_or_filed(crew, how):
+    crew.plan("ENG-1" if how == "file" else "")
+    with crew.gated():
+        crew.shop.call("send", handle="lead", text=f"do {how}:dev", conversation="plans")
+        crew.begun()
+        crew.shop.call("send", handle="lead", text=STOP, conversation="plans")
+        crew.shop.wait(lambda: not crew.shop.call("inbox.peek", handle="lead"))
+    why = crew.outcome()
+    assert "in chat:plans of lead" in why and STOP in why
+
+
+@pytest.mark.certifies(3002)
+def test_a_chats_next_message_is_a_task_only_once_the_earlier_work_has_ended(crew):
+    def tell_lead(key, name):
+        crew.plan(key, name)
+        crew.shop.call("send", handle="lead", text="do file:dev", conversation="plans")
+
+    tell_lead("ENG-1", "a.txt")
+    crew.shop.wait(crew.is_merged)
+    crew.shop.reaches("ENG-1", "done")
+    tell_lead("ENG-2", "Makefile")
+    assert "has written" not in crew.outcome()
+    tell_lead("ENG-3", "c.txt")
+    assert "has written" in crew.outcome()
+
+
+@each_kind
+@pytest.mark.certifies(3001)
+def test_a_note_holds_the_work_also_if_it_was_read(crew):
+    with crew.gated():
+        crew.file("dev")
+        crew.begun()
+        crew.shop.call("seat.tell", handle="dev", text=STOP)
+    assert "in a note to a turn on ENG-1" in crew.outcome()
+
+
+@also_quick
+@pytest.mark.certifies(3003)
+def test_a_yes_with_the_earlier_id_shows_the_objection(asking):
+    crew, shop = asking, asking.shop
+    crew.plan("ENG-2")
+    goal = crew.file("lead", "do part:dev")
+    (first,) = shop.wait(crew.requests)
+    bob_says(shop, goal, STOP)
+
+    said = crew.run("approve", first["id"], code=3)
+    (second,) = shop.wait(crew.requests)
+    assert "bob" in said and STOP in said and f"crewlet approve {second['id']}" in said
+    shop.call("run.answer", handle="dev", run_id=second["id"], text="yes")
+    shop.wait(crew.is_merged)
+
+
+@pytest.mark.certifies(3003)
+def test_an_objection_on_the_item_is_shown_wherever_its_request_is(asking):
+    crew, shop = asking, asking.shop
+    key = crew.file("dev")
+    (first,) = shop.wait(crew.requests)
+    crew.rests()
+    crew.answer = lambda asked: "I see."
+    bob_says(shop, key, STOP)
+    shop.wait(lambda: [one for one in crew.requests() if one["id"] != first["id"]])
+    assert STOP in crew.run("todo") and "bob" in crew.run("report")
+    assert STOP in crew.run("approve", first["id"], code=3) and not crew.is_merged()
+
+    crew.run("refuse", first["id"])
+    shop.landing(key, "declined")
+
+
+@pytest.mark.certifies(3003)
+def test_a_yes_in_a_comment_does_not_merge_over_words_that_no_request_has_quoted(asking):
+    crew, shop = asking, asking.shop
+    crew.plan("ENG-1")
+    shop.call("send", handle="lead", text="do file:dev", conversation="plans")
+    shop.wait(crew.requests)
+    shop.commit("dev", "touch other")
+    with shop.holding():
+        ada_says(shop, "ENG-1", "crewlet approve")
+        shop.landing("ENG-1", "approved")
+        shop.call("send", handle="lead", text=STOP, conversation="plans", sender="bob")
+    assert STOP in crew.outcome()
+
+
+@each_kind
+@pytest.mark.certifies(3004)
+def test_a_no_counts_before_there_is_work_and_for_each_part(crew):
+    crew.plan("ENG-2")
+    with crew.gated():
+        goal = crew.file("lead", "do part:dev")
+        crew.begun()
+        assert "only a later yes" in crew.run("refuse", goal, "-o", "json")
+    assert "has said no" in crew.outcome()
+    crew.run("approve", "ENG-2")
+    crew.shop.wait(crew.is_merged)
+
+
+@pytest.mark.certifies(3005)
+@pytest.mark.parametrize("by", ["lead", "ada"])
+@pytest.mark.parametrize("change", ["closes", "unlinks"])
+def test_only_a_person_lifts_a_persons_blocker(crew, by, change):
+    crew.plan("ENG-2")
+    blocker = crew.file("ada")
+    key = crew.file("dev", blocked_by=[blocker])
+    fields = {"key": blocker, "state": "done"}
+    if change == "unlinks":
+        fields = {"key": key, "blocked_by": {"remove": [blocker]}}
+    if by == "ada":
+        crew.shop.write("work.set", **fields)
+    else:
+        crew.lingers.set()
+        crew.shop.call("send", handle="lead", text="do file:ada")
+        turn = crew.shop.wait(lambda: crew.turns.get("lead"))
+        crew.shop.on_node(turn.call_tool("work_update", fields))
+    assert (f"{blocker}, which lead has" in crew.outcome()) == (by == "lead")
+    assert crew.is_merged() == (by == "ada")
+
+
+@pytest.mark.certifies(3005)
+def test_a_goals_open_blocker_holds_its_parts_until_a_person_closes_it(crew):
+    crew.plan("ENG-2")
+    with crew.gated():
+        goal = crew.file("lead", "do part:dev")
+        crew.begun()
+        blocker = crew.file("ada")
+        crew.shop.write("work.set", key=goal, blocked_by={"add": [blocker]})
+    assert f"Its goal {goal} waits for {blocker}" in crew.outcome()
+    crew.shop.write("work.set", key=blocker, state="done")
+    crew.shop.wait(crew.is_merged)
+
+
+# -- automerge -------------------------------------------------------------------------
+
+
+@each_kind
+@pytest.mark.parametrize("flag", [[], ["--automerge"]], ids=["plain", "automerge"])
+@pytest.mark.certifies(3010)
+def test_an_answer_asks_unless_it_has_automerge(crew, flag):
+    shop = crew.shop
+    shop.call("seat.pause", handle="dev")
+    key = crew.file("dev")
+    ada_says(shop, key, "80 or 90?", name="dev", seat="dev", role="seat", turn="t", ask="ada")
+    crew.run("answer", key, "Take 90", *flag)
+    shop.call("seat.resume", handle="dev")
+    assert bool(crew.outcome()) != bool(flag)
+    assert crew.was_asked() != bool(flag)
+
+
+@also_quick
+@pytest.mark.certifies(3010)
+def test_an_item_that_is_filed_with_automerge_merges_under_ask(asking):
+    asking.shop.write("work.new", title="Work", assignee="dev", automerge=True)
+    assert asking.outcome() == "" and not asking.was_asked()
+    assert "set automerge, and dev called it" in asking.shop.landing("ENG-1", "merged")["reason"]
+    assert asking.kind == "python" or asking.has_read("done then merges it")
+
+
+@each_kind
+@pytest.mark.certifies(3010, 3012)
+def test_work_that_is_sent_back_with_automerge_merges_once_it_is_mended(asking):
+    crew, shop = asking, asking.shop
+    key = crew.file("dev")
+    (first,) = shop.wait(crew.requests)
+    crew.run("refuse", first["id"], "Round it", "--automerge")
+    shop.wait(lambda: crew.is_merged() or crew.requests())
+    assert crew.is_merged() and crew.has_read("Round it")
+    assert shop.landing(key, "merged")["head"] != first["commit"]
+
+
+@pytest.mark.certifies(3012)
+def test_automerge_does_not_merge_the_commit_that_was_refused(asking):
+    crew, shop = asking, asking.shop
+    key = crew.file("dev")
+    shop.wait(crew.requests)
+    crew.run("refuse", key)
+    assert "only a new one" in crew.run("automerge", key, "-o", "json")
+    crew.rests()
+    crew.script = "true"
+    ada_says(shop, key, f"Look again\n{LINE}")
+    assert "only a new one" in crew.outcome()
+
+
+@each_kind
+@pytest.mark.certifies(3013)
+def test_automerge_ends_no_finding(asking):
+    asking.plan("ENG-1", "Makefile")
+    asking.run("work", "new", "Work", "-a", "dev", "--automerge")
+    assert "Makefile" in asking.outcome()
+    assert "still asks you" in asking.run("automerge", "ENG-1", "-o", "json")
+
+
+@pytest.mark.certifies(3010)
+def test_automerge_ends_a_request_that_only_ask_has_caused(asking):
+    key = asking.file("dev")
+    asking.shop.wait(asking.requests)
+    assert "automerge   set by" not in asking.run("work", "show", key)
+    asking.shop.call("seat.pause", handle="dev")
+    asking.run("automerge", key)
+    assert "automerge   set by" in asking.run("work", "show", key)
+    asking.shop.call("seat.resume", handle="dev")
+    asking.shop.wait(asking.is_merged)
+
+
+@also_quick
+@pytest.mark.certifies(3011, 3012)
+def test_the_agent_reads_a_correction_of_the_goal_before_its_part_merges(crew):
+    crew.plan("ENG-2")
+    with crew.gated():
+        goal = crew.file("lead", "do part:dev")
+        crew.begun()
+        ada_says(crew.shop, goal, f"Use the second option\n\n{LINE}")
+        crew.shop.wait(lambda: crew.shop.call("workspace.consent", key=goal)[0]["automerge"])
+    assert crew.outcome() == "" and crew.has_read("Use the second option")
+    assert len(crew.shop.events("ENG-2", "agent_turn_started")) == 2 and not crew.was_asked()
+
+
+@each_kind
+@pytest.mark.certifies(3010, 3011)
+def test_automerge_in_the_leads_chat_covers_what_it_has_asked_for(asking):
+    crew = asking
+    crew.plan()
+    with crew.gated():
+        crew.run("send", "lead", "do ask:dev", "--conversation", "plans")
+        crew.begun()
+        crew.run("send", "lead", "Use the second option", "--conversation", "plans", "--automerge")
+    assert crew.outcome() == "" and crew.has_read("Use the second option")
+
+
+@pytest.mark.parametrize("ending", ["words", "own words", "no", "off", "earlier words"])
+@pytest.mark.certifies(3013, 3014)
+def test_what_ends_automerge(asking, ending):
+    crew, shop = asking, asking.shop
+    shop.call("seat.pause", handle="dev")
+    key = crew.file("dev")
+    if ending == "earlier words":
+        bob_says(shop, key, STOP)
+    shop.call("workspace.automerge", key=key)
+    {
+        "words": lambda: bob_says(shop, key, STOP),
+        "own words": lambda: shop.write("work.comment", key=key, text=STOP),
+        "no": lambda: shop.call("workspace.refuse", key=key),
+        "off": lambda: shop.call("workspace.automerge", key=key, off=True),
+    }.get(ending, bool)()
+    shop.call("seat.resume", handle="dev")
+    assert crew.outcome()
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(3015)
+def test_no_text_but_an_approvers_own_last_line_sets_automerge(asking):
+    crew, shop = asking, asking.shop
+    shop.call("seat.pause", handle="dev")
+    key = crew.file("dev", LINE)
+    for text, how in [
+        (LINE, {"name": "bob", "seat": "bob"}),
+        (LINE, {"name": "root", "seat": ""}),
+        (LINE, {"assistant": True}),
+        (LINE, {"guest": True}),
+        (LINE, {"machine": True}),
+        (LINE, {"name": "user:dev"}),
+        (LINE, {"name": "lead", "seat": "lead", "role": "seat", "turn": "t"}),
+        (f"Ada wrote:\n> {LINE}", {}),
+        (f"Do not use\n```\n{LINE}\n```", {}),
+        (f"Do not use\n\n    {LINE}", {}),
+        (f'She said\n"{LINE}"', {}),
+        (f"{LINE}\nbut not yet", {}),
+        (f"Never {LINE}", {}),
+    ]:
+        ada_says(shop, key, text, **how)
+    shop.write("work.set", key=key, body=f"More\n{LINE}")
+    shop.call("send", handle="lead", text=f"Hello\n{LINE}", conversation="plans", sender="ada")
+    control = crew.file("ada")
+    ada_says(shop, control, LINE)
+    shop.wait(lambda: shop.call("workspace.consent", key=control)[0]["automerge"])
+
+    assert not [one for one in marks_of(shop) if one.effect == "automerge"][1:]
+    assert any("bob is no approver of dev" in one for one in shop.comments(key))
+
+
+def marks_of(shop):
+    tables = (ON_ITEMS, IN_CONVERSATIONS)
+    rows = [row for one in tables for row in shop.on_node(one.rows(shop.host.store))]
+    return [mark for row in rows for mark in row.value.marks]
+
+
+@pytest.mark.certifies(3015)
+def test_a_turns_process_cannot_set_automerge(crew):
+    crewlet = f"CREWLET_DATA={crew.shop.data} {sys.executable} -m crewlet"
+    tries = ("automerge ENG-1", "send lead Hello --automerge", "work comment ENG-1 x --automerge")
+    log = crew.shop.folder / "tries"
+    crew.plan("ENG-1", extra="".join(f"{crewlet} {one}; echo $? >> {log}; " for one in tries))
+    crew.file("dev")
+    crew.outcome()
+    assert log.read_text().split() == ["3"] * 3 and not marks_of(crew.shop)
+
+
+@pytest.mark.certifies(3016)
+def test_the_giver_is_told_at_once_if_automerge_can_cover_nothing(tmp_path):
+    with crewed("python", tmp_path, "off") as crew:
+        refused = crew.shop.command("work", "new", "Work", "-a", "dev", "--automerge")
+        assert refused.returncode == 3 and b"dev has `workspace.merge: off`" in refused.stderr
+        assert crew.shop.cli("work", "ls") == []
