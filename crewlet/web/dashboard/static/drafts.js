@@ -1,15 +1,18 @@
 // What is typed into a form and not yet confirmed. Each draft belongs to one tab at a time.
 //
-// A draft is `{key, user, name, title, place, tab, at, base, typed, sent, preview}`:
+// A draft is `{key, user, name, title, place, tab, at, base, typed, choices, sent, preview}`:
 // - `base` is `{values, version}`, what the form began from, and `typed` has the values that differ;
+// - `choices` names the fields of `typed` that the person must choose again in a restored draft;
 // - `sent` is `{op, typed, chosen}`, a write without an outcome, and `preview` what was shown before it;
-// - `tab` is null once its tab has closed or reloaded. The next tab that opens the form takes it.
+// - `tab` is null once its tab has closed. The next tab that opens the form takes it.
 
 import { session } from "./api.js";
 import { store } from "./lib.js";
+import { same } from "./merge.js";
 import { newOpId } from "./writes.js";
 
 const PREFIX = "crewlet.draft ";
+const LEFT = "crewlet.left drafts";
 const TAB = newOpId();
 
 /** 0.9 kept all texts under one key. A message opens in its form again, and the others are listed. */
@@ -115,8 +118,9 @@ export function dropDrafts() {
   drafts.set(new Map());
 }
 
-addEventListener("storage", ({ key, newValue }) => {
-  if (key?.startsWith(PREFIX)) remember(key, JSON.parse(newValue));
+// The event's own value may be outdated: after a reload, this tab hears of its last page's writes.
+addEventListener("storage", ({ key }) => {
+  if (key?.startsWith(PREFIX)) remember(key, JSON.parse(localStorage.getItem(key)));
 });
 
 const own = () => [...drafts.get().values()].filter(isOwn);
@@ -125,10 +129,22 @@ addEventListener("beforeunload", (event) => {
   if (own().some((draft) => draft.unkept)) event.preventDefault();
 });
 
+// A tab cannot know whether it closes or reloads. So it frees its drafts, and notes them in its
+// own storage, which only a reload or Back brings back.
 addEventListener("pagehide", () => {
   const left = own();
   for (const draft of left) keep({ ...draft, tab: null });
-  // The browser may keep the page for Back, with its forms open.
-  const isFree = ({ key }) => JSON.parse(localStorage.getItem(key))?.tab === null;
-  addEventListener("pageshow", () => left.filter(isFree).forEach(take), { once: true });
+  sessionStorage.setItem(LEFT, JSON.stringify(left.map(({ key, typed }) => ({ key, typed }))));
 });
+
+/** Take back the drafts that this tab has left, unless another tab has typed on in them. */
+function reclaim() {
+  for (const { key, typed } of JSON.parse(sessionStorage.getItem(LEFT)) ?? []) {
+    const draft = JSON.parse(localStorage.getItem(key));
+    if (draft && same(draft.typed, typed)) keep({ ...draft, tab: TAB });
+  }
+  sessionStorage.removeItem(LEFT);
+}
+
+reclaim();
+addEventListener("pageshow", reclaim);

@@ -22,8 +22,19 @@ const valuesOf = ({ sent, base, typed }) => ({ ...sent?.chosen, ...base.values, 
 /** What is left of a message that was typed on while `sent` was on its way. */
 function rest(typed, sent) {
   const after = (text, start = "") => (text.startsWith(start) ? text.slice(start.length) : text);
-  const pairs = Object.entries(typed).map(([field, text]) => [field, after(text, sent[field])]);
+  const texts = Object.entries(typed).filter(([, value]) => typeof value === "string");
+  const pairs = texts.map(([field, text]) => [field, after(text, sent[field])]);
   return Object.fromEntries(pairs.map(([field, text]) => [field, text.trimStart()]));
+}
+
+/** Make a draft this tab's, without its ticks and choices: a forgotten "Delete this row" would
+ *  act at the next Save. An unconfirmed write keeps them, because it is repeated unchanged. */
+export function restore(draft) {
+  take(draft);
+  const isChoice = (field) => draft.typed[field] === true || draft.choices?.includes(field);
+  const typed = Object.entries(draft.typed).filter(([field]) => draft.sent || !isChoice(field));
+  const [own] = draftsOf(draft.name).filter(isOwn);
+  return revise(own, { typed: Object.fromEntries(typed), preview: draft.sent && draft.preview });
 }
 
 /** `current()` returns the form's draft, or else an empty one whose base is `opened()`. */
@@ -37,8 +48,7 @@ function useDraft({ draft: name, title, initial = {}, version = null, stays }) {
   drafts.use();
   useLayoutEffect(() => {
     const found = draftsOf(name).find(isOwn) ?? draftsOf(name).find((one) => !one.tab);
-    if (found && !isOwn(found)) take(found);
-    setRestored(found);
+    setRestored(found && restore(found));
     return () => {
       const left = draftsOf(name).find(isOwn);
       if (left?.preview && !left.sent) revise(left, { preview: null });
@@ -83,7 +93,7 @@ export function useSaving(props) {
     // A message goes where the form says now, but its repeat where it went before.
     const draft = stays && !isRepeat ? { ...current(), base: opened() } : current();
     const values = { ...fields, ...valuesOf(draft) };
-    const context = { ...draft.base, was: draft.base.values, preview: draft.preview };
+    const context = { ...draft.base, was: draft.base.values, preview: draft.preview, isRepeat };
     if (preview && !draft.preview) {
       const shown = await preview(values, context);
       if (same(current().typed, draft.typed)) keep({ ...draft, preview: shown });
@@ -134,10 +144,11 @@ export function useSaving(props) {
   const draft = current();
   // What is typed while a new thing is made could neither join it nor make a second one.
   const locked = Boolean(state.busy) && !reread && !stays;
-  function set(field, value) {
+  function set(field, value, { isChoice = false } = {}) {
     if (locked) return setState({ ...state });
     const now = current();
-    revise(now, { typed: { ...now.typed, [field]: value }, preview: null });
+    const choices = isChoice ? [...new Set(now.choices).add(field)] : now.choices;
+    revise(now, { typed: { ...now.typed, [field]: value }, choices, preview: null });
     return undefined;
   }
   function back() {
@@ -147,5 +158,6 @@ export function useSaving(props) {
   const values = valuesOf(draft);
   const reset = () => setState({});
   const fail = (error) => setState({ error });
-  return { ...state, draft, restored, values, locked, set, submit, back, reset, fail };
+  const isEdit = Boolean(reread);
+  return { ...state, draft, restored, values, locked, isEdit, set, submit, back, reset, fail };
 }

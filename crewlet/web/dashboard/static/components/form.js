@@ -1,12 +1,13 @@
 // The form of the dashboard. Each one has a draft, sends it once, and merges a later change.
 
-import { discard, discardedOf, draftsOf, isOwn, take } from "../drafts.js";
+import { discard, discardedOf, draftsOf, isOwn } from "../drafts.js";
 import { html, isComposing, useEffect, useRef } from "../lib.js";
 import { nameOf } from "../roster.js";
-import { useSaving } from "../saving.js";
+import { restore, useSaving } from "../saving.js";
 import { capital } from "../words.js";
 import { FormContext } from "./fields.js";
 import { Failure } from "./layout.js";
+import { excessOf } from "./limit.js";
 import { Time } from "./text.js";
 
 function Clash({ clash: { id, mine, theirs, divisible }, label, by }) {
@@ -38,7 +39,7 @@ const link = (text, onClick) =>
 function DraftNotes({ form: { draft, restored, error, busy, reset } }) {
   const undone = !draft.at && discardedOf(draft.name);
   const resume = (other) => () => {
-    take(other);
+    restore(other);
     reset();
   };
   const offer = (other) => html`<p key=${other.key} class="draft-note">
@@ -63,9 +64,7 @@ function DraftNotes({ form: { draft, restored, error, busy, reset } }) {
 /** The first mistake that the browser does not find. Its `required` accepts a text of spaces. */
 function mistakeIn(element) {
   for (const { name, required, value, dataset } of element.querySelectorAll("input, textarea")) {
-    const { length } = [...value];
-    const why = required && !value.trim() ? "Write more than spaces."
-      : length > dataset.most && `This has ${length} characters. Write at most ${dataset.most}.`;
+    const why = required && !value.trim() ? "Write more than spaces." : excessOf(value, dataset);
     if (why) return Object.assign(new Error(why), { details: { field: name } });
   }
   return null;
@@ -84,7 +83,7 @@ function chosenIn(element) {
  *    `reread(was, typed)`, which returns the latest `{values, version, by, warning}`.
  *  - `run(values, {write, act, was, version, preview})` makes the form's writes with those two
  *    functions, and must make the same ones for the same arguments. Then `onDone(result, merged)`.
- *  - With `preview(values, {was, version})`, the first submit only shows its result in `Preview`.
+ *  - With `preview(values, {was, version, isRepeat})`, the first submit only shows its result in `Preview`.
  *    A form without fields shows that at once.
  *  - A form that `stays` sends one message after another. With `enterSends`, Enter is enough.
  *  - `label` is the text of the button, and `tools` stand beside it. */

@@ -31,7 +31,7 @@ export function KeyDialog() {
   return name && html`<${Confirm} title="Set ${name}" label="Set key" run=${run} onClose=${close}
     onDone=${([{ note }]) => notify(`Set key: ${note}`)}>
     <${SecretField} label="Key" name="value"
-      hint="This node stores it in the file .env beside the company file." />
+      hint="This node stores it in the file .env beside the company file, in place of any earlier one." />
   <//>`;
 }
 

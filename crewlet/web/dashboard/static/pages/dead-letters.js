@@ -46,7 +46,7 @@ function Replay({ ids, onClose }) {
   const outcome = ([note, same]) =>
     html`<li><b>${number(same.length)}</b> <${Prose} text=${note} /></li>`;
   return html`<${Confirm} title="Dry run of ${letters(ids.length)}" label="Replay ${ready.length}"
-    disabled=${!ready.length} run=${run} onClose=${onClose}>
+    draft="replay ${ids}" disabled=${!ready.length} run=${run} onClose=${onClose}>
     <${Failure} error=${error} />
     ${!rows && !error && html`<p class="loading" role="status">Checking…</p>`}
     ${rows &&
@@ -61,7 +61,7 @@ function Drop({ ids, onClose }) {
     notify(`Dropped ${letters(done.filter((row) => row.dropped).length)}.`);
   }
   return html`<${Confirm} title="Drop ${letters(ids.length)}" label="Drop ${ids.length}" danger
-    run=${run} onClose=${onClose}>
+    draft="drop ${ids}" run=${run} onClose=${onClose}>
     <p>The messages are deleted, and no seat will handle them. This cannot be undone.</p>
   <//>`;
 }

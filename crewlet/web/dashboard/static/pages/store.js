@@ -14,6 +14,7 @@ import { ExportButton, TableButtons } from "./parts/table-forms.js";
 
 const PAGE = 200;
 const REFRESH_S = 5;
+const ROW_BYTES = 32 * 1024;
 const TRUTH = [["", ""], ["true", "Yes"], ["false", "No"]];
 
 const cellOf = (row, name) => (Object.hasOwn(row.values ?? {}, name) ? row.values[name] : "");
@@ -34,7 +35,9 @@ function valuesOf(columns, row) {
 function CellField({ name, kind, value }) {
   const own = { label: name, name: fieldOf(name) };
   if (kind === "boolean") return html`<${SelectField} ...${own} options=${TRUTH} />`;
-  if (kind === "text") return html`<${TextField} ...${own} rows=${/\n/.test(value) ? 3 : 0} />`;
+  if (kind === "text") {
+    return html`<${TextField} ...${own} rows=${/\n/.test(value) ? 3 : 0} maxbytes=${ROW_BYTES} />`;
+  }
   return html`<${TextField} ...${own} type=${kind === "date" ? "date" : "number"}
     step=${kind === "number" ? "any" : null} />`;
 }
@@ -50,7 +53,7 @@ function RowForm({ table: { store, columns, version }, row, onClose }) {
     }
     const values = valuesOf(columns, now);
     const warning = typed.delete && !same(values, was) &&
-      "The row has changed meanwhile. Save again to delete it all the same.";
+      "The row has changed meanwhile. Confirm again to delete it all the same.";
     return { values, version: latest, by: now.by, warning };
   }
   function run(form, { write, was, version: seen }) {
@@ -61,7 +64,8 @@ function RowForm({ table: { store, columns, version }, row, onClose }) {
     const change = form.delete ? { delete: row.id } : { set: row.id, values };
     return write("POST", path, { ops: form.release ? [{ release: row.id }, change] : [change] }, seen);
   }
-  return html`<${Confirm} title=${row.id ? `Row ${row.id}` : "New row"} label="Save" run=${run}
+  return html`<${Confirm} title=${row.id ? `Row ${row.id}` : "New row"} run=${run}
+    label=${({ values }) => (values.delete ? "Delete the row" : "Save")}
     draft="row ${store} ${row.id ?? ""}" initial=${valuesOf(columns, row)} version=${version}
     reread=${row.id && reread} onClose=${onClose}>
     ${Object.entries(columns).map(([name, kind]) =>
@@ -113,6 +117,7 @@ export default function Store({ params: { store }, query }) {
   </button>`;
   const controls = html`<${Filters}>
     <${TextFilter} name="where" label="Filter" placeholder="status=open; name~part" />
+    <span class="muted small">A semicolon separates conditions; ~ means "contains".</span>
   <//>`;
   const empty = html`<${Empty} title=${query.where ? "No rows match" : "No rows yet"} />`;
   return html`<${DomainPage} domain="artifact_data" title=${store} of=${result}

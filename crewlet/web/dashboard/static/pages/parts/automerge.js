@@ -1,9 +1,9 @@
 // A yes in advance: the box in a form, and what an item shows of it.
 
 import { useGet, useOperator } from "../../api.js";
-import { ActButton, CheckField, Name, useForm } from "../../components.js";
+import { ActButton, CheckField, Name } from "../../components.js";
 import { hasMerges } from "../../domains.js";
-import { html, useEffect } from "../../lib.js";
+import { html } from "../../lib.js";
 import { isOpen, itemPath } from "./work.js";
 
 const REFRESH_S = 5;
@@ -11,9 +11,6 @@ const MEANING = "What you have written so far is instruction. Merge the work whe
 
 /** The form's value is `automerge`. A company that merges nothing has no box. */
 export function AutomergeField() {
-  const { values, set, draft } = useForm();
-  // A draft restores no consent. Only an unconfirmed write keeps it, to be repeated unchanged.
-  useEffect(() => void (values.automerge && !draft.sent && set("automerge", "")), []);
   return hasMerges.use() && html`<span class="automerge" title=${MEANING}>
     <${CheckField} name="automerge" label="Automerge when it passes" />
   </span>`;

@@ -5,7 +5,7 @@ import { html, useLayoutEffect, useRef, useState } from "../../lib.js";
 
 /** It has the field `body`, and with `titled` also `title`. `render(values)` is the preview. The
  *  children stand beside the buttons, and the `Form` gets the other properties. */
-export function Editor({ about, titled, render, children, ...form }) {
+export function Editor({ about, titled, maxbytes = null, render, children, ...form }) {
   const [previews, setPreviews] = useState(false);
   /** @type {Ref<HTMLElement>} */
   const box = useRef();
@@ -20,9 +20,9 @@ export function Editor({ about, titled, render, children, ...form }) {
     ${({ values }) => html`
       ${titled &&
       html`<${Input} name="title" class="bare title" aria-label="Title" placeholder="Title"
-        required />`}
+        required maxlength="200" />`}
       <${Input} name="body" rows=${5} class="bare" aria-label=${about} hidden=${previews}
-        placeholder="Write in Markdown…" />
+        placeholder="Write in Markdown…" maxbytes=${maxbytes} />
       ${previews && render(values)}`}
   <//></div>`;
 }

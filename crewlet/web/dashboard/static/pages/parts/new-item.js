@@ -44,9 +44,9 @@ function Pills({ projects }) {
   </div>`;
 }
 
-/** `first` has the first values, and the `origin` of a copied text. A form that starts from a text
- *  or a goal has a draft of its own. */
-export function NewItem({ first, onClose }) {
+/** `first` has the first values, and the `source` and `origin` of a copied text. A form that starts
+ *  from a source or a goal has a draft of its own. */
+export function NewItem({ first: { source = null, ...first }, onClose }) {
   const projects = domains.get().tracker ?? [];
   const project = projects.find((one) => one === route.get().query.project) ?? projects[0];
   const initial = { ...EMPTY, project, ...first };
@@ -62,7 +62,7 @@ export function NewItem({ first, onClose }) {
     navigate(href("work", key));
   }
   return html`<${Confirm} title=${first.parent ? `New part of ${first.parent}` : "New item"}
-    draft="new item ${first.title ?? first.parent ?? ""}" label="File it" class="new-item"
+    draft="new item ${source ?? first.parent ?? ""}" label="File it" class="new-item"
     initial=${initial} run=${run} onDone=${done} onClose=${onClose}>
     <${Input} name="title" class="bare title" aria-label="Title" placeholder="What is to be done?"
       required maxlength="200" autofocus />

@@ -8,6 +8,8 @@ import { href, navigate } from "../../router.js";
 import { Editor } from "./editor.js";
 import { linkByTitle } from "./page-links.js";
 
+const PAGE_BYTES = 2 ** 20;
+
 export function pagePath(id) {
   return `/pages/${encodeURIComponent(id)}`;
 }
@@ -33,6 +35,7 @@ export function EditPage({ page }) {
     leave();
   }
   return html`<${Editor} draft="page ${page.id}" title=${page.title} about="Text" titled
+    maxbytes=${PAGE_BYTES}
     initial=${valuesOf(page)} version=${page.version} reread=${reread} run=${run}
     render=${({ body }) => preview(body, page.space)} onDone=${done} onClose=${leave} />`;
 }
@@ -49,7 +52,8 @@ function Space({ spaces }) {
 export function NewPage({ spaces, first: { parent, title = "", space = spaces[0] } }) {
   const run = (values, { write }) =>
     write("POST", "/pages", { title: values.title, body: values.body, space: values.space, parent });
-  return html`<${Editor} draft="new page ${parent ?? ""} ${title}" title="New page" about="Text"
+  return html`<${Editor} draft="new page ${parent ?? space} ${title}" title="New page" about="Text"
+    maxbytes=${PAGE_BYTES}
     titled initial=${{ title, body: "", space }} run=${run}
     render=${(values) => preview(values.body, values.space)}
     onDone=${({ id }) => navigate(href("pages", id))} onClose=${() => navigate(href("pages"))}>

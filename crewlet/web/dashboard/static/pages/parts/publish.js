@@ -31,7 +31,8 @@ export function Publish({ artifact = null, primary = false }) {
     ${files &&
     html`<${Confirm} title=${label} draft="publish ${artifact?.id ?? ""}" label="Publish" run=${run}
       onDone=${done} onClose=${() => setFiles(null)} ...${edit}>
-      <${FileField} label="Files" name="files" hint="Up to 64 files of 16 MiB each." multiple
+      <${FileField} label="Files" name="files" multiple
+        hint="Up to 64 files of 16 MiB each.${artifact ? " The new version has only these." : ""}"
         onFiles=${setFiles} />
       <${TextField} label="Title" name="title" maxlength="200" />
       <${TextField} label="Note" name="note" maxlength="500" />
