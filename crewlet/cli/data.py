@@ -187,29 +187,45 @@ def drop(call: StateCall, out: Output, store: str, yes: bool) -> None:
 @click.option("--dates", type=click.Choice(("dmy", "mdy")), help="How to read 01/02/2027.")
 @encoding_option
 @click.option("-n", "--dry-run", is_flag=True, help="Print the rows as read; write nothing.")
+@click.option("-y", "--yes", is_flag=True, help="Do not ask before rows are overwritten.")
 @write_options
 def import_file(
-    call: StateCall, out: Output, store: str, file: BinaryIO, dry_run: bool, **options: Any
+    call: StateCall,
+    out: Output,
+    store: str,
+    file: BinaryIO,
+    dry_run: bool,
+    yes: bool,
+    **options: Any,
 ) -> None:
     """Add or update rows from a CSV or JSON lines file.
 
     The delimiter and the types of new columns are recognised. The whole file is
-    checked before the first row is written. `-` is standard input."""
-    from crewlet.features.artifacts.tables.importing import keep_held_ids, lack_of_room
+    checked before the first row is written. In a terminal, it asks before
+    it overwrites cells. `-` is standard input."""
+    from crewlet.features.artifacts.tables import importing
 
     stores = {one["store"]: one for one in call.read("data.ls")["stores"]}
     present = stores.get(store.lower(), {"columns": {}, "row_count": 0})
     sheet = _sheet(file, present["columns"], given(options))
-    if sheet.respelled and present["row_count"]:
+    held = {}
+    if present["row_count"] and any(row.id for row in sheet.rows):
         reader = StateCall(call.data, False, {})
-        keep_held_ids(sheet, {row["id"] for row in _selected(reader, {"store": store})["rows"]})
+        held = {row["id"]: row["values"] for row in _selected(reader, {"store": store})["rows"]}
+    importing.keep_held_ids(sheet, held)
     for line in (*sheet.notes, f"columns: {_described(sheet.columns)}"):
         note(visible(line))
+    if overwritten := importing.count_overwritten(sheet, held):
+        note(f"this overwrites {counted(overwritten, 'row')} of {store}; --no-key appends instead")
     if dry_run:
         Output("jsonl").rows((encode({"id": r.id or None, **r.values}) for r in sheet.rows), ())
         return
-    if "op_id" not in call.options and (why := lack_of_room(sheet, store, present["row_count"])):
+    why = importing.lack_of_room(sheet, store, present["row_count"])
+    if why and "op_id" not in call.options:
         raise Failed(f"{why}\nnothing was imported", REFUSED)
+    asks = overwritten and not yes and sys.stdin.isatty()
+    if asks and not click.confirm("Overwrite them?", err=True):
+        raise Failed("nothing was imported", REFUSED)
     reply = _write_rows(call, store, sheet)
     reply = {name: reply.get(name) for name in ("store", "row_count", "outcome", "position")}
     columns = columns_of("store imported row_count:rows outcome")

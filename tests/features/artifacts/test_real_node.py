@@ -1,6 +1,7 @@
 """The commands on a real node, and a node that is killed while a turn publishes its folder."""
 
 import asyncio
+import io
 import json
 import signal
 import subprocess
@@ -11,6 +12,7 @@ import pytest
 
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.dial import Address
+from crewlet.cli.app import run
 from crewlet.features.artifacts.files.domain import ARTIFACTS
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.operation_id import new_op_id
@@ -147,3 +149,21 @@ def test_the_commands_move_a_large_file_and_a_sheet_both_ways(tmp_path):
             node.text("data", "export", "a", str(tmp_path / name))
             node.cli("data", "import", store, str(tmp_path / name))
             assert node.cli("data", "get", store) == rows
+
+
+@pytest.mark.certifies(3403)
+def test_an_import_in_a_terminal_asks_before_it_overwrites(tmp_path, monkeypatch, capsys):
+    def imported(rows, answer=""):
+        (tmp_path / "a.csv").write_text(f"id,note\n{rows}\n")
+        terminal = io.StringIO(answer)
+        terminal.isatty = lambda: True
+        monkeypatch.setattr("sys.stdin", terminal)
+        code = run(["data", "import", "a", str(tmp_path / "a.csv"), "--data", str(node.data)])
+        return code, [row["values"].get("note") for row in node.cli("data", "get", "a")]
+
+    with site.running(f"{site.QUIET}artifacts: true\n") as node:
+        assert imported("1,old\n2,") == (0, ["old", None])
+        assert imported("1,old\n2,filled") == (0, ["old", "filled"])
+        assert imported("1,new", "n\n") == (3, ["old", "filled"])
+        assert "this overwrites 1 row of a" in capsys.readouterr().err
+        assert imported("1,new", "y\n") == (0, ["new", "filled"])

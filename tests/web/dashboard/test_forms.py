@@ -230,6 +230,75 @@ def test_a_form_keeps_its_draft_and_takes_effect_once(node, tabs, name):
 
 
 @in_browser
+@pytest.mark.certifies(3400, 3401, 3402)
+@each_form(drafts=True)
+def test_a_form_restores_only_its_own_text_and_states_its_limit(node, tabs, name):
+    form = forms.FORMS[name]
+    route = form.start(node)
+    both = [(Filling(tab, form, route).open(), form.text()) for tab in tabs]
+    for filling, text in both:
+        filling.type(text)
+    first, mine = both[0]
+    boxes = first.element.get_by_role("checkbox")
+    before = [box.is_checked() for box in boxes.all()]
+    for box in boxes.all():
+        box.click()
+
+    for filling, _ in both:
+        filling.tab.page.evaluate("setTimeout(() => location.reload()); window.isOld = true")
+    for filling, text in both:
+        filling.tab.page.wait_for_function("() => !window.isOld")
+        shows(filling.open().element, "Your draft is restored")
+        assert filling.field.input_value() == text
+    assert [box.is_checked() for box in boxes.all()] == before
+
+    if first.field.get_attribute("type") not in ("date", "number") and not form.chooses:
+        too_long = "x" * (int(first.field.get_attribute("data-most")) + 1)
+        first.field.fill(too_long)
+        form.also(first.element, mine)
+        shows(first.element, "of at most")
+        held = hold_writes(first.tab)
+        button(first.element, form.sends[0]).click()
+        shows(first.element, "Write at most")
+        assert (first.field.input_value(), held) == (too_long, [])
+    if form.once:  # its subject must not meet the next test
+        first.tab.page.unroute_all()
+        first.type(mine)
+        first.send()
+        until(lambda: forms.count(form, node, route, mine), 90)
+
+
+@in_browser
+@pytest.mark.certifies(3403)
+def test_an_import_says_what_it_overwrites(node, tab):
+    store = forms.last(forms.table(node))
+
+    def reviewed(choice=None):
+        form = Filling(tab, forms.FORMS["import"], "/data").open(reload=True)
+        form.field.fill(store)
+        chosen = {"name": "a.csv", "mimeType": "text/csv", "buffer": b"id,note\n1,new\n"}
+        form.element.locator("input[type=file]").set_input_files(chosen)
+        choices = form.element.get_by_label("This table exists")
+        assert choices.input_value() == ""
+        if choice:
+            choices.select_option(choice)
+        button(form.element, "Review").click()
+        return form.element
+
+    def notes():
+        return [row["values"]["note"] for row in forms.rows(node, store)]
+
+    shows(reviewed(), f"there is a table {store} already")
+    shows(reviewed("replace"), "This overwrites 1 row")
+    assert notes() == ["old"]
+    button(reviewed("replace"), "Overwrite and import").click()
+    tab.page.wait_for_url(f"**/data/{store}")
+    assert notes() == ["new"]
+    button(reviewed("append"), "Import").click()
+    until(lambda: notes() == ["new", "new"], 45)
+
+
+@in_browser
 @pytest.mark.certifies(2801, 2802)
 @each_form(drafts=False)
 def test_a_form_with_a_secret_or_a_single_choice_takes_effect_once(node, tabs, name):
@@ -300,6 +369,7 @@ def test_the_unsent_texts_of_the_last_release_are_kept(node, tab):
     for text in ("A long page", "Idea"):
         shows(tab.page.get_by_role("dialog"), text)
     tab.check()
+    tab.page.keyboard.press("Escape")
 
 
 @in_browser

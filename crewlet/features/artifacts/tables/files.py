@@ -37,7 +37,9 @@ SHOWN_ROWS: Final = 5
 
 
 class DataImport(OfStore, frozen=True, kw_only=True):
-    """A CSV or JSON lines file, with the options of `crewlet data import`."""
+    """A CSV or JSON lines file, with the options of `crewlet data import`.
+
+    With `is_new`, the import is refused if the store exists."""
 
     base64: Annotated[bytes, Meta(max_length=MAX_IMPORT_BYTES)]
     key: Name = ""
@@ -45,6 +47,7 @@ class DataImport(OfStore, frozen=True, kw_only=True):
     decimal: Mark | None = None
     dates: DayOrder | None = None
     encoding: Name = "utf-8"
+    is_new: bool = False
     dry_run: bool = False
 
 
@@ -75,7 +78,8 @@ async def export_file(access: Access, args: DataExport) -> Answer[Any]:
     return structs.replace(answer, value=Exported(data.decode(), len(rows)))
 
 
-async def _sheet(access: Access, store: str, args: DataImport) -> Sheet:
+async def _sheet(access: Access, store: str, args: DataImport) -> tuple[Sheet, int]:
+    """Return the sheet, and the number of stored rows that it overwrites."""
     stores = (await access.read(questions.LIST, Arguments())).value.stores
     present = next((one for one in stores if one.store == store), None)
     options = Options(
@@ -86,29 +90,35 @@ async def _sheet(access: Access, store: str, args: DataImport) -> Sheet:
         encoding=args.encoding,
     )
     sheet = await asyncio.to_thread(read_sheet, args.base64, options)
-    if present and sheet.respelled:
-        held = (await _all_rows(access, store)).value.rows
-        importing.keep_held_ids(sheet, {row.id for row in held})
+    held = {}
+    if present and any(row.id for row in sheet.rows):
+        held = {row.id: row.values for row in (await _all_rows(access, store)).value.rows}
+    importing.keep_held_ids(sheet, held)
     # A repeat would count the rows of its first attempt twice.
     is_first = args.dry_run or not access.op_id
+    if present and is_first and args.is_new:
+        raise Rejected("version_mismatch", f"there is a table {store} already")
     if present and is_first and (why := importing.lack_of_room(sheet, store, present.row_count)):
         raise Rejected("too_many", why)
-    return sheet
+    return sheet, importing.count_overwritten(sheet, held)
 
 
 async def import_file(access: Access, args: DataImport) -> Written:
     """The ids of all writes derive from one, so a repeat adds no row twice."""
     store = store_name(args.store)
-    sheet = await _sheet(access, store, args)
+    sheet, overwritten = await _sheet(access, store, args)
     op_id = access.op_id or new_op_id(access.clock.now(), SystemRandom())
     read = {"imported": len(sheet.rows), "columns": sheet.columns, "notes": sheet.notes}
     if args.dry_run:
-        read["first_rows"] = sheet.rows[:SHOWN_ROWS]
+        read |= {"first_rows": sheet.rows[:SHOWN_ROWS], "overwritten": overwritten}
         return Written(outcome="unchanged", position=None, op_id=op_id, result=read)
     for number, ops in enumerate(importing.batches(sheet)):
         step = dataclasses.replace(access, op_id=f"{op_id.partition('.')[0]}.{number}")
         write = DataWrite(
-            store=store, ops=msgspec.convert(ops, tuple[DataOp, ...]), columns=sheet.columns
+            store=store,
+            ops=msgspec.convert(ops, tuple[DataOp, ...]),
+            columns=sheet.columns,
+            if_match=0 if args.is_new and number == 0 else None,
         )
         written = await step.write(domain.WRITE, write)
         if written.outcome == "unknown":

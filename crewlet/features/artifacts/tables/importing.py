@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from msgspec import json
 
 from crewlet.common.wording import counted
-from crewlet.features.artifacts.tables.columns import MAX_OPS, MAX_ROWS, MAX_WRITE_BYTES
+from crewlet.features.artifacts.tables.columns import MAX_OPS, MAX_ROWS, MAX_WRITE_BYTES, Cell
 from crewlet.features.artifacts.tables.reading import Sheet
 
 
@@ -19,6 +19,15 @@ def keep_held_ids(sheet: Sheet, held: Collection[str]) -> None:
     for row in sheet.rows:
         if sheet.respelled.get(row.id) in held:
             row.id = sheet.respelled[row.id]
+
+
+def count_overwritten(sheet: Sheet, held: Mapping[str, Mapping[str, Cell]]) -> int:
+    """Count the `held` rows, given by id, in which the import changes a filled cell."""
+    return sum(
+        any(held[row.id].get(name) not in (None, "", cell) for name, cell in row.values.items())
+        for row in sheet.rows
+        if row.id in held
+    )
 
 
 def lack_of_room(sheet: Sheet, store: str, held: int) -> str:

@@ -1,6 +1,6 @@
 // Makes a shared table, adds columns to one, and imports and exports its rows.
 
-import { request, useOperator } from "../../api.js";
+import { request, useGet, useOperator } from "../../api.js";
 import { CheckField, Confirm, FileField, Icon, IconButton, Prose } from "../../components.js";
 import { SelectField, Table, TextField, notify, notifyFailure, useForm } from "../../components.js";
 import { read } from "../../domains.js";
@@ -20,6 +20,10 @@ const KINDS = [
 ];
 const DECIMALS = [["", "As the file shows"], [".", "1.5"], [",", "1,5"]];
 const DATES = [["", "As the file shows"], ["dmy", "Day first"], ["mdy", "Month first"]];
+const INTO_EXISTING = [
+  ["replace", "Replace the rows that have the file's ids"],
+  ["append", "Append all rows under new ids"],
+];
 const NEW_COLUMN = { name: "", kind: "text" };
 
 const pathOf = (store) => `/data/${encodeURIComponent(store.trim())}`;
@@ -74,46 +78,70 @@ function ColumnsForm({ store, onClose }) {
   <//>`;
 }
 
-function FirstRows({ imported, columns, notes, first_rows: rows }) {
+function FirstRows({ imported, columns, notes, overwritten, first_rows: rows }) {
   const column = ([name, kind]) =>
     ({ title: `${name} (${kind})`, cell: ({ values }) => String(values[name] ?? "") });
   const id = { title: "Id", cell: (row) => row.id || "new" };
-  return html`<p>The file has ${counted(imported, "row")}. A row replaces the cells of one with its id.</p>
+  return html`<p>The file has ${counted(imported, "row")}.</p>
+    ${overwritten > 0 &&
+    html`<p class="banner warn">This overwrites ${counted(overwritten, "row")} of the table.</p>`}
     ${notes.map((text) => html`<p class="banner"><${Prose} text=${text} /></p>`)}
     <${Table} label="The first rows" columns=${[id, ...Object.entries(columns).map(column)]}
       rows=${rows} />`;
 }
 
+function importLabel(preview) {
+  if (!preview) return "Review";
+  return preview.overwritten ? "Overwrite and import" : "Import";
+}
+
+/** Asks what to do if the typed name is that of a table. */
+function ExistingTable() {
+  const { values, draft } = useForm();
+  const stores = useGet("/data").data?.stores ?? [];
+  const exists = stores.some(({ store }) => store === values.store?.trim().toLowerCase());
+  return (values.existing || (exists && !draft.sent)) &&
+    html`<${SelectField} label="This table exists" name="existing" replaces
+      options=${[["", "Choose, or type another name"], ...INTO_EXISTING]} />`;
+}
+
 function ImportForm({ store, onClose }) {
   const [file, setFile] = useState(null);
-  async function argsOf({ key, no_key: noKey, decimal, dates, encoding }) {
+  async function argsOf({ key, no_key: noKey, existing, decimal, dates, encoding }) {
     if (!file || file.size > MAX_MIB * 2 ** 20) {
       const why = `Choose a file of up to ${MAX_MIB} MiB. \`crewlet data import\` takes larger ones.`;
       throw Object.assign(new Error(why), { details: { field: "file" } });
     }
-    const given = Object.entries({ key, no_key: noKey, decimal, dates, encoding });
+    const mode = { is_new: !store && !existing, no_key: noKey || existing === "append" };
+    const given = Object.entries({ key, ...mode, decimal, dates, encoding });
     return { base64: await base64Of(file), ...Object.fromEntries(given.filter(([, one]) => one)) };
   }
   const path = (values) => `${pathOf(store ?? values.store)}/import`;
-  const preview = async (values) =>
-    request("POST", path(values), { ...(await argsOf(values)), dry_run: true }).catch(about("file"));
+  const beside = (error) => about(error.status === 412 ? "store" : "file")(error);
+  async function preview(values, { isRepeat }) {
+    // The first attempt of a repeat may have made the table.
+    const args = { ...(await argsOf(values)), ...(isRepeat && { is_new: false }) };
+    return request("POST", path(values), { ...args, dry_run: true }).catch(beside);
+  }
   const run = async (values, { write }) => write("POST", path(values), await argsOf(values));
   function done({ store: name, imported }) {
     notify(`Imported ${counted(imported, "row")}`);
     navigate(href("data", name));
   }
   return html`<${Confirm} title=${store ? `Import into ${store}` : "Import a table"} run=${run}
-    label=${({ draft }) => (draft.preview ? "Import" : "Review")} preview=${preview}
+    label=${({ draft }) => importLabel(draft.preview)} preview=${preview}
     Preview=${FirstRows} onDone=${done} onClose=${onClose}>
-    ${!store && html`<${TableName} />`}
+    ${store
+      ? html`<${SelectField} label="Rows" name="existing" options=${INTO_EXISTING} replaces />`
+      : html`<${TableName} /><${ExistingTable} />`}
     <${FileField} label="File" name="file" hint="CSV or JSON lines, of up to ${MAX_MIB} MiB."
       onFiles=${([one]) => setFile(one)} />
     <${Fold} class="details" head="Options">
-      <${TextField} label="Column with the ids (--key)" name="key" placeholder="id" />
-      <${CheckField} label="Give every row a new id (--no-key)" name="no_key" />
-      <${SelectField} label="Decimal mark (--decimal)" name="decimal" options=${DECIMALS} />
-      <${SelectField} label="Dates (--dates)" name="dates" options=${DATES} />
-      <${TextField} label="Encoding (--encoding)" name="encoding" placeholder="utf-8" />
+      <${TextField} label="Column with the ids" name="key" placeholder="id" />
+      <${CheckField} label="Give every row a new id" name="no_key" />
+      <${SelectField} label="Decimal mark" name="decimal" options=${DECIMALS} />
+      <${SelectField} label="Dates" name="dates" options=${DATES} />
+      <${TextField} label="Encoding" name="encoding" placeholder="utf-8" />
     <//>
   <//>`;
 }
