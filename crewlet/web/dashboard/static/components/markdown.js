@@ -1,5 +1,5 @@
 // Markdown as elements, from the tokens of markdown-it. HTML in the text stays text, an image from
-// elsewhere becomes a link, and only artifacts and http and https addresses are linked.
+// elsewhere becomes a link, and only artifacts and http, https and mailto addresses are linked.
 
 import { domains } from "../domains.js";
 import { h, useMemo } from "../lib.js";
@@ -9,6 +9,7 @@ import { Link } from "./text.js";
 
 const MAX_DEPTH = 40;
 const ARTIFACT = /^#\/artifacts\/[0-9a-f]{16}$/;
+const MAILTO = /^mailto:[^\s?]+$/i; // a query could hide a text or another recipient
 const ITEM_KEY = /(?<![\w/-])([A-Z][A-Z0-9]{1,9}-\d{1,12})(?![\w-])/;
 const PAGE_LINK = /\[\[((?:[^[\]\n]|\[[^[\]\n]{0,100}\]){1,600}?)\]\]/y;
 const BOXES = { "[ ] ": "☐ ", "[x] ": "☑ " };
@@ -73,6 +74,7 @@ function link(node, context) {
     return h(Link, { url }, isImage ? ["Image: ", shown] : shown);
   }
   if (node.token.markup) return label; // a bare address, such as one of e-mail
+  if (!isImage && MAILTO.test(url)) return h("a", { href: url, title: url }, label);
   return (!isImage && context.relativeLink?.(url, label)) || [isImage && "!", "[", label, `](${url})`];
 }
 

@@ -51,9 +51,9 @@ export function Table({ label, columns, rows, rowKey, rowClass, empty, windowed 
   const shown = columns.filter(Boolean);
   const first = long ? Math.max(0, Math.min(top, rows.length - IN_VIEW) - MARGIN) : 0;
   const end = long ? Math.min(rows.length, first + IN_VIEW + 2 * MARGIN) : rows.length;
-  function scrolled() {
-    remember(`table ${label}`, box.current.scrollTop);
-    setTop(Math.floor(box.current.scrollTop / ROW_PX));
+  function scrolled({ currentTarget: { scrollTop } }) {
+    remember(`table ${label}`, scrollTop);
+    setTop(Math.floor(scrollTop / ROW_PX));
   }
   const heading = (column) =>
     html`<th scope="col" class=${classOf(column)} style=${{ width: column.width }}>
