@@ -97,6 +97,8 @@ class Exchange(Struct, frozen=True, kw_only=True):
     outcome: str = ""
     reason: str = ""
     progress: str = ""
+    work: str = ""
+    verdict: str = ""
     turn_id: str = ""
 
 

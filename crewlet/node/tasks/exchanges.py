@@ -39,6 +39,8 @@ class Mark(Struct, frozen=True, kw_only=True):
     turn_id: str = ""
     answer: str | None = None
     reason: str = ""
+    work: str = ""
+    verdict: str = ""
     final: bool = False
 
 
@@ -101,6 +103,8 @@ class Exchanges:
             answer=mark.answer,
             outcome=mark.outcome,
             reason=mark.reason if state == "failed" else "",
+            work=mark.work,
+            verdict=mark.verdict,
             turn_id=mark.turn_id,
         )
 
@@ -145,4 +149,4 @@ def _end(result: InquiryState, turns_answer: str, turn: Mark) -> Mark:
     answer = turns_answer if result.answer is UNSET else result.answer or ""
     if result.verdict == "failed":
         end = structs.replace(end, outcome=CHECK_FAILED, reason=result.work)
-    return structs.replace(end, answer=answer, final=True)
+    return structs.replace(end, answer=answer, work=result.work, verdict=result.verdict, final=True)

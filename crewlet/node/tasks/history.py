@@ -188,6 +188,8 @@ class _PageReader:
                 outcome=status.outcome,
                 reason=status.reason if status.state == "failed" else "",
                 progress=status.progress,
+                work=status.work,
+                verdict=status.verdict,
             )
 
     async def _read_other_ends(self, task: Event) -> None:

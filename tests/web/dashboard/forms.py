@@ -203,9 +203,9 @@ APPLY = ("Review", "Apply")
 
 # fmt: off
 FORMS = {
-    "chat": Form("chat.js Conversation", at("/chat?seat=dev"), (), "Message", ("Send",), tasks),
+    "chat": Form("chat.js OpenChat", at("/chat?seat=dev"), (), "Message", ("Send",), tasks),
     "agent's chat": Form(
-        "chat.js Conversation", at("/seats/spare?tab=chat"), (), "Message", ("Send",), tasks,
+        "chat.js OpenChat", at("/seats/spare?tab=chat"), (), "Message", ("Send",), tasks,
         again=True),
     "task": Form(
         "seat.js Acts", at("/seats/dev"), ("Send a task",), "Task", ("Send a task",), tasks),

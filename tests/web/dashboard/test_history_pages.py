@@ -114,7 +114,7 @@ def test_a_trace_is_a_tree_from_the_webhook_to_the_asked_seat(open_tab, demo):
     assert [step[1] for step in tree].count("tool") == sum(one["tool_calls"] for one in spent)
     tokens = sum(one["input_tokens"] + one["output_tokens"] for one in spent)
     assert f"{tokens:,}" in main.locator(".facts").inner_text()
-    button(main, "Steps of ask writer").focus()
+    button(main, "Parts of ask writer").focus()
     tab.page.keyboard.press("Enter")
     main.locator("[aria-expanded=false]").wait_for()
     assert (4, "turn", "writer") not in steps(main)

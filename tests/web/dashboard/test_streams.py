@@ -61,7 +61,7 @@ def test_the_example_streams_through_a_reload_and_a_restart_and_stops(browser, t
         assert (shows(""), errors) == ("", [])
 
 
-@pytest.mark.certifies(2860)
+@pytest.mark.certifies(2860, 3402)
 def test_chat_shows_the_words_also_after_a_reload_and_then_the_answer(open_tab, tmp_path):
     writer = Writer(tmp_path)
     with site.running(writer.company) as running:
@@ -78,5 +78,13 @@ def test_chat_shows_the_words_also_after_a_reload_and_then_the_answer(open_tab, 
         writer.answer("hello", "The answer.")
         main.locator(".bubble").last.get_by_text("The answer.").wait_for()
         assert "first words" not in main.inner_text()
+
+        main.get_by_label("Message").fill("again")
+        tab.page.keyboard.press("Enter")
+        writer.write("again", "Half a thought")
+        main.get_by_text("Half a thought").wait_for()
+        main.get_by_role("button", name="Stop").click()
+        stopped = main.locator(".bubble").filter(has_text="stopped before the end")
+        stopped.get_by_text("Half a thought").wait_for()
         assert tab.errors == []
         tab.page.goto("about:blank")  # before its node stops

@@ -124,11 +124,11 @@ def test_a_turn_is_stopped_fails_and_is_tried_again(tab, company, axe):
     shows(main.locator(".about"), "Stopped")
     answers.put("This is for the closed request.")
     until(answers.empty, why="the closed request has taken its answer")
-    button(main, "Steps").click()
+    button(main, "Transcript").click()
     main.locator(".call summary").click()
     shows(main.locator(".call-body"), "<script")
     tab.shot("thread-hostile")
-    button(main, "Steps").click()
+    button(main, "Transcript").click()
     for answer in (CUT_OFF, CUT_OFF):
         answers.put(answer)
     button(main, "Retry").click()

@@ -17,7 +17,7 @@ def test_a_false_claim_stands_beside_the_facts(open_tab):
         tab.page.keyboard.press("Enter")
         main.get_by_text("not pushed: 1 changed file", exact=True).wait_for(timeout=120_000)
         assert main.locator(".reason-text.bad").inner_text() == "not pushed: 1 changed file"
-        main.get_by_role("button", name="Steps").click()
+        main.get_by_role("button", name="Transcript").click()
         main.get_by_text("failed, exit code 3").wait_for()
         tab.shot("work-line")
         tab.page.goto("about:blank")  # before its node stops

@@ -75,8 +75,8 @@ export function useGet(path, query, { every = 0 } = {}) {
 }
 
 /** Like `useGet`, for any `load(key)`. A new `variant` loads again and keeps the data meanwhile.
- *  With `unseen`, a hidden tab goes on reading. */
-export function useLoad(key, load, { every = 0, variant = null, unseen = false } = {}) {
+ *  With `unseen`, a hidden tab goes on reading. What is `final` is not read again after an act. */
+export function useLoad(key, load, { every = 0, variant = null, unseen = false, final = false } = {}) {
   /** @type {State<{ key?: string, data?: Json, error?: ApiError }>} */
   const [state, setState] = useState({});
   const [reloads, setReloads] = useState(0);
@@ -103,7 +103,7 @@ export function useLoad(key, load, { every = 0, variant = null, unseen = false }
       wanted = false;
       clearTimeout(timer);
     };
-  }, [key, every, variant, reloads, current]);
+  }, [key, every, variant, reloads, final || current]);
   const { data, error } = state.key === key ? state : {};
   const loading = Boolean(key) && state.key !== key;
   return { data, error, loading, reload: () => setReloads((count) => count + 1) };

@@ -1,35 +1,36 @@
 // A conversation with one agent, and the earlier ones.
 
 import { get, session, useGet, useLoad, useOperator } from "../api.js";
-import { Avatar, Empty, Failure, Icon, Loaded, Page, Picker, Time } from "../components.js";
+import { Avatar, Empty, Failure, Icon, Loaded, Page, Picker, Prose, Time } from "../components.js";
 import { notifyFailure, useSeatChoices } from "../components.js";
 import { Markdown } from "../components/markdown.js";
 import { renameDraft } from "../drafts.js";
 import { isMine } from "../inbox.js";
-import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib.js";
+import { html, useEffect, useRef, useState } from "../lib.js";
 import { fileItem, useMayFile } from "../overlays.js";
 import { nameOf } from "../roster.js";
 import { href, navigate } from "../router.js";
 import { causeOf } from "../states.js";
 import { act } from "../writes.js";
+import { Messages } from "./conversation.js";
 import { AutomergeField, automergeOf } from "./parts/automerge.js";
 import { subjectHref } from "./parts/bits.js";
+import { EarlierMessages, useHistory } from "./parts/history.js";
 import { Settled, identity, useSettled } from "./parts/settled.js";
 import { useSeats } from "./parts/status.js";
-import { Composer, Message, RequestEntry, TRY_AGAIN, Thread } from "./parts/thread.js";
-import { TurnEntry, useConversation, useTurnTexts } from "./parts/thread.js";
+import { Change, Composer, Message, RequestEntry, TRY_AGAIN, Thread } from "./parts/thread.js";
+import { TurnEntry, Typed, useConversation, useTurnTexts } from "./parts/thread.js";
 import { withoutRetries } from "./parts/turns-table.js";
 import { WordsSoFar } from "./parts/words-so-far.js";
 
 const PREFIX = "chat:";
 const REQUESTS = ["question", "approval", "loop"];
-const TURNS = 20;
-const MAX_TURNS = 500;
+const TURNS = 40;
+const MAX_EVENTS = 500;
 const EARLIER = 8;
 const EVERY_S = 10;
 const WAITING_EVERY_S = 3;
 const TITLE_CHARS = 120;
-const WAITING_CHARS = 2000; // of a row of /seats/HANDLE/waiting
 const NEAR_END_PX = 160;
 const BELOW_END_PX = 76; // the page's margin, and a phone's tabs
 
@@ -39,44 +40,59 @@ export function newName(seat) {
 
 /** A copy of an outsider's or a program's words must not count as the person's own. A turn that a
  *  colleague's reply has begun may continue any message of the chat. */
-async function originOf(conversation, inputs) {
-  const found = inputs.length
-    ? await Promise.all(inputs.map(({ row }) => get(`/events/${encodeURIComponent(row.id)}`)))
-    : (await get("/events/details", { conversation, type: "task_assigned", limit: MAX_TURNS })).rows;
+async function originOf(conversation, exchanges) {
+  const found = exchanges.length
+    ? await Promise.all(exchanges.map((one) => get(`/events/${encodeURIComponent(one.event_id)}`)))
+    : (await get("/events/details", { conversation, type: "task_assigned", limit: MAX_EVENTS })).rows;
   const marks = ["outsider", "by_machine"].filter((mark) => found.some(({ event }) => event?.[mark]));
   return Object.fromEntries(marks.map((mark) => [mark, true]));
 }
 
-/** Files an item whose title is the first line of `asked`, and whose description has both texts. */
-function MakeTask({ turn: { seat, conversation }, inputs, answer }) {
+/** Files an item whose title is the first line that was asked, and whose description has both
+ *  texts. `source` is the id of what it copies. */
+function MakeTask({ seat, conversation, source, exchanges, answer }) {
   if (!useMayFile()) return null;
-  const asked = inputs.map(({ text }) => text).join("\n\n");
+  const asked = exchanges.map(({ text }) => text).join("\n\n");
   const title = (asked || answer).trim().split("\n")[0].slice(0, TITLE_CHARS);
   const quoted = answer && `${nameOf(seat)} answered in a chat:\n\n${answer.replace(/^/gm, "> ")}`;
   const body = [asked.trim() !== title && asked, quoted].filter(Boolean).join("\n\n");
-  const open = (origin) => fileItem({ title, body, assignee: seat, origin });
-  const file = () => originOf(conversation, inputs).then(open, notifyFailure);
+  const open = (origin) => fileItem({ title, body, assignee: seat, source, origin });
+  const file = () => originOf(conversation, exchanges).then(open, notifyFailure);
   return html`<button type="button" class="link" onClick=${file}>Make this a task</button>`;
 }
 
-/** `firstTurns` has, by the id of a message, the turn that shows it. A retry has it again. */
-function Exchange({ turn, retry, firstTurns, onInputs, children }) {
-  // The message stays in view while the texts of its next retry are read.
-  const kept = useRef(null);
-  const texts = useTurnTexts(turn) ?? kept.current;
-  kept.current = texts;
-  const inputs = texts?.input.filter(({ row }) => row.type === "task_assigned") ?? [];
-  useLayoutEffect(() => onInputs(turn, inputs.map(({ row }) => row.id)), [texts]);
-  const said = ({ row, text }) =>
-    html`<${Message} key=${row.id} by=${row.source || "operator"} at=${row.at}>
-      <${Markdown} text=${text} />
-    <//>`;
-  if (!texts) return null;
-  const task = html`<${MakeTask} turn=${turn} inputs=${inputs} answer=${texts.answer ?? ""} />`;
-  return html`${inputs.filter(({ row }) => firstTurns.get(row.id) === turn.series).map(said)}${children}
-    <${TurnEntry} turn=${turn} answer=${texts.answer} texts=${texts} retry=${retry}
+const textsOf = ({ answer, work, verdict }) => ({ answer, work, work_failed: verdict === "failed" });
+
+/** `exchanges` are those that ended with this turn. Only a turn without one is read by itself,
+ *  such as one that has asked a colleague. */
+function ChatTurn({ turn, exchanges, retry, children }) {
+  const answered = exchanges.findLast(({ answer }) => answer);
+  const reading = useTurnTexts(!answered && turn.outcome === "ack" ? turn : null);
+  const texts = answered ? textsOf(answered) : reading.data;
+  const answer = texts?.answer ?? "";
+  const task = html`<${MakeTask} seat=${turn.seat} conversation=${turn.conversation}
+    source=${turn.id} exchanges=${exchanges} answer=${answer} />`;
+  return html`${children}
+    <${TurnEntry} turn=${turn} answer=${answer} texts=${texts} reading=${reading} retry=${retry}
       action=${task} />
-    <${WordsSoFar} turn=${turn} answer=${texts.answer} />`;
+    <${WordsSoFar} turn=${turn} answer=${answer} />`;
+}
+
+function Asked({ exchange: { sender, at, text }, isQueued = false }) {
+  return html`<${Message} by=${sender || "operator"} at=${at} about=${isQueued && " · queued"}>
+    <${Typed} text=${text} />
+  <//>`;
+}
+
+/** The end of an exchange whose turn is not among the latest ones, or that has had no turn. */
+function Ending({ seat, conversation, exchange }) {
+  const { event_id: id, at, state, answer, reason } = exchange;
+  const task = html`<${MakeTask} seat=${seat} conversation=${conversation} source=${id}
+    exchanges=${[exchange]} answer=${answer} />`;
+  return html`${answer &&
+    html`<${Message} by=${seat} at=${at} action=${task}><${Markdown} text=${answer} /><//>`}
+    ${state === "failed" && html`<${Change} at=${at}>Failed: <${Prose} text=${reason} /><//>`}
+    ${state === "unknown" && html`<${Change} at=${at}>Its end was not recorded.<//>`}`;
 }
 
 /** Keep the end of the thread in view while it grows, unless the reader has scrolled away.
@@ -105,13 +121,6 @@ function useWaiting(handle) {
   return (isBusy && data?.rows) || [];
 }
 
-/** The list of waiting messages has only the start of a long one. */
-function Queued({ id, by, at, text, isWhole = text.length < WAITING_CHARS }) {
-  const whole = useGet(!isWhole && `/events/${encodeURIComponent(id)}`).data?.event?.text;
-  const about = isWhole || whole ? " · queued" : " · queued; this is only its start";
-  return html`<${Message} by=${by} at=${at} about=${about}><${Markdown} text=${whole ?? text} /><//>`;
-}
-
 function WaitsFor({ handle, row }) {
   const to = row.working_on.map(subjectHref).find(Boolean) ?? href("seats", handle);
   return html`<p class="muted small" role="status">
@@ -123,61 +132,78 @@ function WaitsFor({ handle, row }) {
 function useRequests(handle, conversation, turns) {
   const load = () => get(`/seats/${encodeURIComponent(handle)}/requests`, { conversation });
   const options = { every: WAITING_EVERY_S, variant: turns[0]?.outcome };
-  return useLoad(handle && conversation, load, options).data?.rows;
+  return useLoad(conversation, load, options);
 }
 
-/** Returns the turn that shows each message, by the message's id, and the function with which a
- *  turn reports its messages. `turns` are the newest first. */
-function useFirstTurns(turns) {
-  const [inputs, setInputs] = useState({});
-  const pairs = turns.flatMap(({ series: id }) => (inputs[id] ?? []).map((message) => [message, id]));
-  const onInputs = (turn, ids) => setInputs((old) => ({ ...old, [turn.series]: ids }));
-  return { firstTurns: new Map(pairs), taken: Object.values(inputs).flat(), onInputs };
+const startOf = (turn) => Date.parse(turn.started_at);
+const last = (view) => ({ at: Number.MAX_SAFE_INTEGER, view });
+
+/** A message stands before its first turn, and not before those that it has waited behind. */
+function messageEntries(exchanges, turns, chat) {
+  const taken = new Set(exchanges.map((one) => one.turn_id));
+  return exchanges.map((exchange) => {
+    const { event_id: id, state, turn_id: turnId } = exchange;
+    const at = Date.parse(exchange.at);
+    const isOwn = (turn) => turn.id === turnId;
+    const asked = html`<${Asked} key=${id} exchange=${exchange} />`;
+    if (turns.some(isOwn)) {
+      const mayBeOwn = (turn) => isOwn(turn) || (startOf(turn) >= at && !taken.has(turn.id));
+      return { at: startOf(turns.findLast(mayBeOwn)), view: asked };
+    }
+    if (!turnId && ["waiting", "running"].includes(state)) {
+      return last(html`<${Asked} key=${id} exchange=${exchange} isQueued />`);
+    }
+    return { at, view: [asked, html`<${Ending} key="end ${id}" exchange=${exchange} ...${chat} />`] };
+  });
 }
 
-/** A resumed turn keeps its place in the thread, so the requests that it has settled go inside it. */
-function pastEntries(turns, settled, { retry, ...shared }) {
+/** A resumed turn keeps its place in the thread, so the requests that it has settled go inside it.
+ *  Nothing before `since` is shown, because its messages are not. */
+function turnEntries(turns, exchanges, settled, { retry, since }) {
   const view = (one) => html`<${Settled} key=${identity(one.question)} ...${one} />`;
   const isFor = (turn) => (one) => one.question.turn_id === turn.id;
-  const timeOf = (one) => Date.parse(one.question.since);
-  const isShown = (one) => timeOf(one) >= Date.parse(turns.at(-1)?.started_at);
-  return [
-    ...turns.map((turn, index) => ({
-      at: Date.parse(turn.started_at),
-      view: html`<${Exchange} key=${turn.series} turn=${turn} retry=${index === 0 && retry} ...${shared}>
-        ${settled.filter(isFor(turn)).map(view)}
-      <//>`,
-    })),
-    ...settled
-      .filter((one) => isShown(one) && !turns.some((turn) => isFor(turn)(one)))
-      .map((one) => ({ at: timeOf(one), view: view(one) })),
-  ];
+  const entry = (turn, index) => ({
+    at: startOf(turn),
+    view: html`<${ChatTurn} key=${turn.series} turn=${turn} retry=${index === 0 && retry}
+      exchanges=${exchanges.filter((one) => one.turn_id === turn.id)}>
+      ${settled.filter(isFor(turn)).map(view)}
+    <//>`,
+  });
+  const apart = settled.filter((one) => !turns.some((turn) => isFor(turn)(one)));
+  const entries = apart.map((one) => ({ at: Date.parse(one.question.since), view: view(one) }));
+  return [...turns.map(entry), ...entries].filter(({ at }) => at >= since);
 }
 
-function EarlierTurns({ conversation, limit, setLimit }) {
-  if (limit >= MAX_TURNS) {
-    return html`<a href=${href("conversations", conversation)}>Read the earlier messages</a>`;
-  }
-  return html`<button type="button" class="link" onClick=${() => setLimit(limit + TURNS)}>
-    Show earlier messages
-  </button>`;
+/** Who cannot write reads the conversation's record. Without an `agent`, the seat `handle` has
+ *  left the company. */
+export function Conversation({ agent, handle = agent.handle, ...chat }) {
+  if (useOperator() && agent) return html`<${OpenChat} handle=${handle} ...${chat} />`;
+  return html`<div class="stack chat-thread">
+    <${Messages} id=${PREFIX + chat.name} />
+    ${!agent &&
+    html`<p class="banner warn">
+      <bdi>${handle}</bdi> is not an agent of the company now, so you cannot write here.
+    </p>`}
+  </div>`;
 }
 
-/** Without an `agent`, the seat `handle` has left the company. */
-export function Conversation({ agent, handle = agent.handle, name, isNew, onSent }) {
+function OpenChat({ handle, name, isNew, onSent }) {
   const conversation = PREFIX + name;
-  const [limit, setLimit] = useState(TURNS);
   const [sent, setSent] = useState([]);
   const [answers, setAnswers] = useState([]);
-  const { page, turns: all, rows: inInbox } = useConversation(conversation, limit);
-  const turns = withoutRetries(all);
-  const { taken, ...inputs } = useFirstTurns(turns);
-  const requests = useRequests(agent && handle, conversation, turns) ?? [];
+  const { page, turns: all, rows: inInbox } = useConversation(conversation, TURNS);
+  const history = useHistory(handle, conversation, `${all[0]?.id} ${all[0]?.outcome}`);
+  // A message that was taken as the answer to a question is shown with that question.
+  const exchanges = history.exchanges.filter((one) => one.state !== "done" || one.turn_id || one.answer);
+  const turns = history.data ? withoutRetries(all) : [];
+  const requests = useRequests(handle, conversation, turns);
+  const open = requests.data?.rows ?? [];
   // The record has an answer a moment after the node has taken it.
-  const recorded = useSettled(conversation, turns, requests.map(identity));
-  const settled = new Map([...answers, ...recorded].map((one) => [identity(one.question), one]));
-  const isOther = (row) => !requests.some((one) => one.id === row.id);
-  const rows = [...inInbox.filter(isOther), ...requests].filter((row) => !settled.has(identity(row)));
+  const recorded = useSettled(conversation, turns, open.map(identity));
+  const known = [...answers, ...(recorded.data ?? [])];
+  const settled = new Map(known.map((one) => [identity(one.question), one]));
+  const isOther = (row) => !open.some((one) => one.id === row.id);
+  const rows = [...inInbox.filter(isOther), ...open].filter((row) => !settled.has(identity(row)));
   const [only, ...more] = rows.filter((row) => REQUESTS.includes(row.kind));
   const question = only?.kind === "question" && !more.length && isMine(only) ? only : null;
   const seat = useSeats().get(handle);
@@ -185,7 +211,7 @@ export function Conversation({ agent, handle = agent.handle, name, isNew, onSent
   async function send(acting, text, chat, more = {}) {
     const message = { handle, text, sender, conversation: chat, for_chat: true, ...more };
     const [{ event_id: id }] = await acting("send", message);
-    setSent((old) => [...old, { id, text, by: sender, at: Date.now(), isWhole: true }]);
+    setSent((old) => [...old, { id, text, sender, at: Date.now() }]);
   }
   async function run({ text, chat, asked, ...values }, form) {
     const more = automergeOf(values);
@@ -198,29 +224,26 @@ export function Conversation({ agent, handle = agent.handle, name, isNew, onSent
     if (isNew) renameDraft(`chat ${handle} `, `chat ${handle} ${chat}`);
     onSent(chat);
   }
-  const retry = agent && (() => send(act, TRY_AGAIN, name));
-  const last = (view) => ({ at: Number.MAX_SAFE_INTEGER, view });
-  const waiting = useWaiting(handle).filter(
-    (row) => row.conversation === conversation && !taken.includes(row.event_id),
-  );
-  const earlier = waiting.map((row) => ({ ...row, id: row.event_id, by: row.sender || "operator" }));
-  const queued = new Map([...earlier, ...sent].map((one) => [one.id, one]));
+  const retry = () => send(act, TRY_AGAIN, name);
+  const waiting = useWaiting(handle).filter((row) => row.conversation === conversation);
+  const since = history.hasOlder ? Date.parse(history.exchanges[0].at) : 0;
+  const isUnread = (one) => one.at >= since && !history.exchanges.some(({ event_id: id }) => id === one.id);
+  const queued = (one) => last(html`<${Asked} key=${one.id} exchange=${one} isQueued />`);
   const entries = [
-    ...pastEntries(turns, [...settled.values()], { retry, ...inputs }),
     ...rows.map((row) => last(html`<${RequestEntry} key=${row.id} row=${row} />`)),
-    ...[...queued.values()]
-      .filter(({ id }) => !taken.includes(id))
-      .map((one) => last(html`<${Queued} key=${one.id} ...${one} />`)),
+    ...messageEntries(exchanges, turns, { seat: handle, conversation }),
+    ...turnEntries(turns, exchanges, [...settled.values()], { retry, since }),
+    ...sent.filter(isUnread).map(queued),
   ];
-  const mayWrite = useOperator() && agent;
+  const failed = [page, requests, recorded].find(({ error }) => error);
   return html`<div class="stack chat-thread" ref=${useFollowsEnd()}>
-    <${Failure} error=${page.error} retry=${page.reload} />
-    ${page.data?.cursor && html`<${EarlierTurns} ...${{ conversation, limit, setLimit }} />`}
-    ${!entries.length && !page.loading &&
+    <${EarlierMessages} history=${history} />
+    ${!entries.length && history.data &&
     html`<${Empty} icon="message-circle" title="Chat with ${nameOf(handle)}">
-      ${mayWrite && "It has its tools, and remembers this conversation."}
+      It has its tools, and remembers this conversation.
     <//>`}
     <${Thread} entries=${entries} />
+    <${Failure} error=${!history.error && failed?.error} retry=${failed?.reload} />
     ${!seat?.held && waiting[0]?.waits_for &&
     html`<${WaitsFor} handle=${handle} row=${waiting[0]} />`}
     ${seat?.held && !rows.length &&
@@ -228,27 +251,19 @@ export function Conversation({ agent, handle = agent.handle, name, isNew, onSent
       ${causeOf(seat.state)}, so messages wait.${" "}
       <a href=${href("seats", handle)}>Open ${nameOf(handle)}</a>
     </p>`}
-    ${agent
-      ? html`<${Composer} about="Message" draft="chat ${handle} ${isNew ? "" : name}" enterSends
-          title="Message to ${nameOf(handle)}" initial=${{ chat: name, asked: question }}
-          placeholder="${question ? "Answer" : "Write to"} ${nameOf(question?.handle ?? handle)}…"
-          label=${question ? "Send answer" : "Send"} run=${run} onDone=${done}>
-          <${AutomergeField} />
-        <//>`
-      : html`<p class="banner warn">
-          <bdi>${handle}</bdi> is not an agent of the company now, so you cannot write here.
-        </p>`}
+    <${Composer} about="Message" draft="chat ${handle} ${isNew ? "" : name}" enterSends
+      title="Message to ${nameOf(handle)}" initial=${{ chat: name, asked: question }}
+      placeholder="${question ? "Answer" : "Write to"} ${nameOf(question?.handle ?? handle)}…"
+      label=${question ? "Send answer" : "Send"} run=${run} onDone=${done}>
+      <${AutomergeField} />
+    <//>
   </div>`;
 }
 
-/** The latest message to the agent. The last turn may have begun with a colleague's reply. */
-function useTitle({ key, last_turn: id }) {
-  const taskOf = (texts) => texts?.input.find(({ row }) => row.type === "task_assigned")?.text;
-  const last = useTurnTexts(id ? { id } : null);
-  const path = last && !taskOf(last) ? "/turns" : null;
-  const turns = useGet(path, { conversation: key, limit: TURNS }).data?.rows;
-  const earlier = useTurnTexts(turns?.find((turn) => turn.woken_as !== "a2a_message") ?? null);
-  return taskOf(last) ?? taskOf(earlier);
+/** The latest message to the agent. It is read again only after another turn. */
+function useTitle({ key: conversation, last_turn: variant }) {
+  const load = () => get("/events/details", { conversation, type: "task_assigned", limit: 1 });
+  return useLoad(variant && conversation, load, { variant, final: true }).data?.rows[0]?.event?.text;
 }
 
 function Earlier({ row, seat, current }) {

@@ -134,6 +134,15 @@ function Timeline({ id, page, cursor }) {
     ${cursor && html`<a href=${href("conversations", id)}>Latest messages</a>`}`;
 }
 
+const useEvents = (id, cursor) => useGet("/events/details", { conversation: id, limit: PAGE, cursor });
+
+/** The latest messages, for another page. */
+export function Messages({ id }) {
+  return html`<${Loaded} of=${useEvents(id, null)}>
+    ${(page) => html`<${Timeline} id=${id} page=${page} />`}
+  <//>`;
+}
+
 function Totals({ row }) {
   const turns = (query) => href("turns", { conversation: row.key, ...query });
   const seat = (handle, index) => html`${index > 0 && ", "}<${SeatLink} handle=${handle} />`;
@@ -152,7 +161,7 @@ function Totals({ row }) {
 
 export default function Conversation({ params: { id }, query: { cursor } }) {
   const totals = useGet("/conversations", { conversation: id, limit: 1 });
-  const events = useGet("/events/details", { conversation: id, limit: PAGE, cursor });
+  const events = useEvents(id, cursor);
   const subjects = (events.data?.rows ?? []).map(({ event }) => event?.notification?.subject);
   const all = html`<a href=${href("events", { conversation: id })}>All events</a>`;
   return html`<${Page}

@@ -1,8 +1,8 @@
-// One turn: its result, its steps within the trace, and its input, answer and events.
+// One turn: its result, its handler's steps, its place in the trace, and its input, answer and events.
 
 import { useGet, useOperator } from "../api.js";
 import { Card, Empty, Facts, Failure, Json, Loaded, Loading, Page } from "../components.js";
-import { Person, Prose, Tabs, Time } from "../components.js";
+import { Person, Prose, Table, Tabs, Time } from "../components.js";
 import { duration, number } from "../format.js";
 import { html, useEffect, useMemo, useState } from "../lib.js";
 import { nameOf } from "../roster.js";
@@ -59,6 +59,20 @@ function Summary({ turn, traceback }) {
   <//>`;
 }
 
+/** The finished steps of the turn's tasks. Their values may hold secrets, so the node shows none. */
+function Steps({ turn: { steps = [], summary } }) {
+  const ranIn = ({ turn_id: id }) =>
+    id === summary.id ? "This turn" : html`<a href=${href("turns", id)}>Another turn</a>`;
+  const columns = [
+    { title: "Step", cell: ({ name }) => html`<bdi>${name}</bdi>` },
+    { title: "Started", cell: (step) => html`<${Time} at=${step.started_at} />` },
+    { title: "Took", number: true, cell: (step) => duration(step.duration_s) },
+    { title: "Ran in", cell: ranIn },
+  ];
+  return steps.length > 0 &&
+    html`<${Card} title="Steps"><${Table} label="Steps" columns=${columns} rows=${steps} /><//>`;
+}
+
 function Input({ turn }) {
   if (!turn.input.length) {
     return html`<${Empty}>The events that woke this turn are not in the record.<//>`;
@@ -97,7 +111,8 @@ function Details({ turn, trace, tab }) {
     ${useOperator() &&
     html`<${Card} title="Transcript"><${Transcript} turn=${turn.summary} whole /><//>`}
     <${TurnLessons} turn=${turn} />
-    <${Card} title="Steps" actions=${whole}>
+    <${Steps} turn=${turn} />
+    <${Card} title="Trace" actions=${whole}>
       <${Failure} error=${trace.error} retry=${trace.reload} />
       ${trace.loading
         ? html`<${Loading} />`

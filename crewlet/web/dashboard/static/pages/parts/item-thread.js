@@ -93,12 +93,14 @@ function sentenceOf(fields) {
 }
 
 function ItemTurn({ turn, comments, readsAnswer, retry }) {
-  const texts = useTurnTexts(readsAnswer && turn.outcome === "ack" ? turn : null);
+  const reading = useTurnTexts(readsAnswer && turn.outcome === "ack" ? turn : null);
+  const texts = reading.data;
   const answer = texts?.answer?.trim();
   // The record cuts a long answer, and a long comment comes in parts.
   const start = answer?.slice(0, 200);
   const posted = comments.some((one) => one.turn === turn.id && one.text.includes(start));
   return html`<${TurnEntry} turn=${turn} answer=${!posted && answer} texts=${!posted && texts}
+    reading=${reading}
     retry=${retry} />`;
 }
 

@@ -5,7 +5,7 @@ import { Prose } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
 import { html } from "../../lib.js";
 import { Said } from "./bits.js";
-import { Change, Message } from "./thread.js";
+import { Change, Message, Typed } from "./thread.js";
 
 const ASKED = "sandbox_clarification_requested";
 const EVENTS = 500;
@@ -44,14 +44,14 @@ export function useSettled(conversation, turns, news) {
   const traces = [...new Set(withColleagues.map((turn) => turn.trace_id))];
   const variant = `${news} ${traces} ${turns[0]?.ended_at}`;
   const load = () => readSettled(conversation, traces);
-  return useLoad(turns.length > 0 && conversation, load, { every: EVERY_S, variant }).data ?? [];
+  return useLoad(turns.length > 0 && conversation, load, { every: EVERY_S, variant });
 }
 
 /** A request with a person's answer as `text`, or else with the node's `outcome`. */
 export function Settled({ question: { handle, id, since, text: asked }, by, at, text, outcome }) {
   const isCall = id.startsWith("approval-");
   const end = text
-    ? html`<${Message} by=${by} at=${at} about=" answered"><${Markdown} text=${text} /><//>`
+    ? html`<${Message} by=${by} at=${at} about=" answered"><${Typed} text=${text} /><//>`
     : html`<${Change} at=${at}><${Prose} text=${outcome} /><//>`;
   return html`<${Message} by=${handle} at=${since} about=${isCall ? " asked for approval" : " asked"}>
       <${isCall ? Said : Markdown} text=${asked} />

@@ -32,7 +32,7 @@ export function useConversation(conversation, limit) {
 // A node answers only a few history questions at a time, so a long thread asks one by one.
 let asking = Promise.resolve(null);
 
-/** The input and the answer of a turn; nothing if `turn` is null. */
+/** Reads the input and the answer of a turn, as `useGet` does; nothing if `turn` is null. */
 export function useTurnTexts(turn) {
   async function load(path) {
     asking = asking.catch(() => null).then(() => get(path));
@@ -42,7 +42,7 @@ export function useTurnTexts(turn) {
     return { ...texts, answer: `I have asked ${names.join(" and ")}.` };
   }
   const path = turn && `/turns/${encodeURIComponent(turn.id)}`;
-  return useLoad(path, load, { variant: turn?.outcome }).data;
+  return useLoad(path, load, { variant: turn?.outcome, final: true });
 }
 
 export function Message({ by, at, about = null, action = null, class: extra = "", children }) {
@@ -56,6 +56,9 @@ export function Message({ by, at, about = null, action = null, class: extra = ""
     </div>
   </li>`;
 }
+
+/** What a person has typed in a chat. Markdown would take the marks out of `__init__.py`. */
+export const Typed = ({ text }) => html`<p class="said" dir="auto">${text}</p>`;
 
 export function Change({ at, children }) {
   return html`<li class="entry change">
@@ -85,13 +88,16 @@ function RetryButton({ retry }) {
 }
 
 function Traceback({ turn }) {
-  const text = useTurnTexts(turn)?.traceback;
-  return text && html`<${Fold} class="details" head="Traceback"><${Json} value=${text} /><//>`;
+  const { data, error, reload } = useTurnTexts(turn);
+  return html`<${Failure} error=${error} retry=${reload} />
+    ${data?.traceback &&
+    html`<${Fold} class="details" head="Traceback"><${Json} value=${data.traceback} /><//>`}`;
 }
 
-/** A running turn shows its steps, and a finished one folds to `answer`. `retry(turn)` is offered
- *  if the turn has ended without a result and the node will not try it again. */
-export function TurnEntry({ turn, answer, texts, retry, action = null }) {
+/** A running turn shows its transcript, and a finished one folds to `answer`. `retry(turn)` is
+ *  offered if the turn has ended without a result and the node will not try it again.
+ *  `reading` is that of `useTurnTexts`. */
+export function TurnEntry({ turn, answer, texts, reading, retry, action = null }) {
   const [chosen, choose] = useState(null);
   const operator = useOperator();
   const running = turn.outcome === "running";
@@ -114,7 +120,7 @@ export function TurnEntry({ turn, answer, texts, retry, action = null }) {
           </span>
           ${operator &&
           html`<button type="button" class="link" aria-expanded=${open}
-            onClick=${() => choose(!open)}>Steps</button>`}
+            onClick=${() => choose(!open)}>Transcript</button>`}
           ${running && html`<${StopButton} turn=${turn} />`}
           ${operator && retry && ended && html`<${RetryButton} retry=${() => retry(turn)} />`}
           <a class="when" href=${href("turns", turn.id)} title="Open the turn">
@@ -123,6 +129,7 @@ export function TurnEntry({ turn, answer, texts, retry, action = null }) {
         </div>
         ${turn.reason && turn.outcome !== "suspend" && !rows.some(repeats) &&
         html`<p class="reason-text ${tone}"><${Prose} text=${turn.reason} /></p>`}
+        <${Failure} error=${reading.error} retry=${reading.reload} />
         <${WorkLine} of=${texts} />
         ${turn.failed && !rows.some(repeats) && html`<${Traceback} turn=${turn} />`}
         ${open && html`<div onClick=${() => choose(true)}><${Transcript} turn=${turn} /></div>`}

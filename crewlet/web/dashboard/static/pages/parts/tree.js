@@ -23,7 +23,7 @@ function What({ step, depth, closed, toggle }) {
       ? html`<button
           type="button"
           class="twisty"
-          aria-label="Steps of ${title}"
+          aria-label="Parts of ${title}"
           aria-expanded=${!closed}
           onClick=${toggle}
         />`
@@ -95,7 +95,7 @@ export function Tree({ roots, current, omitted }) {
     </p>`}
     <div class="tree ${rows.length <= UNSCROLLED ? "short" : ""}">
       <${Table}
-        label="Steps"
+        label="Trace"
         columns=${columns}
         rows=${rows}
         rowKey=${({ step }) => step.key}

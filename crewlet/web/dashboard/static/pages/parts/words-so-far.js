@@ -1,8 +1,9 @@
 // The words of a running turn as they come, until its answer takes their place.
+// A stopped turn has no answer, so its words stay until the page is left.
 
 import { useOperator } from "../../api.js";
 import { Markdown } from "../../components/markdown.js";
-import { html, useEffect, useState } from "../../lib.js";
+import { html, useEffect, useRef, useState } from "../../lib.js";
 import { queryString } from "../../router.js";
 import { Message } from "./thread.js";
 
@@ -45,6 +46,9 @@ function follow(turn, show) {
 export function WordsSoFar({ turn, answer }) {
   const [text, setText] = useState("");
   const isRunning = turn.outcome === "running";
+  // A stop empties the draft just before the page hears of it.
+  const written = useRef("");
+  if (text) written.current = text;
   const [isOperator, isVisible] = [useOperator(), useIsVisible()];
   useEffect(() => {
     if (isRunning) return isOperator && isVisible ? follow(turn, setText) : undefined;
@@ -52,8 +56,11 @@ export function WordsSoFar({ turn, answer }) {
     const timer = setTimeout(() => setText(""), turn.outcome === "ack" ? ANSWER_MS : 0);
     return () => clearTimeout(timer);
   }, [isRunning, isOperator, isVisible]);
-  if (!text || (answer && !isRunning)) return null;
-  return html`<${Message} by=${turn.seat} at=${turn.started_at} about=" · writing">
-    <${Markdown} text=${text} />
+  const isStopped = turn.outcome === "stopped";
+  const shown = isStopped ? written.current : text;
+  if (!shown || (answer && !isRunning)) return null;
+  const about = isStopped ? " · stopped before the end" : " · writing";
+  return html`<${Message} by=${turn.seat} at=${turn.started_at} about=${about}>
+    <${Markdown} text=${shown} />
   <//>`;
 }
