@@ -287,7 +287,9 @@ def test_the_agent_reads_a_correction_of_the_goal_before_its_part_merges(crew):
         ada_says(crew.shop, goal, f"Use the second option\n\n{LINE}")
         crew.shop.wait(lambda: crew.shop.call("workspace.consent", key=goal)[0]["automerge"])
     assert crew.outcome() == "" and crew.has_read("Use the second option")
-    assert len(crew.shop.events("ENG-2", "agent_turn_started")) == 2 and not crew.was_asked()
+    agents = [one["agent_id"] for one in crew.shop.events("ENG-2", "agent_turn_started")]
+    assert agents.count(agents[0]) == 2  # the lead, who follows the part, has turns there too
+    assert not crew.was_asked()
 
 
 @each_kind

@@ -181,7 +181,7 @@ def test_each_event_of_a_person_is_words_unless_it_is_declared_harmless():
             types.EXTERNAL_NOTIFICATION,
             at=datetime(2027, 1, 1, tzinfo=UTC),
             trace=Trace.root(),
-            payload={"notification": found},
+            body={"notification": found},
         )
         if [one.effect for one in marks_in(event, "dev", COMPANY)] != ["words"]:
             harmless.add(name)
