@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
 
@@ -18,7 +18,6 @@ from actors.ports import BrokerError, Unavailable
 FIRST_S: Final = 0.2
 LONGEST_S: Final = 5.0
 
-T = TypeVar("T")
 
 log = structlog.get_logger(__name__)
 
@@ -27,7 +26,7 @@ def always() -> bool:
     return True
 
 
-async def retry_until_accepted(
+async def retry_until_accepted[T](
     call: Callable[[], Awaitable[T]], what: str, wanted: Callable[[], bool] = always
 ) -> T | None:
     """Return the call's result. Return None after a permanent error, or once `wanted()` is
@@ -45,7 +44,7 @@ async def retry_until_accepted(
     return None
 
 
-async def retry_until_answered(
+async def retry_until_answered[T](
     call: Callable[[], Awaitable[T]],
     unknown: type[Exception] | tuple[type[Exception], ...],
     *,

@@ -66,7 +66,7 @@ def is_stopped(pid: int) -> bool:
 
     try:
         return pid > 0 and psutil.Process(pid).status() == psutil.STATUS_STOPPED
-    except (OSError, psutil.Error):
+    except OSError, psutil.Error:
         return False
 
 

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine, Iterator
-from typing import Any, TypeVar
-
-_T = TypeVar("_T")
+from typing import Any
 
 
 class Tasks:
@@ -21,7 +19,7 @@ class Tasks:
     def __iter__(self) -> Iterator[asyncio.Task[Any]]:
         return iter(list(self._running))
 
-    def start(self, work: Coroutine[Any, Any, _T], **options: Any) -> asyncio.Task[_T]:
+    def start[T](self, work: Coroutine[Any, Any, T], **options: Any) -> asyncio.Task[T]:
         """Run `work`. The options are those of `asyncio.create_task`."""
         task = asyncio.create_task(work, **options)
         self._running[task] = None

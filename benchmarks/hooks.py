@@ -95,7 +95,7 @@ class Connection:
     async def post(self, request: bytes) -> None:
         try:
             head = await self._send(request)
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             self.close()
             await self.connect()
             head = await self._send(request)

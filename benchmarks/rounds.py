@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from statistics import median
-from typing import TypeVar
 
 from benchmarks.report import Report
-
-T = TypeVar("T")
 
 Measured = Mapping[str, Sequence[float]]
 """The value of each round, by subject."""
 
 
-def in_turns(subjects: Sequence[T], rounds: int) -> Iterator[T]:
+def in_turns[T](subjects: Sequence[T], rounds: int) -> Iterator[T]:
     """Yield each subject once a round. The order rotates, so that no subject always goes first."""
     for turn in range(rounds):
         shift = turn % len(subjects)

@@ -39,7 +39,7 @@ ROOT: Final = Path(__file__).parents[1]
 TODAY: Final = "this code"
 ROUND_S: Final = 120.0
 
-Read: TypeAlias = Callable[[str], AsyncGenerator[str, None]]
+Read: TypeAlias = Callable[[str], AsyncGenerator[str]]
 
 UNREAD: Final = r"""
 import asyncio, json, sys, time
@@ -151,7 +151,7 @@ async def _delays(stream: AsyncIterator[str], chunks: int) -> list[float]:
     return delays
 
 
-async def _texts(client: AsyncClient, id: str) -> AsyncGenerator[str, None]:
+async def _texts(client: AsyncClient, id: str) -> AsyncGenerator[str]:
     async with aclosing(client.stream(seat_of(id), id)) as pieces:
         async for piece in pieces:
             yield piece.text

@@ -134,7 +134,7 @@ def _without_secrets(logger: object, method: str, event: EventDict) -> EventDict
 def _builtin(value: object) -> Any:
     try:
         return msgspec.to_builtins(value, str_keys=True, enc_hook=str)
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return str(value)
 
 

@@ -165,22 +165,6 @@ def test_lines_are_short():
     )
 
 
-def test_a_possessive_group_ends_with_an_alternative_that_fails():
-    """Before Python 3.11.5, it keeps what its last, failed repetition has read (gh-100061).
-
-    Trying `|(?!)` resets the position. An atomic group would need memory for each repetition.
-    """
-    unguarded = re.compile(r"(?<!\|\(\?!\))(?<![^\\]\\)\)(?:[*+?]|\{[0-9,]+\})\+")
-    fail_on(
-        [
-            f"{name_of(path)}:{node.lineno}: end the group with `|(?!)`"
-            for path in SOURCES
-            for node in nodes_of(path)
-            if isinstance(node, ast.Constant) and unguarded.search(str(node.value))
-        ]
-    )
-
-
 def test_every_module_has_a_docstring():
     fail_on([name_of(path) for path in SOURCES if not ast.get_docstring(tree_of(path))])
 

@@ -13,17 +13,11 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.12", "3.13", "3.14"]
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: ./.github/actions/prepare
-        with:
-          python: ${{ matrix.python }}
       - run: bash .ci/run
 
   # All that `make test` leaves out, but for the campaigns and tests/real. The patterns also take
@@ -55,7 +49,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14"
+          python-version-file: .python-version
       - run: python -m pip install -c constraints.txt '.[agents]'
       - name: Run init, doctor, two installs of the service and one merge
         run: python tests/first_job.py --service

@@ -83,7 +83,7 @@ class AdminClient:
 
     async def afollow(
         self, verb: str, args: Mapping[str, object], *, within_s: float = math.inf
-    ) -> AsyncGenerator[Any, None]:
+    ) -> AsyncGenerator[Any]:
         """`call` for asynchronous code: yield the rows as they arrive."""
         request = self._request(verb, args)
         with self.connect() as connection:
@@ -139,7 +139,7 @@ class AdminClient:
                 connection.settimeout(CONNECT_S)
                 connection.connect(os.fspath(path))
                 self._check_server(connection, path)
-            except (FileNotFoundError, ConnectionRefusedError, NotADirectoryError):
+            except FileNotFoundError, ConnectionRefusedError, NotADirectoryError:
                 connection.close()
                 continue
             except PermissionError:
@@ -176,7 +176,7 @@ def _send(connection: socket.socket, request: bytes, deadline: float) -> None:
 
 async def _alines(
     connection: socket.socket, request: bytes, within_s: float
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Send the request, and yield the lines of the reply until the connection closes."""
     import asyncio  # the command line would start slower
 

@@ -315,5 +315,5 @@ class Connection:
                 await self._writer.drain()
                 self._writer.close()
                 await self._writer.wait_closed()
-        except (TimeoutError, ConnectionError):
+        except TimeoutError, ConnectionError:
             self._writer.transport.abort()

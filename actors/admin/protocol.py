@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec import UNSET, Raw, Struct, UnsetType, field
@@ -21,8 +21,6 @@ LEAVE: Final = ""
 """In the place of a verb: the client no longer waits for the call with this number."""
 
 _encoder: Final = msgspec.json.Encoder()
-
-A = TypeVar("A", bound=Struct)
 
 
 class Request(Struct, frozen=True, forbid_unknown_fields=True):
@@ -162,7 +160,7 @@ class Caller(Struct, frozen=True):
 
 
 @dataclass(frozen=True)
-class Verb(Generic[A]):
+class Verb[A: Struct]:
     """An admin command. `run` receives the decoded arguments and the caller, and yields rows that
     msgspec can encode.
 
@@ -172,10 +170,10 @@ class Verb(Generic[A]):
     """
 
     args: type[A]
-    run: Callable[[A, Caller], AsyncGenerator[object, None]]
+    run: Callable[[A, Caller], AsyncGenerator[object]]
     follows: bool = False
 
-    def start(self, args: Raw, caller: Caller) -> AsyncGenerator[object, None]:
+    def start(self, args: Raw, caller: Caller) -> AsyncGenerator[object]:
         """Start the verb and return its rows. Raises Refused if the arguments are invalid."""
         try:
             decoded = msgspec.json.decode(args, type=self.args)

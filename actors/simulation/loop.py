@@ -11,12 +11,9 @@ import contextvars
 from asyncio import events
 from collections.abc import Callable, Coroutine, Generator
 from random import Random
-from typing import Any, Final, TypeVar, TypeVarTuple, Unpack, cast
+from typing import Any, Final, cast
 
 from actors.system.virtual import VirtualTime
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 _EMPTY: Final = contextvars.Context()
 """Context of calls without their own. They never nest, so they can share it."""
@@ -56,7 +53,7 @@ class Call(asyncio.TimerHandle):
             return
         try:
             self._context.run(self._callback, *self._args)
-        except (KeyboardInterrupt, SystemExit):
+        except KeyboardInterrupt, SystemExit:
             raise
         except BaseException as error:
             self._loop.call_exception_handler({"message": "a callback raised", "exception": error})
@@ -70,7 +67,7 @@ def close_tasks(loop: asyncio.AbstractEventLoop) -> None:
         coroutine: Any = task.get_coro()
         try:
             coroutine.close()
-        except (RuntimeError, ValueError):  # it ignores its end, or is what runs now
+        except RuntimeError, ValueError:  # it ignores its end, or is what runs now
             continue
         except BaseExceptionGroup:  # a TaskGroup wraps the GeneratorExit
             continue
@@ -93,7 +90,7 @@ class SimulatedLoop(VirtualTime, asyncio.AbstractEventLoop):
     def create_future(self) -> asyncio.Future[Any]:
         return asyncio.Future(loop=self)
 
-    def create_task(
+    def create_task[T](
         self,
         coro: Generator[Any, None, T] | Coroutine[Any, Any, T],
         *,
@@ -101,13 +98,13 @@ class SimulatedLoop(VirtualTime, asyncio.AbstractEventLoop):
         context: contextvars.Context | None = None,
         **options: Any,
     ) -> asyncio.Task[T]:
-        coro = cast("Coroutine[Any, Any, T]", coro)  # only Python 3.11 takes a generator
+        coro = cast("Coroutine[Any, Any, T]", coro)  # the stubs also allow a generator
         return asyncio.Task(coro, loop=self, name=name, context=context, **options)
 
-    def call_later(
+    def call_later[*Ts](
         self,
         delay: float,
-        callback: Callable[[Unpack[Ts]], object],
+        callback: Callable[[*Ts], object],
         *args: *Ts,
         context: contextvars.Context | None = None,
     ) -> asyncio.TimerHandle:

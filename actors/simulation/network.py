@@ -11,13 +11,11 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from functools import partial
 from random import Random
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from actors.simulation.loop import Call
 from actors.simulation.process import Process
 from actors.simulation.world import World
-
-T = TypeVar("T")
 
 ASK_S: Final = 5.0
 """Default deadline of a request, as in the real client."""
@@ -111,7 +109,7 @@ class SimulatedConnection:
 
     # -- the process's end ----------------------------------------------------------------
 
-    async def ask(
+    async def ask[T](
         self,
         serve: Callable[[], Coroutine[Any, Any, T]],
         late: Callable[[], BaseException],
@@ -164,7 +162,7 @@ class SimulatedConnection:
         if self.open and line.up and not read and line.random.random() < PARKED:
             line.parked.append(act)
 
-    def _serve(
+    def _serve[T](
         self, serve: Callable[[], Coroutine[Any, Any, T]], waiting: PendingCall, read: bool
     ) -> None:
         try:
@@ -251,7 +249,7 @@ class SimulatedConnection:
         self.open = False
 
 
-def run_at_once(work: Coroutine[Any, Any, T]) -> T:
+def run_at_once[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a request at the broker's end. It may yield but never waits, so it needs no task."""
     try:
         while True:
@@ -266,7 +264,7 @@ def _both(first: Callable[[], object], second: Callable[[], object]) -> None:
     second()
 
 
-def _resolve(answer: asyncio.Future[T], value: T) -> None:
+def _resolve[T](answer: asyncio.Future[T], value: T) -> None:
     if not answer.done():
         answer.set_result(value)
 

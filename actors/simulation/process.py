@@ -12,15 +12,11 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Generator
 from datetime import datetime, timedelta
 from random import Random
-from typing import Any, Final, TypeVar, TypeVarTuple, Unpack, cast
+from typing import Any, Final, cast
 
 from actors.simulation.loop import Call, SimulatedLoop, close_tasks, enter, running
 from actors.simulation.world import World
 from actors.system.clock import EPOCH
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
-
 
 CALLS_A_ROUND: Final = 256
 """Callbacks that one process runs before the others get to run. No time passes meanwhile."""
@@ -61,7 +57,7 @@ class Process(SimulatedLoop):
 
     # -- calls
 
-    def create_task(
+    def create_task[T](
         self,
         coro: Generator[Any, None, T] | Coroutine[Any, Any, T],
         *,
@@ -69,16 +65,16 @@ class Process(SimulatedLoop):
         context: contextvars.Context | None = None,
         **options: Any,
     ) -> asyncio.Task[T]:
-        coro = cast("Coroutine[Any, Any, T]", coro)  # only Python 3.11 takes a generator
+        coro = cast("Coroutine[Any, Any, T]", coro)  # the stubs also allow a generator
         task = asyncio.Task(coro, loop=self, name=name, context=context, **options)
         if not self.alive:  # code that is still unwinding must not start a task
             task._log_destroy_pending = False  # type: ignore[attr-defined]
             coro.close()
         return task
 
-    def call_soon(
+    def call_soon[*Ts](
         self,
-        callback: Callable[[Unpack[Ts]], object],
+        callback: Callable[[*Ts], object],
         *args: *Ts,
         context: contextvars.Context | None = None,
     ) -> asyncio.Handle:
@@ -88,10 +84,10 @@ class Process(SimulatedLoop):
             self._schedule()
         return call
 
-    def call_at(
+    def call_at[*Ts](
         self,
         when: float,
-        callback: Callable[[Unpack[Ts]], object],
+        callback: Callable[[*Ts], object],
         *args: *Ts,
         context: contextvars.Context | None = None,
     ) -> asyncio.TimerHandle:

@@ -12,13 +12,10 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from heapq import heappop, heappush
 from random import Random
-from typing import Any, Protocol, TypeVar, TypeVarTuple, Unpack
+from typing import Any, Protocol
 
 from actors.simulation.loop import Call, SimulatedLoop, close_tasks, enter
 from actors.system.virtual import Deadlock
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 
 class Taker(Protocol):
@@ -55,9 +52,9 @@ class World(SimulatedLoop):
     def time(self) -> float:
         return self.now
 
-    def call_soon(
+    def call_soon[*Ts](
         self,
-        callback: Callable[[Unpack[Ts]], object],
+        callback: Callable[[*Ts], object],
         *args: *Ts,
         context: contextvars.Context | None = None,
     ) -> asyncio.Handle:
@@ -65,10 +62,10 @@ class World(SimulatedLoop):
         self.take(call)
         return call
 
-    def call_at(
+    def call_at[*Ts](
         self,
         when: float,
-        callback: Callable[[Unpack[Ts]], object],
+        callback: Callable[[*Ts], object],
         *args: *Ts,
         context: contextvars.Context | None = None,
     ) -> asyncio.TimerHandle:
@@ -100,7 +97,7 @@ class World(SimulatedLoop):
 
     # -- running
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T | None:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T | None:
         """Run until `main` is done, and return its result. None if the world was stopped first."""
         enter(self)
         try:

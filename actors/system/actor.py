@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any, ClassVar, Final, TypeVar, cast
+from typing import Any, ClassVar, Final, cast
 
 from thespian.actors import ActorExitRequest
 
@@ -18,8 +18,6 @@ from actors.system.staged_actions import StartChild, StartEffect
 from actors.system.supervision import RESTART, Supervision
 from actors.system.thespian_types import StatusRequest
 
-F = TypeVar("F", bound=Callable[..., None])
-
 ENDING: Final = (ActorState.STOPPING, ActorState.RESTARTING)
 
 SYSTEM_TYPES: frozenset[type] = frozenset({ActorExitRequest, StatusRequest})
@@ -30,7 +28,7 @@ class OutsideHandler(RuntimeError):
     """An action was requested outside the actor's own handler, for example from an effect."""
 
 
-def handles(*types: type, urgent: bool = False) -> Callable[[F], F]:
+def handles[F: Callable[..., None]](*types: type, urgent: bool = False) -> Callable[[F], F]:
     """Mark a method `(self, message, sender) -> None` as the handler of these message types.
 
     Only the exact type matches, not a subclass. `urgent` types are handled before the actor's other

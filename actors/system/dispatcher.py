@@ -9,13 +9,11 @@ import time
 from collections import deque
 from collections.abc import Callable
 from random import Random
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from actors.system.address import Address
 from actors.system.messages import DeadLetter
 from actors.system.virtual import VirtualTime
-
-T = TypeVar("T")
 
 MESSAGES_A_TURN: Final = 16
 """Messages that one actor handles before the next has its turn."""
@@ -106,7 +104,7 @@ class Dispatcher:
         if not self.armed:
             self.arm()
 
-    def called_by_loop(self, work: Callable[[T], None], argument: T) -> None:
+    def called_by_loop[T](self, work: Callable[[T], None], argument: T) -> None:
         """Run `work` from a loop callback, and handle the resulting messages at once.
 
         The caller is in the dispatcher's context and outside any slice, so this saves a loop

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from datetime import timedelta
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from thespian.actors import (
     ActorAddress,
@@ -41,8 +41,6 @@ from actors.system.thespian_types import (
     no_system_for,
     seconds,
 )
-
-T = TypeVar("T")
 
 VERSION: Final = "4.0.1"
 """The Thespian version that the cells were written against."""
@@ -175,7 +173,7 @@ class ThespianBase(Dispatcher):
                 self._thread = self._own_thread.ident
         return threading.get_ident() == self._thread
 
-    def _call(self, work: Callable[[], T]) -> T:
+    def _call[T](self, work: Callable[[], T]) -> T:
         """Run `work` on the loop's thread and return its result."""
         if self._on_loop_thread():
             return work()

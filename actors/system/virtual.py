@@ -8,13 +8,11 @@ import selectors
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
 from random import Random
-from typing import TYPE_CHECKING, Any, Final, TypeVar, TypeVarTuple, Unpack
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from _typeshed import FileDescriptorLike
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 PATIENCE_S: Final = 5.0
 """Real seconds that the loop waits for a thread before virtual time advances anyway."""
@@ -118,10 +116,10 @@ class VirtualLoop(VirtualTime, asyncio.SelectorEventLoop):
         waiting = sorted(task.get_name() for task in asyncio.all_tasks(self))
         return f"nothing is ready and no timer is set; tasks that wait: {', '.join(waiting)}"
 
-    def run_in_executor(
+    def run_in_executor[T, *Ts](
         self,
         executor: Executor | None,
-        func: Callable[[Unpack[Ts]], T],
+        func: Callable[[*Ts], T],
         *args: *Ts,
     ) -> asyncio.Future[T]:
         future = super().run_in_executor(executor, func, *args)
@@ -140,7 +138,7 @@ class VirtualLoop(VirtualTime, asyncio.SelectorEventLoop):
             self.threads_at_work -= 1
 
 
-def run_virtual(main: Callable[[], Coroutine[Any, Any, T]], *, seed: int = 0) -> T:
+def run_virtual[T](main: Callable[[], Coroutine[Any, Any, T]], *, seed: int = 0) -> T:
     """Run `main()` on a new virtual loop and return its result.
 
     Raises what `main` raises, or `Deadlock` if it can never end.

@@ -70,7 +70,7 @@ async def _connect(port: int) -> Client:
             try:
                 client = await Client.connect(f"{HOST}:{port}")
                 await client.workflow_service.describe_namespace(request)
-            except (RPCError, RuntimeError):
+            except RPCError, RuntimeError:
                 await asyncio.sleep(POLL_S)
             else:
                 return client

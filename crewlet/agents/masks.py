@@ -91,7 +91,7 @@ def _texts_in(text: str) -> Iterator[str]:
 def _parsed(text: str) -> Any:
     try:
         return json.loads(text) if text.lstrip().startswith(("{", "[")) else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

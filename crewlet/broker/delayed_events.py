@@ -145,7 +145,7 @@ class DelayedEvents:
             await self._publish(topic, body, message_id=message_id)
         except Unavailable:
             return False
-        except (BrokerError, CrewletError, ValueError):  # it would be refused again
+        except BrokerError, CrewletError, ValueError:  # it would be refused again
             self._lose_one()
         self._waiting.popleft()
         self._bytes -= len(body)

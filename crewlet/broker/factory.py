@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
-from typing import Final, TypeVar, assert_never
+from typing import Final, assert_never
 
 import structlog
 from msgspec.structs import replace
@@ -32,8 +32,6 @@ from crewlet.broker.server.voters import read_voters
 from crewlet.broker.settings import STORE, StreamSettings, checked, leaf_link, membership
 from crewlet.broker.snapshots import STAGED
 from crewlet.errors import BrokerRefused
-
-T = TypeVar("T")
 
 FOLDER: Final = "broker"
 """Folder below the data folder for the run files of a server that stores in memory."""
@@ -257,7 +255,7 @@ async def open_broker(
             assert_never(settings.type)
 
 
-async def outlast_election(work: Callable[[], Awaitable[T]], settings: StreamSettings) -> T:
+async def outlast_election[T](work: Callable[[], Awaitable[T]], settings: StreamSettings) -> T:
     """Repeat `work` in a cluster, which answers no request about a durable without a leader."""
     return await wait_for_cluster(work, ELECTION_S if settings.replicas > 1 else 0.0)
 

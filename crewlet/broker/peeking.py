@@ -17,15 +17,13 @@ class PeeksFurther(Protocol):
         """Like `peek`, for the messages after a position."""
 
 
-def waiting_behind(
-    broker: CompanyBroker, delivery: Delivery, most: int
-) -> AsyncGenerator[Waiting, None]:
+def waiting_behind(broker: CompanyBroker, delivery: Delivery, most: int) -> AsyncGenerator[Waiting]:
     return waiting_in(broker, delivery.mailbox, most, delivery.position)
 
 
 async def waiting_in(
     broker: CompanyBroker, mailbox: Mailbox, most: int, after: int = 0
-) -> AsyncGenerator[Waiting, None]:
+) -> AsyncGenerator[Waiting]:
     """Yield the oldest first. A broker without `peek_after` shows only what one `peek` has."""
     if not isinstance(broker, PeeksFurther):
         for one in await broker.peek(mailbox, most):

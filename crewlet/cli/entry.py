@@ -38,8 +38,7 @@ def main() -> NoReturn:
         gc.freeze()  # or the collections at the exit scan all that was imported
         sys.exit(stopped if (stopped := stop_was_asked()) is not None else run())
     except Exception:
-        # An import may turn the handler's SystemExit into another error. Python 3.11 does so for
-        # a signal that arrives while it creates an enum.
+        # An import may turn the handler's SystemExit into another error.
         if (stopped := stop_was_asked()) is None:
             raise
         sys.exit(stopped)

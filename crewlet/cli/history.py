@@ -7,19 +7,17 @@ import re
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
 from crewlet.cli.exits import PARTIAL, Failed
 from crewlet.cli.node_client import ask
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
-def window_options(what: str) -> Callable[[F], F]:
+def window_options[F: Callable[..., Any]](what: str) -> Callable[[F], F]:
     """`--since` and `--until`; the command gets each as an ISO time, or None."""
     since = f"Only {what} since 30s, 10m, 2h or 1d ago, or since an ISO time (UTC by default)."
     options = [
@@ -38,7 +36,7 @@ def parse_moment(context: click.Context, option: click.Parameter, text: str | No
             moment = datetime.now(UTC) - timedelta(seconds=int(age[1]) * SECONDS[age[2]])
         else:
             moment = datetime.fromisoformat(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise click.BadParameter("write 30s, 10m, 2h, 1d, or a time: 2030-01-31T09:00") from None
     return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).isoformat()
 

@@ -95,7 +95,7 @@ def _rows(
     *,
     follow: bool = False,
     is_slow: bool = False,
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     # Imported late, so that commands without a node do not load the node's packages.
     from actors.admin import AdminClient, CallFailed, NoAnswer, NotRunning
 
@@ -150,7 +150,7 @@ def _holder(data: Path) -> int | None:
     lock = (data / LOCK).resolve()
     try:
         pid = int(lock.read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     import psutil
 

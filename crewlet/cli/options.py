@@ -6,13 +6,11 @@ import codecs
 import re
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
 from crewlet.cli.output import FORMATS, Output
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 DEFAULT_DATA: Final = Path(".crewlet")
 
@@ -24,7 +22,7 @@ ON: Final = "crewlet.on"
 """The key of the `--on` value in click's `context.meta`."""
 
 
-def output_option(function: F) -> F:
+def output_option[F: Callable[..., Any]](function: F) -> F:
     """`-o`; the command gets an `Output` named `out`."""
     return click.option(
         "-o",
@@ -38,7 +36,7 @@ def output_option(function: F) -> F:
     )(function)
 
 
-def company_argument(function: F) -> F:
+def company_argument[F: Callable[..., Any]](function: F) -> F:
     """The company file, by default that of the current folder."""
     file = click.Path(exists=True, dir_okay=False, path_type=Path)
     return click.argument("company", type=file, default=COMPANY_FILE, metavar="[COMPANY.yaml]")(
@@ -46,7 +44,7 @@ def company_argument(function: F) -> F:
     )
 
 
-def data_option(function: F) -> F:
+def data_option[F: Callable[..., Any]](function: F) -> F:
     """`--data`: the data folder, which selects the local node."""
     return click.option(
         "--data",
@@ -60,7 +58,7 @@ def data_option(function: F) -> F:
     )(function)
 
 
-def node_option(function: F) -> F:
+def node_option[F: Callable[..., Any]](function: F) -> F:
     """`--data` and `--on`. With `--on`, the local node forwards requests to another node.
 
     The command gets no argument for `--on`; crewlet.cli.node_client applies it to every request.
@@ -81,7 +79,7 @@ def node_option(function: F) -> F:
     )
 
 
-def remote_options(function: F) -> F:
+def remote_options[F: Callable[..., Any]](function: F) -> F:
     """The options of every command that asks a node. It gets `data` and `out`."""
     return node_option(output_option(function))
 
@@ -96,7 +94,7 @@ def _encoding(context: click.Context, option: click.Parameter, name: str) -> str
     try:
         "a".encode(name)
         return codecs.lookup(name).name
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         raise click.BadParameter(f"{name!r} is not an encoding; try cp1252") from None
 
 

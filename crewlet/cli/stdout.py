@@ -13,7 +13,7 @@ def descriptor() -> int | None:
     """Return the descriptor of standard output, or None if it has none (a test's buffer)."""
     try:
         return sys.stdout.fileno()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -88,7 +88,7 @@ def _live(data: Path, every: float) -> None:
                 live.update(_render(snapshot, console.width), refresh=True)
                 if _quit_within(keys, every):
                     return
-        except (KeyboardInterrupt, SystemExit):
+        except KeyboardInterrupt, SystemExit:
             return  # Ctrl-C is a normal way to leave
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import reprlib
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import structs
 
@@ -21,8 +21,6 @@ from crewlet.common.task_arguments import (
 )
 from crewlet.common.task_status import DelayedTask, HistoryPage, TaskStatus
 from crewlet.errors import NodeRefused
-
-T = TypeVar("T")
 
 
 class Query(Tries):
@@ -86,7 +84,7 @@ class Query(Tries):
             miss = structs.replace(miss, reason=f"{refusal}; the time ended during a further try")
         super()._missed(target, miss)
 
-    def _rows(self, verb: Verb, args: Mapping[str, Any], shape: type[list[T]]) -> Steps[list[T]]:
+    def _rows[T](self, verb: Verb, args: Mapping[str, Any], shape: type[list[T]]) -> Steps[list[T]]:
         self._refusals.clear()
         while target := (yield from self._next_target()):
             rows = yield from self._ask(target, verb, args, self._try_s(), shape)

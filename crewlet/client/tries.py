@@ -13,7 +13,7 @@ import math
 from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass
 from random import SystemRandom
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -42,8 +42,6 @@ _MAY_BE_EMPTY: Final = ("task.ls", "task.delayed")
 """Other verbs have a row, unless the node has ended them because it stops."""
 
 _random: Final = SystemRandom()
-
-T = TypeVar("T")
 
 
 @dataclass(eq=False)
@@ -77,7 +75,7 @@ class Pause(Struct, frozen=True):
     seconds: float
 
 
-Steps = Generator[Ask | Pause, Reply | None, T]
+type Steps[T] = Generator[Ask | Pause, Reply | None, T]
 """An `Ask` is answered with its reply, and a `Pause` with None."""
 
 
@@ -117,7 +115,7 @@ class Tries:
         """The lowest is asked. Among equals that is the first, so calls stay with a good node."""
         return max(target.retry_at, target.avoid_until, self._waited_at[target])
 
-    def _ask(
+    def _ask[T](
         self,
         target: Target,
         verb: Verb,
@@ -197,7 +195,7 @@ class Tries:
         return "; ".join(f"{target.transport.name}: {target.trouble}" for target in troubled)
 
 
-def _decoded(reply: Reply | None, shape: type[list[T]]) -> list[T] | Miss:
+def _decoded[T](reply: Reply | None, shape: type[list[T]]) -> list[T] | Miss:
     if isinstance(reply, Miss):
         return reply
     try:

@@ -33,6 +33,6 @@ def _git(root: Path, *arguments: str) -> str:
             timeout=5.0,
             check=False,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     return answer.stdout.strip() if answer.returncode == 0 else ""

@@ -243,7 +243,7 @@ def _merged_file(named: tuple[Path, ...]) -> Path | None:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             with disk.replacing(path, mode=0o666, durable=False) as file:
                 file.write(content)
-    except (OSError, RuntimeError):  # without a home folder, programs keep their own trust
+    except OSError, RuntimeError:  # without a home folder, programs keep their own trust
         return None
     return path
 

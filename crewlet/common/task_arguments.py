@@ -154,7 +154,7 @@ def _encoded(name: str, value: object) -> bytes:
         return as_json(value)
     except UnicodeEncodeError:
         raise NodeRefused(f"a task's {name} has a lone surrogate, which is not UTF-8") from None
-    except (TypeError, NotImplementedError, RecursionError):
+    except TypeError, NotImplementedError, RecursionError:
         raise _wrong_type(name, value) from None
 
 

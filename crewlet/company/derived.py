@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import wraps
-from typing import TypeVar, cast
+from typing import cast
 
 from crewlet.company.model import Company
 
-T = TypeVar("T")
 
-
-def once_per_revision(derive: Callable[[Company], T]) -> Callable[[Company], T]:
+def once_per_revision[T](derive: Callable[[Company], T]) -> Callable[[Company], T]:
     """Keep the result on the company, as `cached_property` does. A revision is a new company."""
     name = f"{derive.__module__}.{derive.__qualname__}"
 

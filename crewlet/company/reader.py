@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Collection, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Struct, structs
 
@@ -29,8 +29,6 @@ from crewlet.company.yaml import Items, Node, Table, Text
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
 _FILTER: Final = re.compile(r"[a-z][a-z0-9_]{0,62}")
 Filters = Mapping[str, str]
-_N = TypeVar("_N", bound=Node)
-_S = TypeVar("_S", bound=Struct)
 _LINE: Final = Key(about="")
 _TEXT: Final = Key(shape="text", about="")
 _CONTAINERS: Final = frozenset(
@@ -105,7 +103,7 @@ class SectionValues:
         value = self.values.get(key)
         return value if isinstance(value, _Named) else {}
 
-    def onto(self, defaults: _S, **fields: object) -> _S:
+    def onto[S: Struct](self, defaults: S, **fields: object) -> S:
         """Return `defaults` with `fields`, and with each other field that a key of its name states.
 
         A text loses the white space at its ends.
@@ -381,7 +379,7 @@ class SectionReader:
             self._report.warn(node.mark, path, doubt)
 
 
-def _trimmed(node: _N) -> _N | Text:
+def _trimmed[N: Node](node: N) -> N | Text:
     """Drop the line break that YAML adds to the end of a block (`>` or `|`)."""
     if isinstance(node, Text) and node.block:
         return structs.replace(node, text=node.text.rstrip("\n"))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -12,10 +12,8 @@ from crewlet.company.reader import SectionValues
 
 LEVELS: Final = ("company", "unit", "role")
 
-_T = TypeVar("_T")
 
-
-class Field(Struct, Generic[_T], frozen=True):
+class Field[T](Struct, frozen=True):
     """How one field of `Company` is read and compared.
 
     `read` gets the top of the file and the `Directory` of its seats. `entries` splits the value
@@ -23,8 +21,8 @@ class Field(Struct, Generic[_T], frozen=True):
     is named.
     """
 
-    read: Callable[[SectionValues, Any], _T]
-    entries: Callable[[_T], Mapping[str, object]] | None = None
+    read: Callable[[SectionValues, Any], T]
+    entries: Callable[[T], Mapping[str, object]] | None = None
 
 
 class CompanySection(Struct, frozen=True, kw_only=True):
@@ -38,9 +36,9 @@ class CompanySection(Struct, frozen=True, kw_only=True):
     fields: Mapping[str, Field[Any]] = {}
 
 
-def walk(
-    level: SectionValues, outer: _T, enter: Callable[[SectionValues, _T], _T]
-) -> Iterator[tuple[SectionValues, _T]]:
+def walk[T](
+    level: SectionValues, outer: T, enter: Callable[[SectionValues, T], T]
+) -> Iterator[tuple[SectionValues, T]]:
     """Yield a level and all its roles and units, each with `enter(level, the outer value)`."""
     value = enter(level, outer)
     yield level, value

@@ -111,7 +111,7 @@ def sign_in_faults(
         yield "join", "it needs `oidc` or `proxy`"
     if join is not None and not re.fullmatch(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)*", join.domain):
         yield "join", "`domain` must be what follows the @, such as example.com"
-    if join is not None and join.role not in ("viewer", "operator"):
+    if join is not None and str(join.role) not in ("viewer", "operator"):
         yield "join", "`role` must be viewer or operator"
 
 

@@ -93,7 +93,7 @@ class Relay:
     def _count(self) -> int:
         try:
             return int(self._posted.read_text())
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return 0
 
     async def _relay(self, actions: list[Json]) -> None:

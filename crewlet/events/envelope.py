@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec import Raw, Struct, field
@@ -17,8 +17,7 @@ from crewlet.errors import CorruptEvent
 from crewlet.events.ids import new_id
 from crewlet.events.trace import Trace
 
-T = TypeVar("T")
-Kind: TypeAlias = type[T]
+type Kind[T] = type[T]
 """`type[T]`, aliased because the field `Event.type` shadows the builtin."""
 
 MAX_EVENT_BYTES: Final = 8 * 1024 * 1024
@@ -76,15 +75,15 @@ class Event(Struct, frozen=True, kw_only=True, gc=False):
             body={} if body is None else _body_fields(body),
         )
 
-    def extra(self, key: str, kind: Kind[T], default: T) -> T:
+    def extra[T](self, key: str, kind: Kind[T], default: T) -> T:
         """Return a value of `payload`, or `default` if it is missing or has another type."""
         return _read(self.payload, key, kind, default)
 
-    def value(self, key: str, kind: Kind[T], default: T) -> T:
+    def value[T](self, key: str, kind: Kind[T], default: T) -> T:
         """Return a value of `body`, or `default` if it is missing or has another type."""
         return _read(self.body, key, kind, default)
 
-    def read(self, kind: Kind[T]) -> T:
+    def read[T](self, kind: Kind[T]) -> T:
         """Decode the body as `kind`. Raises CorruptEvent if it does not fit."""
         try:
             return msgspec.json.decode(msgspec.json.encode(self.body), type=kind)
@@ -231,11 +230,11 @@ def _raw(values: Mapping[str, object]) -> dict[str, Raw]:
     }
 
 
-def _read(values: Mapping[str, Raw], key: str, kind: Kind[T], default: T) -> T:
+def _read[T](values: Mapping[str, Raw], key: str, kind: Kind[T], default: T) -> T:
     value = values.get(key)
     if value is None:
         return default
     try:
         return msgspec.json.decode(value, type=kind)
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         return default

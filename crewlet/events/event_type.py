@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, ClassVar, Literal, TypeVar
+from typing import Any, ClassVar, Literal
 
 from msgspec import Struct
 
@@ -19,9 +19,6 @@ class Body(Struct, frozen=True):
 
     TYPE: ClassVar[str]
     TYPES: ClassVar[tuple[EventType, ...]] = ()
-
-
-_B = TypeVar("_B", bound=type[Body])
 
 
 class EventType(Struct, frozen=True):
@@ -76,11 +73,11 @@ class _Fields(Struct):
         )
 
 
-def event_type(*args: Any, **facts: Any) -> Callable[[_B], _B]:
+def event_type[B: type[Body]](*args: Any, **facts: Any) -> Callable[[B], B]:
     """Decorate a body class with its type. The arguments are those of `EventType`."""
     stated = EventType(*args, **facts)
 
-    def decorate(body: _B) -> _B:
+    def decorate(body: B) -> B:
         body.TYPE, body.TYPES = stated.name, (stated, *vars(body).get("TYPES", ()))
         return body
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, fields
 from datetime import datetime
 from functools import partial
 from pathlib import Path
-from typing import Any, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol, TypeAlias
 
 from actors.fleet.lease import SeatLease
 from actors.fleet.singleton import AGAIN_S
@@ -49,8 +49,6 @@ from crewlet.turns.provider_health import ProviderHealth
 from crewlet.turns.running import TurnRegistry
 from crewlet.turns.running_reflection import RunningReflection
 from crewlet.turns.runs.runs import Runs
-
-T = TypeVar("T")
 
 Run: TypeAlias = Callable[[SeatLease], Coroutine[Any, Any, None]]
 """A singleton's work. It checks its lease before each action that must not be done by two nodes."""
@@ -161,7 +159,7 @@ class Parts:
         names = (one.name for one in fields(self))
         return Parts(**{n: _joined(n, getattr(self, n), getattr(other, n)) for n in names})
 
-    def get(self, kind: type[T]) -> T:
+    def get[T](self, kind: type[T]) -> T:
         """Return the provided object of this class."""
         for one in self.provides:
             if isinstance(one, kind):
@@ -318,11 +316,11 @@ class Host:
         """Whether a model works the seat, and not a Python or command handler."""
         return is_agent_or_program(self.company(), handle, self.has_model(handle))
 
-    def use(self, kind: type[T]) -> T:
+    def use[T](self, kind: type[T]) -> T:
         """Return what an earlier feature `provides`."""
         return self.earlier.get(kind)
 
-    def find(self, kind: type[T]) -> T | None:
+    def find[T](self, kind: type[T]) -> T | None:
         """Return what any feature `provides`, also a later one. Call it after `setup`."""
         return next((one for one in self.provided() if isinstance(one, kind)), None)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final, Generic, Literal, TypeAlias, TypeVar
+from typing import Any, Final, Literal, TypeAlias
 
 from msgspec import Struct
 
@@ -27,12 +27,7 @@ ACT: Final = "POST /acts/{verb}"
 """The route of an action."""
 
 
-A = TypeVar("A", bound=Struct)
-R_co = TypeVar("R_co", covariant=True)
-S = TypeVar("S")
-
-
-Rows: TypeAlias = AsyncGenerator[object, None]
+Rows: TypeAlias = AsyncGenerator[object]
 
 
 Where: TypeAlias = Literal["here", "owner", "node"]
@@ -68,7 +63,7 @@ class Done(Struct, frozen=True, kw_only=True):
 
 
 @dataclass(frozen=True)
-class Operation(Generic[R_co]):
+class Operation[R_co]:
     """One verb, for the node's socket, the command line, HTTP and an operator's assistant."""
 
     args: type[Struct]
@@ -136,16 +131,16 @@ class Operation(Generic[R_co]):
 
 AnyOperation: TypeAlias = Operation[Callable[[Any, Caller], Rows]]
 
-Declared: TypeAlias = Callable[[S, A, Caller], Rows]
+type Declared[S, A: Struct] = Callable[[S, A, Caller], Rows]
 
 
-class Verbs(Generic[S]):
+class Verbs[S]:
     """The verbs of one module: functions of a subject, the arguments and the caller."""
 
     def __init__(self) -> None:
         self._declared: dict[str, Operation[Any]] = {}
 
-    def add(
+    def add[A: Struct](
         self, name: str, args: type[A], **options: Any
     ) -> Callable[[Declared[S, A]], Declared[S, A]]:
         """Declare the decorated function. `options` are the other fields of `Operation`."""

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from msgspec import Meta, Struct
-
-T = TypeVar("T")
 
 
 class Paged(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -17,7 +15,7 @@ class Paged(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     limit: Annotated[int, Meta(ge=1, le=10_000)] = 1000
     skip: Annotated[int, Meta(ge=0)] = 0
 
-    def of(self, things: Sequence[T], ended_at: Callable[[T], datetime | None]) -> list[T]:
+    def of[T](self, things: Sequence[T], ended_at: Callable[[T], datetime | None]) -> list[T]:
         """Keep their order. The first page also has all that have not ended."""
         times = [ended_at(one) for one in things]
         ended = sorted(((at, n) for n, at in enumerate(times) if at is not None), reverse=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec import Raw, Struct
@@ -15,8 +15,6 @@ from crewlet.broker.port import CompanyBroker
 
 WAIT_S: Final = 2.0
 """A listing is printed without the details of a node that takes longer."""
-
-T = TypeVar("T")
 
 
 class NodeRequest(Struct, frozen=True):
@@ -42,7 +40,7 @@ class NodeReply(Struct, frozen=True):
     more: bool = False
 
 
-async def ask_peer(
+async def ask_peer[T](
     broker: CompanyBroker,
     peer: str,
     verb: str,

@@ -41,7 +41,7 @@ class DisabledSeats:
         try:
             async with asyncio.timeout(READ_S):
                 self._known = await self._source(exact)
-        except (StoreUnavailable, TimeoutError):
+        except StoreUnavailable, TimeoutError:
             return False
         return True
 

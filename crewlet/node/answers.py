@@ -158,7 +158,7 @@ class Answers:
         finally:
             self._remove(waiter)
 
-    async def follow(self, waiter: Waiter, timeout_s: float) -> AsyncGenerator[Progress, None]:
+    async def follow(self, waiter: Waiter, timeout_s: float) -> AsyncGenerator[Progress]:
         """Yield the task's progress. The last row is final, unless the node stops first."""
         now = self._core.clock.monotonic
         deadline = now() + timeout_s
@@ -268,7 +268,7 @@ class Answers:
                     await self._read_events(waiter)
                 if (seat := waiter.tracker.asking_seat) and not named:
                     await self._read_inquiry(waiter, seat)
-        except (BrokerError, StoreUnavailable, TimeoutError):  # the next round tries again
+        except BrokerError, StoreUnavailable, TimeoutError:  # the next round tries again
             waiter.hearing = None
         if len(self._subscriptions) < len(WATCHED):
             waiter.hearing = None

@@ -72,7 +72,7 @@ class Console:
     def _print(self, text: str, stream: object) -> None:
         try:
             print(_printable(text, stream), file=stream, flush=True)  # type: ignore[call-overload]
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self._quiet = True
 
 

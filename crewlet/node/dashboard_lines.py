@@ -43,5 +43,5 @@ def _read_by_a_person() -> bool:
 def _user() -> str:
     try:
         return getpass.getuser()
-    except (KeyError, OSError):  # the uid has no name
+    except KeyError, OSError:  # the uid has no name
         return ""

@@ -110,7 +110,7 @@ async def _env_file(folder: Path) -> list[Finding]:
         if await git(None, "-C", str(path.parent), *arguments):
             fix = "add .env to .gitignore; if it was committed, replace its keys"
             found.append(Finding("warning", "keys", "git does not ignore .env", fix))
-    except (GitFailed, SeatBlocked):
+    except GitFailed, SeatBlocked:
         pass  # no repository
     return found or [Finding("ok", "keys", f".env is private and sets {', '.join(stored)}")]
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import aclosing, contextmanager, suppress
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec import Struct
@@ -22,8 +22,6 @@ from crewlet.broker.request_server import AT_A_TIME
 from crewlet.common.task_status import Piece
 from crewlet.errors import NodeRefused
 from crewlet.node.core import NodeCore
-
-T = TypeVar("T")
 
 MAX_READERS: Final = 256
 """Half of the connections of the node's socket, so that readers cannot lock out a cancel."""
@@ -98,9 +96,9 @@ class DraftReaders:
         if self._served is not None:
             await self._served.close()
 
-    async def between(
-        self, rows: AsyncGenerator[T, None], handle: str, id: str, after: str
-    ) -> AsyncGenerator[Piece | T, None]:
+    async def between[T](
+        self, rows: AsyncGenerator[T], handle: str, id: str, after: str
+    ) -> AsyncGenerator[Piece | T]:
         """Yield the rows, and between them the pieces of a draft, until the rows end.
 
         `id` is that of a turn, or of a message that it serves. Raises TooManyReaders."""

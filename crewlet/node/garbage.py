@@ -30,7 +30,7 @@ NEVER: Final = 1_000_000
 """Threshold of generation 2: so high that Python starts no full collection itself."""
 
 USUAL: Final = (700, 10, 10)
-"""The thresholds of Python 3.11. Young collections alone would not do: a large cycle, such as a
+"""Thresholds with full collections. Young collections alone would not do: a large cycle, such as a
 parsed document, reaches generation 2 while it is built."""
 
 

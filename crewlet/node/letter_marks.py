@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from actors.ports import BrokerError, Clock
 from crewlet import topics
@@ -26,8 +26,6 @@ ANNOUNCED: Final = StoreTable(
     CONFIG, "dead_letters.announced", Place, until="it is replaced", erasure="no_text"
 )
 """The last dead letter that was announced. Its task and those of all before it are marked."""
-
-T = TypeVar("T")
 
 
 class LetterMarks:
@@ -73,7 +71,7 @@ class LetterMarks:
             self._marked = last
 
 
-async def take(items: AsyncGenerator[T], count: int) -> list[T]:
+async def take[T](items: AsyncGenerator[T], count: int) -> list[T]:
     taken: list[T] = []
     while len(taken) < count and (item := await anext(items, None)) is not None:
         taken.append(item)

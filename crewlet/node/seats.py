@@ -93,7 +93,7 @@ async def with_history(
         boxes = await core.broker.list(REFLECTS)
         unknown = any(row.kind == "agent" and row.last_turn is None for row in rows)
         last = await _last_turns(core.broker) if unknown else {}
-    except (BrokerError, StoreUnavailable):
+    except BrokerError, StoreUnavailable:
         return list(rows)
     to_reflect = {box.mailbox: box.waiting + box.in_flight for box in boxes}
     found = [

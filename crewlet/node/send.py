@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import UNSET
 
@@ -24,8 +24,6 @@ from crewlet.node.core import NodeCore
 from crewlet.node.ingress import check_storage
 from crewlet.node.task_ids import TaskIds
 from crewlet.node.task_rows import TaskRow, TaskRows
-
-T = TypeVar("T")
 
 RETRY_S: Final = 0.5
 
@@ -143,7 +141,7 @@ async def _publish(core: NodeCore, handle: str, task: Event, within_s: float) ->
     return await core.queue.publish(topics.inbox(handle), task, within_s=within_s)
 
 
-async def _until_answered(call: Callable[[], Awaitable[T]]) -> T:
+async def _until_answered[T](call: Callable[[], Awaitable[T]]) -> T:
     """Repeat a call of the store through an election. Raises NotLive if the node has stopped."""
     while True:
         try:

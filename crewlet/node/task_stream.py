@@ -30,7 +30,7 @@ class NodeStopped(NodeRefused):
 
 async def task_stream(
     node: NodeParts, handle: str, id: str, after: str, timeout_s: float
-) -> AsyncGenerator[Piece | None, None]:
+) -> AsyncGenerator[Piece | None]:
     """Yield the pieces, and None at the start and every LOOK_EVERY_S.
 
     Raises as `Tasks.status`, and TooManyReaders, NodeStopped, and TaskTimeout after `timeout_s`."""
@@ -50,7 +50,7 @@ async def task_stream(
 
 async def _until_over(
     node: NodeParts, status: TaskStatus, timeout_s: float
-) -> AsyncGenerator[Piece | None, None]:
+) -> AsyncGenerator[Piece | None]:
     deadline = node.clock.monotonic() + timeout_s
     pause_s = LOOK_EVERY_S
     is_late = False
@@ -93,7 +93,7 @@ def _end(status: TaskStatus) -> Piece:
 
 async def stream_for_host(
     node: NodeParts, on_loop: OnLoop, handle: str, id: str, after: str, timeout_s: float
-) -> AsyncGenerator[Piece, None]:
+) -> AsyncGenerator[Piece]:
     """`Node.stream`. `on_loop` runs a step on the node's event loop, which may be another one."""
     pieces = task_stream(node, handle, id, after, timeout_s)
     stepping = asyncio.Lock()  # on another loop, a cancelled step ends only after its caller

@@ -89,7 +89,7 @@ def loads(data: bytes | str) -> Any:
     """Decode JSON. Half a character, as a sender leaves it that cuts a text, becomes U+FFFD."""
     try:
         return msgspec.json.decode(data)
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         raw = data.encode() if isinstance(data, str) else data
         mended = _ESCAPE.sub(lambda found: rb"\ufffd" if found["half"] else found[0], raw)
         return msgspec.json.decode(_whole_characters(mended))

@@ -88,6 +88,6 @@ def moment(seconds: str) -> str:
         return ""
     try:
         at = datetime.fromtimestamp(float(seconds), UTC)
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return ""
     return at.isoformat().replace("+00:00", "Z")

@@ -56,5 +56,5 @@ def rule_of(headers: Mapping[str, str]) -> Rule | None:
     """Return the rule stored with a delivery, or None."""
     try:
         return msgspec.json.decode(header(headers, RULE), type=Rule)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return None

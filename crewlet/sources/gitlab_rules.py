@@ -23,8 +23,8 @@ _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,63}")
 _MENTION: Final = re.compile(
     r"""
     (?<![A-Za-z0-9_@])@
-    (?P<path>[A-Za-z0-9_](?:[A-Za-z0-9_-]|\.(?=[A-Za-z0-9_])|(?!))*+
-      (?:/[A-Za-z0-9_](?:[A-Za-z0-9_-]|\.(?=[A-Za-z0-9_])|(?!))*+|(?!))*+)
+    (?P<path>[A-Za-z0-9_](?:[A-Za-z0-9_-]|\.(?=[A-Za-z0-9_]))*+
+      (?:/[A-Za-z0-9_](?:[A-Za-z0-9_-]|\.(?=[A-Za-z0-9_]))*+)*+)
     (?!@)
     """,
     re.VERBOSE | re.ASCII,

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
@@ -70,7 +70,6 @@ _RUNS: Final = frozenset({"rich_text_section", "rich_text_quote", "rich_text_pre
 """Their elements are pieces of one text, and may split a word."""
 
 _STYLE: Final = re.compile(r"[*_~`]")
-_T = TypeVar("_T")
 
 
 class LayoutReader:
@@ -94,7 +93,7 @@ class LayoutReader:
         is_cut = len(kept) < len(text) or self._values_left < 0
         return _lines((kept, TOO_LONG)) if is_cut else kept
 
-    def _counted(self, values: Iterable[_T]) -> Iterator[_T]:
+    def _counted[T](self, values: Iterable[T]) -> Iterator[T]:
         for value in values:
             self._values_left -= 1
             if self._values_left < 0:

@@ -24,8 +24,8 @@ MAX_SCANNED: Final = 256 * 1024
 _MENTION: Final = re.compile(
     r"""
     (?<![A-Za-z0-9_@])                     # someone@example.com
-    @(?P<login>[A-Za-z0-9](?:[A-Za-z0-9_]|-(?=[A-Za-z0-9])|(?!))*+)
-    (?:(?P<bot>\[bot\])|/(?P<team>[A-Za-z0-9](?:[A-Za-z0-9_-]|\.(?=[A-Za-z0-9])|(?!))*+)|(?!))?+
+    @(?P<login>[A-Za-z0-9](?:[A-Za-z0-9_]|-(?=[A-Za-z0-9]))*+)
+    (?:(?P<bot>\[bot\])|/(?P<team>[A-Za-z0-9](?:[A-Za-z0-9_-]|\.(?=[A-Za-z0-9]))*+))?+
     (?!@|\.[A-Za-z0-9])                    # @user@host, @example.com
     """,
     re.VERBOSE | re.ASCII,
@@ -46,7 +46,7 @@ _HIDDEN: Final = (
         for tag in ("pre", "code", "a", "style", "script")
     ),
 )
-_LINK: Final = re.compile(r"\[(?:[^\[\]]|\[bot\]|(?!))*+\]\([^)\[\n]*+\)")
+_LINK: Final = re.compile(r"\[(?:[^\[\]]|\[bot\])*+\]\([^)\[\n]*+\)")
 _EMPHASIS_START: Final = re.compile(r"(?<![\w@])_{1,3}+(?=[^\s_])")
 _EMPHASIS_END: Final = re.compile(r"(?<=[^\s_])_{1,3}+(?!\w)")
 

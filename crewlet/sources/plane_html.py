@@ -15,7 +15,7 @@ from crewlet.sources.layout import linked
 MAX_TAGS: Final = 50_000
 TOO_MANY_TAGS: Final = "[the links, images and layout of the rest are left out: too long]"
 
-_TAG: Final = re.compile(r"""<(/?[a-zA-Z!][\w-]*+)((?:[^<>"]++|"[^<"]*+"|(?!))*+)>""")
+_TAG: Final = re.compile(r"""<(/?[a-zA-Z!][\w-]*+)((?:[^<>"]++|"[^<"]*+")*+)>""")
 _ATTRIBUTE: Final = re.compile(r"""\s([\w-]++)=(?:"([^"]*)"|'([^']*)'|([^\s"']+))""")
 _LONG_NUMBER: Final = re.compile(r"&#\d{10,}")
 _INLINE: Final = frozenset(

@@ -7,7 +7,7 @@ from typing import Final
 
 ATTACHED: Final = "[attached]"
 
-ATTACHED_PART: Final = re.compile(r"^(?:> )?\[attached\](?:\n>.*|(?!))++", re.MULTILINE)
+ATTACHED_PART: Final = re.compile(r"^(?:> )?\[attached\](?:\n>.*)++", re.MULTILINE)
 """Matches what `attached` writes, also inside a forwarded message."""
 
 TEACHES_NOTHING: Final = "teaches_nothing"

@@ -168,7 +168,7 @@ def _typed(rich: list[Any]) -> Iterator[str]:
 
 def _letters(text: str) -> str:
     """A typed `&amp;` is escaped once more in the text than in its copy."""
-    return "".join(_WORD.findall(re.sub(r"&(?:amp;|(?!))*+(?:[lg]t;)?", "", text)))
+    return "".join(_WORD.findall(re.sub(r"&(?:amp;)*+(?:[lg]t;)?", "", text)))
 
 
 def _is_forwarded(entry: object) -> bool:

@@ -6,12 +6,9 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import Executor, ThreadPoolExecutor
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-async def run_in(pool: Executor | None, job: Callable[[], T]) -> T:
+async def run_in[T](pool: Executor | None, job: Callable[[], T]) -> T:
     """Run the job in the pool, or here if there is none."""
     # Python shuts its pools down before `atexit`, from which a host may stop its node.
     is_shut_down = isinstance(pool, ThreadPoolExecutor) and not threading.main_thread().is_alive()

@@ -18,7 +18,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final, TypeAlias, cast
+from typing import Any, Final, TypeAlias, cast
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -328,7 +328,7 @@ def _replay() -> None:
     def digest(replay: hash_seeds.Replay) -> str:
         function = getattr(importlib.import_module(replay.module), replay.function)
         company = parse_company(replay.company)
-        make = function if replay.makes else lambda: (function, {})
+        make: Callable[[], Any] = function if replay.makes else lambda: (function, {})
         whole = _plan(replay.seed, cast(Profile, replay.profile), company, replay.minutes)
         return _Play(company, make, replay.texts, replay.minutes).run(whole).outcome.digest
 

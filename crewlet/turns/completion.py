@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
 from msgspec.structs import replace
@@ -20,8 +20,6 @@ from crewlet.turns.ledger import Result, message_key, resumed_key
 from crewlet.turns.runs.events import triggers_of
 from crewlet.turns.services import Services
 from crewlet.turns.turn_inquiries import TurnInquiries
-
-T = TypeVar("T")
 
 LEDGER_RETRY_S: Final = 1.0
 LEDGER_TRIES: Final = 30
@@ -63,7 +61,7 @@ class CompletionRecorder:
         ids = list(dict.fromkeys((*own, *resumed, *map(message_key, shown))))
         return await self._retried(turn, lambda: self._record(turn, ids, fence))
 
-    async def _retried(self, turn: CompletedTurn, write: Callable[[], Awaitable[T]]) -> T | None:
+    async def _retried[T](self, turn: CompletedTurn, write: Callable[[], Awaitable[T]]) -> T | None:
         def failed(error: Exception) -> None:
             log.warning("ledger_unwritable", turn=turn.turn_id, error=str(error))
 

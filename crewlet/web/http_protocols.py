@@ -117,7 +117,8 @@ class FastProtocol(_Limits, HttpToolsProtocol):
     _body_left = 0
     _waiting = b""
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
+        data = bytes(data)
         if not self._body_left:
             size = _size_of_plain_post(data) if self._between_requests() else 0
             if len(data) > size:

@@ -111,7 +111,7 @@ class MattermostApi:
             )
         try:
             return loads(response.content)
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             raise ApiError(f"{call}: the answer is not JSON") from None
 
 

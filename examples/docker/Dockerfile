@@ -1,7 +1,7 @@
 # A crewlet node in a container. Build it from the repository's root:
 #
 #   docker build -f examples/docker/Dockerfile -t crewlet .
-FROM python:3.11-slim AS build
+FROM python:3.14-slim AS build
 
 # Only these files are copied, because a checkout may hold secrets and the data of nodes.
 WORKDIR /usr/src/crewlet
@@ -11,7 +11,7 @@ COPY crewlet crewlet
 RUN python -m venv /opt/crewlet \
     && /opt/crewlet/bin/pip install --no-cache-dir -c constraints.txt ".[agents,oidc,otel]"
 
-FROM python:3.11-slim
+FROM python:3.14-slim
 
 # tini is process 1: it forwards signals and reaps processes that command handlers leave behind.
 # Workspaces need git, and their sandbox needs bubblewrap.

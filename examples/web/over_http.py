@@ -16,7 +16,7 @@ app = Flask(__name__)
 def task(id: str) -> Response:
     try:
         return jsonify(client.request("dev", request.args["text"], id=id, outsider=True))
-    except (TimeoutError, PublishUnknown):
+    except TimeoutError, PublishUnknown:
         abort(503, "no answer yet; repeat this request")
     except CrewletError as error:
         abort(502, str(error))

@@ -8,7 +8,6 @@ import os
 import signal
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from actors.delivery import Mailbox
 from actors.ports import Unavailable
@@ -18,8 +17,6 @@ from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import ClusterSettings, TlsSettings, membership
 from tests.broker.ports import free_ports
 from tests.broker.real import eventually, send, started, until
-
-T = TypeVar("T")
 
 SECRET = "a-secret-that-all-members-share"
 FORMS_S = 60.0
@@ -129,7 +126,7 @@ async def stop_all(clients: Sequence[JetStreamBroker]) -> None:
     await asyncio.gather(*(client.stop() for client in clients))
 
 
-async def answered(ask: Callable[[], Awaitable[T]], within_s: float = 40.0) -> T:
+async def answered[T](ask: Callable[[], Awaitable[T]], within_s: float = 40.0) -> T:
     """Repeat a call while it raises Unavailable, as it may during an election."""
     async with asyncio.timeout(within_s):
         while True:

@@ -300,7 +300,7 @@ async def follow_to(log, last):
     while len(seqs) < last:
         try:
             listener = await log.follow(seqs[-1] if seqs else 0)
-        except (NoQuorum, LogUnreachable):
+        except NoQuorum, LogUnreachable:
             await asyncio.sleep(0.05)
             continue
         await until(lambda one=listener: one.doubts or last in one.seqs, 90)

@@ -35,7 +35,7 @@ class Disk:
             try:
                 disk.mount()
                 disk.free()
-            except (subprocess.CalledProcessError, OSError):
+            except subprocess.CalledProcessError, OSError:
                 return False
             finally:
                 disk.unmount()

@@ -220,7 +220,7 @@ class Fleet:
         """The leader of a stream, by default that of the leases; None while it has none."""
         try:
             info = await self.client.jetstream(timeout=3).stream_info(stream)
-        except (NatsError, TimeoutError):
+        except NatsError, TimeoutError:
             return None
         name = info.cluster.leader if info.cluster else ""
         return next((server for server in self.servers if server.name == name), None)
@@ -272,7 +272,7 @@ class Fleet:
                 try:
                     await self.queue.publish(topics.inbox(seat), event, within_s=20)
                     break
-                except (BrokerError, CrewletError):
+                except BrokerError, CrewletError:
                     await asyncio.sleep(0.2)
         self.recorded.sent[ledger_key(seat, key)] = key
         self.sent_wall[key] = time.time()

@@ -31,7 +31,7 @@ class Namespaces:
         try:
             _ip("netns", "add", name)
             _ip("netns", "delete", name)
-        except (subprocess.CalledProcessError, OSError):
+        except subprocess.CalledProcessError, OSError:
             return False
         return True
 

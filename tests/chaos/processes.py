@@ -127,7 +127,7 @@ class NodeProcess:
         try:
             assert self.process is not None
             stat = Path(f"/proc/{self.process.pid}/stat").read_text()
-        except (OSError, AssertionError):
+        except OSError, AssertionError:
             return False
         return stat.rpartition(")")[2].split()[0] == "T"
 
@@ -171,7 +171,7 @@ class NodeProcess:
         try:
             async with asyncio.timeout(patience_s):
                 return await call  # type: ignore[return-value]
-        except (NotRunning, NoAnswer, CallFailed, TimeoutError, OSError):
+        except NotRunning, NoAnswer, CallFailed, TimeoutError, OSError:
             return None
 
     def words(self) -> str:

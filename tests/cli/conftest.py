@@ -112,26 +112,26 @@ class FakeNode:
     replayed: set[str] = field(default_factory=set)
     served: Served | None = None
 
-    async def seats_(self, args: Nothing, caller: Caller) -> AsyncGenerator[object, None]:
+    async def seats_(self, args: Nothing, caller: Caller) -> AsyncGenerator[object]:
         for row in self.seats:
             yield row
 
-    async def send(self, args: Send, caller: Caller) -> AsyncGenerator[object, None]:
+    async def send(self, args: Send, caller: Caller) -> AsyncGenerator[object]:
         self.asked.append(args)
         if args.handle not in [row["handle"] for row in self.seats]:
             raise Refused("unknown_seat", f"there is no seat called {args.handle}", exit=2)
         yield {"event_id": "e-1", "position": 12}
 
-    async def list(self, args: Limit, caller: Caller) -> AsyncGenerator[object, None]:
+    async def list(self, args: Limit, caller: Caller) -> AsyncGenerator[object]:
         for row in [*self.letters.values()][: args.limit]:
             yield row
 
-    async def show(self, args: One, caller: Caller) -> AsyncGenerator[object, None]:
+    async def show(self, args: One, caller: Caller) -> AsyncGenerator[object]:
         if args.id not in self.letters:
             raise Refused("no_letter", f"there is no dead letter {args.id}")
         yield {**self.letters[args.id], "event": event(1)}
 
-    async def replay(self, args: Ids, caller: Caller) -> AsyncGenerator[object, None]:
+    async def replay(self, args: Ids, caller: Caller) -> AsyncGenerator[object]:
         self.asked.append(args)
         for id in args.ids:
             fresh = id in self.letters and id not in self.replayed
@@ -145,12 +145,12 @@ class FakeNode:
                 "note": "" if fresh else "was replayed before",
             }
 
-    async def drop(self, args: Ids, caller: Caller) -> AsyncGenerator[object, None]:
+    async def drop(self, args: Ids, caller: Caller) -> AsyncGenerator[object]:
         self.asked.append(args)
         for id in args.ids:
             yield {"id": id, "dropped": self.letters.pop(id, None) is not None}
 
-    async def events_(self, args: Events, caller: Caller) -> AsyncGenerator[object, None]:
+    async def events_(self, args: Events, caller: Caller) -> AsyncGenerator[object]:
         self.asked.append(args)
         for row in self.events:
             yield row
@@ -159,12 +159,12 @@ class FakeNode:
 
             await asyncio.Event().wait()
 
-    async def search(self, args: Events, caller: Caller) -> AsyncGenerator[object, None]:
+    async def search(self, args: Events, caller: Caller) -> AsyncGenerator[object]:
         yield NO_HEAD
         async for row in self.events_(args, caller):
             yield row
 
-    async def status(self, args: Nothing, caller: Caller) -> AsyncGenerator[object, None]:
+    async def status(self, args: Nothing, caller: Caller) -> AsyncGenerator[object]:
         yield {"node": "n1", "company": "Octo", "draining": False}
 
     def verbs(self) -> Mapping[str, AnyVerb]:

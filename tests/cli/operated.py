@@ -8,7 +8,7 @@ import logging
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import structlog
 
@@ -16,8 +16,6 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.company import NodeIdentity, NodeSettings, parse_company
 from crewlet.node import Node
 from crewlet.turn import Turn
-
-T = TypeVar("T")
 
 FILE = Path(__file__).parent / "octo.yaml"
 
@@ -56,7 +54,7 @@ class Running:
             while not all(map(self.node.fleet.owner_of, ("dev", "ops"))):
                 await asyncio.sleep(0.02)
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result(30)
 
     def close(self) -> None:

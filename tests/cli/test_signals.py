@@ -29,13 +29,16 @@ from crewlet.cli.entry import main
 main()
 """
 
-# An import hook that raises SIGTERM in `__set_name__`, whose exceptions Python 3.11 wraps.
+# An import hook that gets SIGTERM, and wraps the handler's exception in another.
 WRAPPED_STOP = """
 import signal, sys
 module = sys.argv.pop(1)
 class Member:
     def __set_name__(self, owner, name):
-        signal.raise_signal(signal.SIGTERM)
+        try:
+            signal.raise_signal(signal.SIGTERM)
+        except BaseException as error:
+            raise RuntimeError('wrapped') from error
 class Hook:
     def find_spec(self, name, path=None, target=None):
         if name == module:

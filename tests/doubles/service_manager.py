@@ -45,7 +45,7 @@ def running(state):
     try:
         process = psutil.Process(int((state / "pid").read_text()))
         return None if process.status() == psutil.STATUS_ZOMBIE else process
-    except (OSError, psutil.Error):
+    except OSError, psutil.Error:
         return None
 
 

@@ -63,7 +63,7 @@ def servers_below(data: Path) -> list[psutil.Process]:
         try:
             if Path(process.cwd()).is_relative_to(data.resolve()):
                 found.append(process)
-        except (psutil.Error, OSError):
+        except psutil.Error, OSError:
             continue
     return found
 

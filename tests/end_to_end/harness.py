@@ -162,7 +162,7 @@ class Running:
     def try_status(self) -> dict[str, Any] | None:
         try:
             return self.call("status")[0]
-        except (NotRunning, NoAnswer, CallFailed):
+        except NotRunning, NoAnswer, CallFailed:
             return None
 
     def call(self, verb: str, /, **args: Any) -> list[dict[str, Any]]:

@@ -82,7 +82,7 @@ class Fleet:
     async def _sent(self, seat, text):
         try:
             return await self.nodes[0].send(seat, text)
-        except (BrokerError, CrewletError):
+        except BrokerError, CrewletError:
             return None
 
 

@@ -39,7 +39,7 @@ def _company(folder: Path) -> Company:
 def _seats_of(node: Running, name: str) -> list[str]:
     try:
         return [row["handle"] for row in node.call("seats") if row["owner"] == name]
-    except (CallFailed, NoAnswer):
+    except CallFailed, NoAnswer:
         return []
 
 
@@ -49,7 +49,7 @@ def _sent(node: Running, seat: str, text: str) -> str:
     def take() -> str:
         try:
             return node.send(seat, text)
-        except (CallFailed, NoAnswer):
+        except CallFailed, NoAnswer:
             return ""
 
     return str(until(take, 40, why=f"{text} is taken"))
@@ -105,7 +105,7 @@ def test_a_leaf_claims_works_hands_off_and_outlives_both_servers(tmp_path: Path)
 def _owners(node: Running) -> set[str]:
     try:
         return {row["owner"] for row in node.call("seats")}
-    except (CallFailed, NoAnswer):
+    except CallFailed, NoAnswer:
         return set()
 
 

@@ -71,7 +71,7 @@ class Restarted:
             self.node = self._start()
         try:
             return self.node.call("dlq.list", limit=10)
-        except (NotRunning, NoAnswer, CallFailed):
+        except NotRunning, NoAnswer, CallFailed:
             return []
 
     def attempts(self, text: str) -> list[int]:

@@ -45,7 +45,9 @@ class History:
         for name, (parents, files) in COMMITS.items():
             lines += [f"commit refs/heads/{name}", "committer Dev <dev@example.com> 1 +0000"]
             lines += [f"data {len(name)}\n{name}"]
-            lines += map("{} refs/heads/{}".format, ("from", "merge"), parents.split())
+            lines += map(
+                "{} refs/heads/{}".format, ("from", "merge"), parents.split(), strict=False
+            )
             lines += ["deleteall", *(f"M 644 inline {f[0]}\ndata 1\n{f[2]}" for f in files.split())]
         self.git("fast-import", input="\n".join([*lines, ""]))
         self.ids = dict(zip(COMMITS, self.git("rev-parse", *COMMITS).split(), strict=True))

@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from datetime import UTC, datetime, timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 from actors.delivery import Delivery, Mailbox, Partition, ReceivedMessage
 from crewlet import topics
@@ -16,8 +16,6 @@ from crewlet.inbound.followers import Followers
 from crewlet.queue import Publisher
 from crewlet.testing import MemoryBroker, run_virtual
 from crewlet.turns.ledger import Ledger
-
-T = TypeVar("T")
 
 START = datetime(2026, 3, 1, 10, tzinfo=UTC)
 
@@ -63,7 +61,7 @@ class Bench:
         return [decode(body) for _, body in found]
 
 
-def on_a_bench(play: Callable[[Bench], Coroutine[Any, Any, T]]) -> T:
+def on_a_bench[T](play: Callable[[Bench], Coroutine[Any, Any, T]]) -> T:
     async def main() -> T:
         bench = Bench()
         await bench.client.start()

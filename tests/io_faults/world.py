@@ -6,7 +6,6 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
-from typing import TypeVar
 
 import msgspec
 from structlog.testing import capture_logs
@@ -23,8 +22,6 @@ from crewlet.features.spending.budgets.account import Account
 from crewlet.features.spending.budgets.store import BUDGETS
 from crewlet.node.timer_rows import TIMERS
 from tests.io_faults.calls import Calls, Fault
-
-T = TypeVar("T")
 
 BEGIN = datetime(2026, 1, 1, 23, 58, tzinfo=UTC)
 """Two minutes before the budgets of a new day."""
@@ -76,12 +73,12 @@ class World:
         await node.drain(0)
         await self.stop(node)
 
-    async def repeated(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def repeated[T](self, call: Callable[[], Awaitable[T]]) -> T:
         """Repeat a user's call once, after an error that the docs call safe to repeat."""
         failures = self.calls.failures
         try:
             return await call()
-        except (BrokerError, PublishUnknown, StoreUnavailable):
+        except BrokerError, PublishUnknown, StoreUnavailable:
             if self.calls.failures == failures:
                 raise
         await asyncio.sleep(self.calls.fault_left_s + 1)

@@ -161,7 +161,7 @@ def _shape(function: Any) -> tuple[int, tuple[str, ...]]:
     """Return the number of positional parameters and the names of the keyword-only ones."""
     try:
         parameters = inspect.signature(function).parameters.values()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return 0, ()
     named = tuple(sorted(one.name for one in parameters if one.kind is one.KEYWORD_ONLY))
     return len(parameters) - len(named), named

@@ -157,7 +157,7 @@ async def call(node: Operated, verb: str, args: dict[str, object]) -> list[Row]:
         return first
     try:
         return await node.ask(verb, **args)
-    except (Refused, CrewletError):
+    except Refused, CrewletError:
         return []
 
 

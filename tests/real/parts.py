@@ -98,8 +98,8 @@ CONVERTER = "gguf numpy huggingface_hub"
 OLD_SERVER = "mcp-server-time==0.6.2 pydantic==2.11.7 pydantic-settings<2.11"
 
 PARTS = {
-    # First, because the npm parts need it: with Node 20, npm chooses an old Inspector.
-    "node": Part(conda, "nodejs=22"),
+    # First, because the npm parts need it.
+    "node": Part(conda, "nodejs=26"),
     "gitea": Part(conda, "gitea=1.25.5"),
     "github-openapi": Part(npm, "@octokit/openapi@24.0.0"),
     "commitlint": Part(npm, "@commitlint/cli@21.3.0 @commitlint/config-conventional@21.3.0"),
@@ -132,7 +132,7 @@ PARTS = {
     ),
     "orms": Part(pip, "django==5.2.20 sqlalchemy==2.1.10 psycopg[binary]==3.3.11"),
     "postgresql": Part(conda, "postgresql=17"),
-    "toolchains": Part(conda, "go=1.26 deno=2.8 uv=0.12 nodejs=24 pnpm=10"),
+    "toolchains": Part(conda, "go=1.26 deno=2.8 uv=0.12 nodejs=26 pnpm=10"),
     "compose": Part(conda, "docker-compose"),
     "docker-py": Part(pip, "docker==7.1.0"),
     "llama.cpp": Part(conda, "llama.cpp=9222=cpu*"),

@@ -41,7 +41,7 @@ def archive(commit: str, *paths: str) -> bytes:
     command = ["git", "-C", str(ROOT), "archive", commit, *paths]
     try:
         return subprocess.run(command, capture_output=True, check=True).stdout
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         pytest.skip(f"This test needs commit {commit}; run it in a clone with full git history.")
 
 

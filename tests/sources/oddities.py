@@ -50,7 +50,7 @@ def mutate(value: Any, path: tuple[Any, ...], odd: object) -> None:
     for key in path[:-1]:
         try:
             value = value[key]
-        except (KeyError, IndexError, TypeError):
+        except KeyError, IndexError, TypeError:
             return
     if odd is DROP and isinstance(value, dict):
         value.pop(path[-1], None)

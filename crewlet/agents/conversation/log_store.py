@@ -7,7 +7,7 @@ import json
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import datetime
-from typing import Final, Protocol, TypeAlias, TypeVar
+from typing import Final, Protocol, TypeAlias
 
 import msgspec
 import structlog
@@ -19,8 +19,6 @@ from crewlet.agents.conversation.rows import Row
 from crewlet.broker.coordination.store import Bucket, Conflict, Store, Unwritten
 from crewlet.broker.coordination.unreadable import DECODE_ERRORS, report
 from crewlet.errors import StoreUnavailable
-
-T = TypeVar("T")
 
 PART_BYTES: Final = 256 * 1024
 """Rows share a connection with lease renewals, which should not wait behind a large message."""
@@ -79,7 +77,7 @@ class FencedValues:
         self._bucket = bucket
         self._fence = fence
 
-    async def read(self, key: str, decode: Callable[[bytes], T]) -> T | bytes | None:
+    async def read[T](self, key: str, decode: Callable[[bytes], T]) -> T | bytes | None:
         """The value, or None if there is none. It is LOST if its parts have expired."""
         if (entry := await self._store.get(self._bucket, key)) is None:
             return None

@@ -62,7 +62,7 @@ class Transfers:
                         name: self._kept(name, actions[name]) for name in _METHODS.keys() & actions
                     }
                     one["authenticated"] = True
-        except (TypeError, AttributeError, msgspec.ValidationError):
+        except TypeError, AttributeError, msgspec.ValidationError:
             raise Refusal(502, "the git host's LFS answer cannot be read") from None
         await exchange.answer(200, msgspec.json.encode(answer), JSON)
 
@@ -96,5 +96,5 @@ class Transfers:
 def _object(data: bytes, status: int) -> dict[str, Any]:
     try:
         return msgspec.json.decode(data, type=dict[str, Any])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise Refusal(status, "an LFS batch must be a JSON object") from None

@@ -41,7 +41,7 @@ class LocalFiles:
     async def batch(self, exchange: Exchange) -> None:
         try:
             asked = msgspec.json.decode(await exchange.whole_body(MAX_BATCH_BYTES), type=_Batch)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise Refusal(400, "this is not an LFS batch") from None
         objects = await asyncio.to_thread(self._answers, asked)
         await exchange.answer(200, msgspec.json.encode({"objects": objects}), JSON)

@@ -109,7 +109,7 @@ class UsageReader:
             return
         try:
             found = json.loads(self._start)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             found = object_in(bytes(self._start))
         for event in found if isinstance(found, list) else [found]:
             self._add(event if isinstance(event, dict) else {})

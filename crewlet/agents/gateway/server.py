@@ -116,7 +116,7 @@ class Gateway:
                     if not exchange.is_answered:
                         text = redacted(f"crewlet: {refusal}\n").encode(errors="replace")
                         await exchange.answer(refusal.status, text)
-        except (OSError, h11.ProtocolError):
+        except OSError, h11.ProtocolError:
             pass  # the client has gone, or does not speak HTTP
         except asyncio.CancelledError:
             writer.transport.abort()  # `close` would wait for a client that does not read

@@ -142,7 +142,7 @@ async def check_fence(turn: Turn | Job) -> None:
         return
     try:
         lease = await job.agents.store.get(LEASES, lease_key(job.fence.resource))
-    except (StoreUnavailable, TimeoutError):
+    except StoreUnavailable, TimeoutError:
         raise Refusal(503, "the node cannot confirm that it has this seat; try again") from None
     if lease is None or lease.revision != job.fence.revision:
         raise Refusal(409, "the seat has moved to another node")

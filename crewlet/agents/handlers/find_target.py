@@ -88,7 +88,7 @@ def _candidates(name: str, folder: Path) -> list[ModuleSpec]:
     own = PathFinder.find_spec(name, [str(folder)])
     try:
         installed = importlib.util.find_spec(name)
-    except (ImportError, ValueError):
+    except ImportError, ValueError:
         installed = None
     if own is not None and own.origin and (name in sys.stdlib_module_names or name == "actors"):
         return [own]
@@ -106,7 +106,7 @@ def _may_add_modules(package: ModuleSpec) -> bool:
         return package.origin is not None
     try:
         return _is_dynamic(_parsed(Path(package.origin)))
-    except (OSError, SyntaxError, ValueError):
+    except OSError, SyntaxError, ValueError:
         return False
 
 

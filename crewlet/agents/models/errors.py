@@ -273,7 +273,7 @@ def retry_after_s(value: str, now: datetime) -> float | None:
         return float(seconds[1][:12])
     try:
         at = parsedate_to_datetime(value)
-    except (ValueError, TypeError, IndexError, OverflowError):
+    except ValueError, TypeError, IndexError, OverflowError:
         return None
     at = at if at.tzinfo is not None else at.replace(tzinfo=UTC)
     return max(0.0, (at - now).total_seconds())

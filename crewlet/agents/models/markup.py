@@ -99,7 +99,7 @@ def _leading_json(text: str) -> tuple[object, str] | None:
         return None
     try:
         _, end = json.JSONDecoder().raw_decode(text, start)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     value = decoded(text[start:end])  # unlike `json`, it refuses NaN and half characters
     if named:

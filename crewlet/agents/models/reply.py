@@ -110,7 +110,7 @@ def decoded(text: bytes | str) -> Any:
     """Decode JSON; None if it is invalid."""
     try:
         return msgspec.json.decode(text)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeError, RecursionError:
         return None
 
 

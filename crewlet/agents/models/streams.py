@@ -65,7 +65,7 @@ def object_in(text: bytes) -> Json:
         lenient = json.JSONDecoder(strict=False, parse_constant=lambda _: None)
         try:
             found = lenient.raw_decode(text.decode("utf-8-sig", "replace").lstrip())[0]
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return {}
     found = found[0] if isinstance(found, list) and found else found
     return found if isinstance(found, dict) else {}

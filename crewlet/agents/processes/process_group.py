@@ -84,7 +84,7 @@ async def left_in(group: int) -> int:
 def _exists(group: int) -> bool:
     try:
         os.killpg(group, 0)
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return False
     return True
 

@@ -203,7 +203,7 @@ class Attendance:
         """The output so far comes first, so that the transcript keeps the order of the steps."""
         try:
             await self.output.catch_up(*rows)
-        except (Fenced, StoreUnavailable):
+        except Fenced, StoreUnavailable:
             await self._run.hand_over(NO_LOG)
 
     async def _overstays(self) -> None:
@@ -241,14 +241,14 @@ class Attendance:
             try:
                 await self.output.catch_up()  # so that the transcript keeps its order
                 await self._log.append(user_message(text, Mark(kind="note")))
-            except (Fenced, StoreUnavailable):
+            except Fenced, StoreUnavailable:
                 await self._run.hand_over(NO_LOG)
         return text
 
     async def tools(self) -> Sequence[Tool]:
         try:
             return await self._tools.tools()
-        except (Fenced, StoreUnavailable):
+        except Fenced, StoreUnavailable:
             await self._run.hand_over(NO_LOG)
 
     async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult:

@@ -92,7 +92,7 @@ class ProgramTurn:
                 outcome = await self._conclude(session, phase, adopted)
             except Left as left:
                 return self._run.interrupted(left)
-            except (BudgetExhausted, TurnStopped):
+            except BudgetExhausted, TurnStopped:
                 await record_changes(self._turn, self._run, session.log)
                 raise
             await record_changes(self._turn, self._run, session.log)

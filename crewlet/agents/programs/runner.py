@@ -107,7 +107,7 @@ def serve(listener: socket.socket, work: Callable[[socket.socket], None]) -> Non
     while places.acquire():
         try:
             in_thread(one, listener.accept()[0])
-        except (OSError, RuntimeError):
+        except OSError, RuntimeError:
             places.release()
             pause()
 

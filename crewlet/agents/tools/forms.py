@@ -137,7 +137,7 @@ def _value(name: str, field: Mapping[str, Any], given: Any) -> Any:
     try:
         if not math.isfinite(number := _NUMBERS[kind](text)):
             raise ValueError
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise ValueError(f"{name} is a{' whole' * (kind == 'integer')} number") from None
     _check_range(name, number, field, "minimum", "maximum")
     return number

@@ -199,7 +199,7 @@ def _signer(spec: OAuthSpec) -> oauth.AssertionProvider | None:
         return None
     try:
         key = serialization.load_pem_private_key(spec.private_key.reveal().encode(), None)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise ValueError("`private_key` is not an unencrypted key in PEM") from None
     algorithm = "EdDSA" if isinstance(key, ed25519.Ed25519PrivateKey) else "RS256"
     if isinstance(key, ec.EllipticCurvePrivateKey):

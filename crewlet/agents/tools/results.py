@@ -120,5 +120,5 @@ def _holds(texts: Sequence[str], data: Any) -> bool:
 def _decoded(text: str) -> Any:
     try:
         return json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text

@@ -149,7 +149,7 @@ class Toolbox:
         caller = caller or Caller()
         try:
             msgspec.json.encode(arguments)
-        except (TypeError, ValueError, RecursionError):
+        except TypeError, ValueError, RecursionError:
             return _not_made("its arguments are not valid JSON text")
         try:
             try:

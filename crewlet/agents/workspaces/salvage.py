@@ -45,6 +45,6 @@ def _is_whole(loose: Path) -> bool:
         with loose.open("rb") as file:
             while chunk := file.read(_CHUNK_BYTES):
                 stream.decompress(chunk)
-    except (zlib.error, OSError):
+    except zlib.error, OSError:
         return False
     return stream.eof and not stream.unused_data

@@ -146,7 +146,7 @@ def lease_of(entry: Entry) -> Lease | None:
         row = ROWS.codec.decode(entry.value)
         stored = msgspec.structs.asdict(row)
         return Lease(resource=resource, revision=entry.revision, **stored)
-    except (ValueError, RecursionError):  # msgspec's errors are ValueErrors
+    except ValueError, RecursionError:  # msgspec's errors are ValueErrors
         return None
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing, suppress
 from datetime import datetime, timedelta
-from typing import Any, Final, Generic, Protocol, TypeVar, runtime_checkable
+from typing import Any, Final, Protocol, runtime_checkable
 
 from msgspec import Struct
 
@@ -17,8 +17,6 @@ from crewlet.broker.coordination.archive import Archive, KeepsReplaced, Write, d
 from crewlet.broker.coordination.store import Bucket, Conflict, Entry, Store
 from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
-
-T = TypeVar("T")
 
 BATCH: Final = 2_000
 """Rows of one erasure. The leases share their log, and wait for it."""
@@ -38,7 +36,7 @@ class Ordered(Protocol):
         """The values in the order of their writes, perhaps also replaced ones."""
 
 
-class Rule(Struct, Generic[T], frozen=True):
+class Rule[T](Struct, frozen=True):
     """A row lasts for `kept` from its time, and then for as long as it `is_needed`.
 
     One without a time goes with the rows after it. The table has its bucket to itself."""
@@ -60,7 +58,7 @@ async def erase_ended(store: Store, rule: Rule[Any], now: datetime) -> int:
             return count
 
 
-async def first_row(store: Store, table: StoreTable[T]) -> Row[T] | None:
+async def first_row[T](store: Store, table: StoreTable[T]) -> Row[T] | None:
     """The row with the earliest write, if it is readable. Raises StoreUnavailable."""
     async with aclosing(_oldest_first(store, table.bucket)) as entries:
         entry = await anext(entries, None)

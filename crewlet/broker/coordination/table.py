@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property, partial
-from typing import Any, Final, Generic, Literal, TypeVar
+from typing import Any, Final, Literal
 
 import msgspec
 from msgspec import UNSET, Struct, UnsetType, structs
@@ -21,9 +21,6 @@ from crewlet.broker.coordination.store import Bucket, Conflict, Entry, Store
 from crewlet.broker.coordination.unreadable import DECODE_ERRORS, UnreadableRow, report
 from crewlet.errors import StoreUnavailable
 
-T = TypeVar("T")
-A = TypeVar("A")
-
 TRIES: Final = 50
 """The most conflicting writes that one change outlasts."""
 
@@ -31,7 +28,7 @@ TABLES: Final[list[StoreTable[Any]]] = []
 """The registry. A table enters it when its module is imported."""
 
 
-class Codec(Struct, Generic[T], frozen=True):
+class Codec[T](Struct, frozen=True):
     """The form of values that are not plain JSON. `decode` raises ValueError for any other."""
 
     encode: Callable[[T], bytes]
@@ -49,7 +46,7 @@ def json_of(shape: Any) -> Codec[Any]:
     return Codec(msgspec.json.encode, partial(msgspec.json.decode, type=shape))
 
 
-class Row(Struct, Generic[T], frozen=True):
+class Row[T](Struct, frozen=True):
     """A value, and the revision for its next conditional write."""
 
     key: str
@@ -57,7 +54,7 @@ class Row(Struct, Generic[T], frozen=True):
     revision: int
 
 
-class Changed(Struct, Generic[T], frozen=True):
+class Changed[T](Struct, frozen=True):
     """The result of `StoreTable.change`. `revision` is 0 if there is still no row."""
 
     before: T
@@ -66,7 +63,7 @@ class Changed(Struct, Generic[T], frozen=True):
     written: bool
 
 
-class StoreTable(Generic[T]):
+class StoreTable[T]:
     """Each method that takes a store raises StoreUnavailable if its result is unknown.
 
     `layout` is the form of the stored keys, such as `due.{handle}.{event}`. A method's `key` has
@@ -220,7 +217,7 @@ class StoreTable(Generic[T]):
             await self.get(store, key)
         return await store.put(self.bucket, self.stored_key(key), self.codec.encode(value))
 
-    async def change(
+    async def change[A](
         self,
         store: Store,
         key: str,

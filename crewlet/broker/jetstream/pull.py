@@ -387,7 +387,7 @@ class Pull:
             return
         try:
             complete = await self._connection.unroute(route, BARRIER_S)
-        except (NotLive, Unavailable):
+        except NotLive, Unavailable:
             self._connection.drop(route)
             complete = False
         # A server that did not answer the barrier may have sent more. With replicas it may have

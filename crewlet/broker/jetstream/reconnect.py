@@ -132,7 +132,7 @@ class ReconnectRecovery:
         """Whether the durable was deleted; False if the broker does not answer."""
         try:
             return await self._mailboxes.info(pull.mailbox) is None
-        except (Unavailable, ApiError):
+        except Unavailable, ApiError:
             return False
 
     async def repair(self, pull: Pull) -> bool:

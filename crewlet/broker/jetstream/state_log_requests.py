@@ -7,7 +7,7 @@ import contextlib
 import random
 import re
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from actors.ports import BrokerError, TooLarge
 from actors.tasks import Tasks
@@ -30,8 +30,6 @@ from crewlet.broker.logs import (
     WrongSequence,
 )
 from crewlet.errors import BrokerRefused
-
-T = TypeVar("T")
 
 SOON_S: Final = 0.002
 """The first pause before a repeat. A write that is being replicated takes about this long."""
@@ -92,7 +90,7 @@ class LogRequests:
         self._answered_at = 0.0
         """When the newest request or ping that got an answer was sent."""
 
-    async def run(
+    async def run[T](
         self,
         stream: str,
         attempt: Callable[[float], Awaitable[T]],

@@ -50,7 +50,7 @@ class TopicGroups:
         stream = names.stream_for(mailbox)
         try:
             found = await self._api.call(f"CONSUMER.NAMES.{stream}")
-        except (ApiError, BrokerError):
+        except ApiError, BrokerError:
             return False
         is_only: bool = found.get("consumers") == [names.consumer(mailbox)]
         # The reports of a hub do not reach a client in another domain.

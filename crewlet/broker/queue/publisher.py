@@ -104,7 +104,7 @@ class Publisher:
         body = _encoded(stamped)
         try:
             receipt = await self._until_known(topic, body, message_id or event.id, within_s)
-        except (PublishUnknown, asyncio.CancelledError):
+        except PublishUnknown, asyncio.CancelledError:
             _call_all(self._unconfirmed, topic, stamped)
             raise
         # A duplicate may be this node's own earlier try, which was stored but not confirmed.
@@ -266,5 +266,5 @@ def _call_all(listeners: list[Listener], topic: str, event: Event) -> None:
     for listener in listeners:
         try:
             listener(topic, event)
-        except (Exception, asyncio.CancelledError):  # it may read a cancelled task
+        except Exception, asyncio.CancelledError:  # it may read a cancelled task
             log.exception("publish_listener_failed", topic=topic, id=event.id)

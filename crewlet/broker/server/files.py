@@ -125,7 +125,7 @@ def read_port(folder: Path, pid: int) -> int | None:
     path = next((folder / RUN).glob(f"*_{pid}.ports"), None)  # it has the executable's name
     try:
         addresses = json.loads(path.read_text())["nats"] if path else []
-    except (FileNotFoundError, ValueError, KeyError):
+    except FileNotFoundError, ValueError, KeyError:
         return None
     return urlsplit(addresses[0]).port if addresses else None
 

@@ -89,6 +89,6 @@ class LinkWatch:
         """True if a member answers a JetStream request over the leaf connection."""
         try:
             await self._api.call("INFO", wait_s=ASK_S)
-        except (ApiError, NotLive, Unavailable):
+        except ApiError, NotLive, Unavailable:
             return False
         return True

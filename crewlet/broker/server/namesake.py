@@ -55,7 +55,7 @@ async def _greeting(peer: str, tls: TlsSettings | None) -> dict[str, object]:
             finally:
                 writer.transport.abort()
         info = json.loads(line.removeprefix(b"INFO "))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return info if isinstance(info, dict) else {}
 

@@ -26,7 +26,7 @@ def work_of(pid: int) -> tuple[float, int]:
         process = psutil.Process(pid)
         moved = process.io_counters() if hasattr(process, "io_counters") else None
         return sum(process.cpu_times()[:2]), moved.read_bytes + moved.write_bytes if moved else 0
-    except (psutil.Error, OSError, ValueError):
+    except psutil.Error, OSError, ValueError:
         return 0.0, 0
 
 

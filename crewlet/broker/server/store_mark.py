@@ -112,7 +112,7 @@ def _has_cluster_files(folder: Path) -> bool:
 def _read(folder: Path) -> Mark | None:
     try:
         return msgspec.json.decode((folder / MARK).read_bytes(), type=Mark)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return Mark()

@@ -5,13 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from actors.ports import Clock
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.settings import StreamSettings
-
-T = TypeVar("T")
 
 
 class Upgrade:
@@ -34,7 +31,7 @@ class Upgrade:
         self.done = 0
         self.total = 0
 
-    async def each(
+    async def each[T](
         self, items: Sequence[T], work: Callable[[T], Awaitable[object]], *, at_once: int = 1
     ) -> None:
         """Do the work for each item, and count them for the log. The first error ends it."""

@@ -181,7 +181,7 @@ def _take_up(listed: Case, place: str, data: Path, person: str | None) -> str:
             said = _act_on(key, case, draft, data)
         try:
             rows = _settle(case, said, data, automerge=_wants_automerge(case, said, data))
-        except (NoNode, NoReply):
+        except NoNode, NoReply:
             raise
         except Failed as failed:
             note(str(failed))

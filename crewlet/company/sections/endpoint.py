@@ -166,7 +166,7 @@ def _extra_body(record: SectionValues, report: Report) -> str:
     text = record.line("extra_body").strip()
     try:
         fields = msgspec.json.decode(text or "{}", type=dict[str, object])
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeError, RecursionError:
         example = """'{"top_p": 0.9}'"""
         report.add(*record.at("extra_body"), f"a JSON object is needed here, such as {example}")
         return ""

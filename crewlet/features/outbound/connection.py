@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import asynccontextmanager
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import structlog
 
@@ -43,7 +43,6 @@ BETWEEN_POSTS_S: Final = 1.0
 LONG_TEXT: Final = 10_000
 """A text with more characters is converted in a thread, so that it does not stall the node."""
 
-T = TypeVar("T")
 
 CHAT_THREADS: Final[Mapping[str, Callable[[VendorApi, Place], ChatThread]]] = {
     "slack": slack.SlackThread,
@@ -136,7 +135,7 @@ class Connection:
             )
         return comment
 
-    async def at_or_direct(self, place: Place, post: Callable[[Place], Awaitable[T]]) -> T:
+    async def at_or_direct[T](self, place: Place, post: Callable[[Place], Awaitable[T]]) -> T:
         """A person can send a command where the seat's account is no member, or in no channel."""
         if place.item:
             try:

@@ -103,5 +103,5 @@ def _jwt(app: GitHubApp, now: datetime) -> str:
     key = app.key.reveal().replace("\\n", "\n")  # a file of variables has one line for each
     try:
         return jwt.api_jws.encode(msgspec.json.encode(claims), key, algorithm="RS256")
-    except (jwt.PyJWTError, ValueError, TypeError, AttributeError):
+    except jwt.PyJWTError, ValueError, TypeError, AttributeError:
         raise ValueError from None

@@ -119,7 +119,7 @@ class Markup(ABC):
         """A table as lines of plain text."""
         cells = [[self._plain(cell) for cell in row] for row in rows]
         widths = [min(max(map(len, one)), self.WIDEST_COLUMN) for one in zip(*cells, strict=True)]
-        return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in cells]
+        return ["  ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in cells]
 
     def _plain(self, cell: Token) -> str:
         """A cell's text without emphasis. One with a link keeps its source, and so the address."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import psutil
@@ -21,8 +21,6 @@ from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
 
-A = TypeVar("A", bound=Struct)
-
 OP_ID: Final = "op_id"
 OP_ID_SCHEMA: Final = {
     "type": "string",
@@ -30,7 +28,7 @@ OP_ID_SCHEMA: Final = {
 }
 
 
-def decoded(given: Mapping[str, Any], kind: type[A]) -> A:
+def decoded[A: Struct](given: Mapping[str, Any], kind: type[A]) -> A:
     """Read arguments. Numbers and flags may be text, as in a query string. Raises BadParams."""
     known = kind.__struct_encode_fields__
     if unknown := sorted(set(given) - set(known)):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 from msgspec import Struct
 
@@ -17,9 +17,6 @@ from crewlet.storage.statelog.domain import Command, Domain, Question
 from crewlet.storage.statelog.envelope import Author
 from crewlet.storage.statelog.service import StateLogService
 from crewlet.turns.contract.turn import Turn
-
-A = TypeVar("A", bound=Struct)
-R = TypeVar("R")
 
 BODY_BYTES: Final = 1024 * 1024
 
@@ -44,7 +41,7 @@ class Access:
     """The caller of a verb."""
     provided: Sequence[object] = ()
 
-    def use(self, kind: type[R]) -> R:
+    def use[R](self, kind: type[R]) -> R:
         """Return the object of this class that a feature `provides`."""
         return next(one for one in self.provided if isinstance(one, kind))
 
@@ -52,13 +49,13 @@ class Access:
     def clock(self) -> Clock:
         return self.service.clock
 
-    async def read(self, question: Question[A, R], args: A) -> Answer[R]:
+    async def read[A: Struct, R](self, question: Question[A, R], args: A) -> Answer[R]:
         """Raises ReadRefused, Rejected and BadParams."""
         return await self.service.read(
             question, args, surface=self.surface, freshness=self.freshness
         )
 
-    async def write(self, command: Command[A], args: A) -> Written:
+    async def write[A: Struct](self, command: Command[A], args: A) -> Written:
         """Raises WriteRefused, Rejected and BadParams."""
         return await self.service.write(command, args, by=self.by, op_id=self.op_id)
 

@@ -100,7 +100,7 @@ def started_by_turn(pid: int, *, turn_running: bool) -> bool:
     try:
         relatives = {pid, os.getpgid(pid), os.getsid(pid)} - {0}
         psutil.Process(pid)
-    except (OSError, psutil.Error):
+    except OSError, psutil.Error:
         return True
     return any(_descends_from_turn(one, turn_running) for one in relatives)
 
@@ -126,6 +126,6 @@ def _has_turn_variable(process: psutil.Process) -> bool:
     an agent may run a company of its own."""
     try:
         value = process.environ().get(TURN_VARIABLE, "")
-    except (OSError, psutil.Error):
+    except OSError, psutil.Error:
         return False
     return value not in ("", os.environ.get(TURN_VARIABLE))

@@ -185,7 +185,7 @@ def _coverage_first(row: object) -> object:
     return row
 
 
-async def serve_operator(tools: OperatorTools) -> AsyncGenerator[object, None]:
+async def serve_operator(tools: OperatorTools) -> AsyncGenerator[object]:
     """The admin verb `mcp`: yield the path of a socket that lasts until the caller disconnects."""
     await load_protocol()
     with tempfile.TemporaryDirectory(prefix="crewlet-mcp-") as folder:

@@ -71,7 +71,7 @@ def of_answer(node: NodeParts, args: ReadAnswer, caller: Caller) -> Rows:
     """For a task without an id of its own, such as a message in a chat."""
     agent_of(node.company, args.handle)
 
-    async def progress() -> AsyncGenerator[Progress | None, None]:
+    async def progress() -> AsyncGenerator[Progress | None]:
         yield None
         async with aclosing(progress_of(node, Awaited(args.event_id, args.timeout_s))) as rows:
             async for row in rows:
@@ -86,7 +86,7 @@ async def _refusing(rows: Rows) -> Rows:
         async with aclosing(rows):
             async for row in rows:
                 yield row
-    except (TaskTimeout, NodeStopped):
+    except TaskTimeout, NodeStopped:
         return  # the reader connects again, if it still has time
     except TooManyReaders as error:
         raise Refused("too_many", str(error), exit=1) from None

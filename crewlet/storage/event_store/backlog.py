@@ -7,7 +7,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import structlog
 
@@ -16,8 +16,6 @@ from crewlet.storage.event_store.gaps import Gaps
 from crewlet.storage.event_store.rows import micros
 from crewlet.storage.event_store.schema import entry_of
 from crewlet.storage.event_store.writer import RETRY_S, Writer
-
-T = TypeVar("T")
 
 MAX_EVENTS: Final = 10_000
 MAX_BYTES: Final = 32 * 2**20
@@ -86,7 +84,7 @@ class Backlog:
         elif not self._work.is_set():
             self._work.set()
 
-    def submit(self, job: Callable[[], T]) -> Future[T]:
+    def submit[T](self, job: Callable[[], T]) -> Future[T]:
         """Run the job in the writer's thread, after the events that wait now."""
         future: Future[T] = Future()
         self._jobs.append((job, future))

@@ -136,7 +136,7 @@ def read_batch(body: bytes) -> Batch | None:
     """Decode a batch; None if it is none. Its id is checked because it becomes a file name."""
     try:
         batch = msgspec.json.decode(body, type=Batch)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return None
     return batch if _ID.fullmatch(batch.id) else None
 

@@ -12,14 +12,12 @@ _ENDINGS: Final = (b"token", b"secret", b"password", b"api_key", b"private_key",
 """How the name of a secret field ends. A `response_url` lets its holder post to a chat."""
 
 _NAME: Final = b"(?:" + b"|".join(_ENDINGS) + b")"
-_JSON: Final = re.compile(
-    rb"(" + _NAME + rb'"\s{0,9}:\s{0,9}")(?:[^"\\]|\\.|(?!))++', re.IGNORECASE
-)
+_JSON: Final = re.compile(rb"(" + _NAME + rb'"\s{0,9}:\s{0,9}")(?:[^"\\]|\\.)++', re.IGNORECASE)
 _FORM: Final = re.compile(rb"(" + _NAME + rb"=)[^&]++", re.IGNORECASE)
 _PAYLOAD: Final = re.compile(rb"(?:^|&)payload=[^&]++")
 _JSON_IN_FORM: Final = re.compile(
     rb"(" + _NAME + rb"%22(?:%20|\+){0,9}(?:%3A|:)(?:%20|\+){0,9}%22)"
-    rb"(?:%5C%..|(?!%22)[^&]|(?!))++",
+    rb"(?:%5C%..|(?!%22)[^&])++",
     re.IGNORECASE,
 )
 

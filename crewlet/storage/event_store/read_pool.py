@@ -45,7 +45,7 @@ class ReadPool:
                     idle.db.close(True)
                     db = None
                 db = db or sqlite.open_reader(path, cache_kib=CACHE_KIB, statements=16)
-            except (FileNotFoundError, apsw.CantOpenError):
+            except FileNotFoundError, apsw.CantOpenError:
                 if path.exists():
                     raise
                 yield None

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import apsw
 import msgspec
@@ -30,8 +30,6 @@ from crewlet.storage.event_store.rows import (
 )
 from crewlet.storage.event_store.schema import COLUMNS, DAY, TALLIES, packed, read_event, read_row
 from crewlet.storage.event_store.spend import Change, Period, Periods
-
-T = TypeVar("T")
 
 FIRST_WINDOW: Final = 2000
 LARGEST_WINDOW: Final = 32_000
@@ -107,7 +105,11 @@ class Reader:
         source = f"FROM event INDEXED BY {where.index} WHERE {where.indexed}"
         window = FIRST_WINDOW
         while True:
-            values = where.values | {"low": low, "at": high.microseconds, "id": high.id}
+            values: dict[str, Any] = where.values | {
+                "low": low,
+                "at": high.microseconds,
+                "id": high.id,
+            }
             edge = None
             if where.rest:
                 sql = f"SELECT at {source} at >= :low AND at < :at ORDER BY at DESC"
@@ -340,11 +342,11 @@ class Reader:
             ) from None
         return [day for day in days if low <= high and low // DAY <= day <= high // DAY]
 
-    def _on(self, day: int, read: Callable[[apsw.Connection], T]) -> T | None:
+    def _on[T](self, day: int, read: Callable[[apsw.Connection], T]) -> T | None:
         try:
             with self._days.reading(day) as db:
                 return None if db is None else read(db)
-        except (apsw.InterruptError, apsw.BusyError):
+        except apsw.InterruptError, apsw.BusyError:
             raise ReadTooSlow(
                 "the event store could not answer in time; choose a shorter period"
             ) from None
@@ -352,7 +354,7 @@ class Reader:
             self._report(day, error)
             return None
 
-    def _select(
+    def _select[T](
         self, day: int, sql: str, values: dict[str, Any], convert: Callable[[Any], T]
     ) -> list[T]:
         return self._on(day, lambda db: [convert(one) for one in db.execute(sql, values)]) or []
@@ -360,7 +362,7 @@ class Reader:
     def _sums(self, day: int, sql: str, values: dict[str, Any]) -> list[Any]:
         return self._in_time(day, lambda db: db.execute(sql, values).fetchall()) or []
 
-    def _in_time(self, day: int, read: Callable[[apsw.Connection], T]) -> T | None:
+    def _in_time[T](self, day: int, read: Callable[[apsw.Connection], T]) -> T | None:
         """Run a read that has no partial answer. Raises ReadTooSlow when the time is up."""
 
         def watched(db: apsw.Connection) -> T:

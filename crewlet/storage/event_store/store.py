@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
 
@@ -41,8 +41,6 @@ from crewlet.storage.event_store.schema import entry_of
 from crewlet.storage.event_store.spend import Periods
 from crewlet.storage.event_store.writer import Writer
 from crewlet.storage.threads import run_in
-
-T = TypeVar("T")
 
 READ_S: Final = 1.0
 CATCH_UP_S: Final = 0.25
@@ -217,7 +215,7 @@ class EventStore:
         Return None if the file no longer has the row `after`."""
         return await self._read(lambda reader: reader.added(day, after, types, span))
 
-    async def _read(self, read: Callable[[Reader], T]) -> T:
+    async def _read[T](self, read: Callable[[Reader], T]) -> T:
         if self._stopped:
             raise NoEventStore("the event store has stopped")
         deadline = time.monotonic() + READ_S
@@ -235,7 +233,7 @@ class EventStore:
             await self._within(CATCH_UP_S, partial(self._writer.unreadable, day, error))
         return found
 
-    async def _in_writer(self, job: Callable[[], T]) -> T:
+    async def _in_writer[T](self, job: Callable[[], T]) -> T:
         future = self._backlog.submit(job)
         return future.result() if future.done() else await asyncio.wrap_future(future)
 

@@ -4,19 +4,17 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from crewlet.storage.event_store.rows import MAX_ROWS, Bucket, Key, StoredEvent, moment
 from crewlet.storage.history.answers import Bar
 from crewlet.storage.history.wire import NO_BODY, SECOND, Reply
 
-T = TypeVar("T")
-
 STEPS_S: Final = (1, 5, 15, 30, 60, 300, 900, 1800, 3600, 3 * 3600, 6 * 3600, 86400)
 USUAL_BARS: Final = 120
 
 
-def merge_pages(
+def merge_pages[T](
     pages: Iterable[tuple[Sequence[T], Key | None]], key: Callable[[T], Key], limit: int
 ) -> tuple[list[T], Key | None]:
     """Merge pages of (items, stop) into one, newest first, with each key once.
@@ -41,7 +39,7 @@ def merge_events(replies: Sequence[Reply]) -> tuple[list[StoredEvent], int]:
     return kept, len(found) - len(kept) + sum(reply.omitted for reply in replies)
 
 
-def without_middle(items: Sequence[T], most: int) -> list[T]:
+def without_middle[T](items: Sequence[T], most: int) -> list[T]:
     """Keep the beginning and the end, which say how something came about and how it ended."""
     if len(items) <= most:
         return list(items)

@@ -139,7 +139,7 @@ def _decoded(body: bytes) -> Reply:
         if (version := msgspec.json.decode(body, type=Versioned).version) != VERSION:
             return _missing("version", f"it speaks history version {version}, not {VERSION}")
         return msgspec.json.decode(body, type=Reply)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return _missing("unreadable", "its reply is unreadable")
 
 

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any, Generic, Literal, TypeAlias, TypeVar
+from typing import Any, Literal, TypeAlias
 
 from msgspec import Struct, field
 
 from crewlet.storage.statelog.position import Position
-
-R = TypeVar("R")
 
 Level: TypeAlias = Literal["linearizable", "session", "stale", "consistent_prefix"]
 
@@ -41,7 +39,7 @@ class Incomplete(Struct, frozen=True, kw_only=True):
     direction: Literal["unknown"] = "unknown"
 
 
-class Answer(Struct, Generic[R], frozen=True, kw_only=True):
+class Answer[R](Struct, frozen=True, kw_only=True):
     """The result of a read, from the copy on `node` at `position`.
 
     `lag` is None if it is unknown. `overruled` is the level that the caller asked for on a surface

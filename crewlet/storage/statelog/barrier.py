@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final, Generic, TypeVar
-
-W = TypeVar("W")
+from typing import Final
 
 DEADLINE_S: Final = 5.0
 
 
-class Flights(Generic[W]):
+class Flights[W]:
     """One barrier is in flight at a time. `W` is whatever stands for a waiting reader."""
 
     def __init__(self) -> None:

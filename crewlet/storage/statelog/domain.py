@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol, TypeAlias
 
 from msgspec import Struct, field
 
@@ -16,9 +16,6 @@ from crewlet.errors import CrewletError
 from crewlet.storage.statelog.corpus import Corpus, Found
 from crewlet.storage.statelog.envelope import Author, Envelope
 from crewlet.storage.statelog.position import Position
-
-A = TypeVar("A", bound=Struct)
-R = TypeVar("R")
 
 Value: TypeAlias = int | float | str | bytes | None
 Row: TypeAlias = tuple[Any, ...]
@@ -118,7 +115,7 @@ class Applied(Struct, frozen=True):
 
 
 @dataclass(frozen=True)
-class Command(Generic[A]):
+class Command[A: Struct]:
     """A kind of write. `decide` may raise Rejected, and runs again if its record loses a race.
 
     `scope` returns the paths that `decide` is about to read. The writer locks the first one, and
@@ -132,7 +129,7 @@ class Command(Generic[A]):
 
 
 @dataclass(frozen=True)
-class Question(Generic[A, R]):
+class Question[A: Struct, R]:
     """A kind of read. `scope` returns the paths that it is about; none means the whole domain.
 
     If a retained record meets the scope, a `point` read is refused and a set is marked incomplete.

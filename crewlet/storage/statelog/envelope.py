@@ -80,7 +80,7 @@ def decode(data: bytes) -> Envelope | None:
     """Read a record. Return None if the envelope, and so its scope, cannot be read."""
     try:
         record = _DECODER.decode(data)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return None
     return record if record.scope and all(map(is_path, record.scope)) else None
 
@@ -89,7 +89,7 @@ def is_stray(data: bytes) -> bool:
     """Whether a message is no record of any version: those all have `v` and an operation id."""
     try:
         return time_of(msgspec.json.decode(data, type=_Head).op) is None
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         return True
     except RecursionError:  # it depends on this node's stack, so it decides nothing
         return False

@@ -7,11 +7,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import apsw
-
-T = TypeVar("T")
 
 OPEN_S: Final = 0.01
 
@@ -29,7 +27,7 @@ class GroupCommit:
     def is_open(self) -> bool:
         return self._open is not None
 
-    def run(self, db: apsw.Connection, job: Callable[[apsw.Connection], T]) -> T:
+    def run[T](self, db: apsw.Connection, job: Callable[[apsw.Connection], T]) -> T:
         if self._open is None:
             db.execute("BEGIN IMMEDIATE")
             self._open = db, asyncio.get_running_loop().call_later(OPEN_S, self.try_commit)

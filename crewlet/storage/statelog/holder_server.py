@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import structlog
@@ -18,9 +18,6 @@ from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal, ReadRefused, WriteRefused
 from crewlet.storage.statelog.service import START_S
 from crewlet.storage.statelog.supervisor import ReplicaSlot
-
-T = TypeVar("T")
-Named = TypeVar("Named", Command[Any], Question[Any, Any])
 
 log = structlog.get_logger(__name__)
 
@@ -108,14 +105,14 @@ async def _reach(slot: ReplicaSlot, floor: Position) -> None:
             raise WriteRefused("behind", refused.detail, refused.retry_after_s) from None
 
 
-def _named(known: Iterable[Named], name: str) -> Named:
+def _named[Named: (Command[Any], Question[Any, Any])](known: Iterable[Named], name: str) -> Named:
     for one in known:
         if one.name == name:
             return one
     raise _Unsupported(f"it does not know `{name}`")
 
 
-def _understood(read: Callable[..., T], *args: object) -> T:
+def _understood[T](read: Callable[..., T], *args: object) -> T:
     try:
         return read(*args)
     except wire.UNREADABLE as error:

@@ -5,7 +5,7 @@ A requester ignores unknown fields in a reply. So a new field needs a default th
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 import msgspec
 from msgspec import Raw, Struct
@@ -15,8 +15,6 @@ from crewlet.storage.statelog.answers import Freshness, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
-
-S = TypeVar("S", bound=Struct)
 
 MAX_BYTES: Final = 8 * 2**20 - 128 * 2**10
 """The largest request or reply. Every supported broker carries this much."""
@@ -116,7 +114,7 @@ def read_request(data: bytes) -> Request:
     return _REQUESTS.decode(data)
 
 
-def read_strictly(data: Raw, kind: type[S]) -> S:
+def read_strictly[S: Struct](data: Raw, kind: type[S]) -> S:
     """Decode a struct and refuse unknown fields, also if its type would ignore them."""
     unknown = set(msgspec.json.decode(data, type=dict[str, Raw]))
     unknown.difference_update(kind.__struct_encode_fields__)

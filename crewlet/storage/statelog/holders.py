@@ -10,7 +10,7 @@ import hashlib
 import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 import msgspec
 from msgspec import Struct
@@ -33,10 +33,6 @@ from crewlet.storage.statelog.refusals import (
     WriteRefused,
 )
 from crewlet.storage.statelog.trim import NodePosition
-
-A = TypeVar("A", bound=Struct)
-R = TypeVar("R")
-Refusal = TypeVar("Refusal", ReadRefused, WriteRefused)
 
 READ_S: Final = 10.0
 """A holder's longest read: a barrier of 5 s, a wait of 2 s and a transaction of 2 s."""
@@ -111,7 +107,7 @@ class Holders:
         """Whether another node's copy may serve what this node's own copy refused."""
         return refusal.code in _OF_ONE_COPY
 
-    async def read(
+    async def read[A: Struct, R](
         self,
         question: Question[A, R],
         args: A,
@@ -140,7 +136,7 @@ class Holders:
         code = "behind" if self._broker.connected else "broker_unreachable"
         raise own or _unserved(misses, ReadRefused, code)
 
-    async def write(
+    async def write[A: Struct](
         self,
         command: Command[A],
         args: A,
@@ -233,13 +229,15 @@ class Holders:
         )
 
 
-def _answer_of(reply: wire.Answered, question: Question[A, R]) -> Answer[R]:
+def _answer_of[A: Struct, R](reply: wire.Answered, question: Question[A, R]) -> Answer[R]:
     generic: Any = Answer
     answer: Answer[R] = msgspec.json.decode(reply.answer, type=generic[question.result])
     return answer
 
 
-def _raise_if_final(node: str, reply: wire.Reply, kind: type[Refusal]) -> None:
+def _raise_if_final[Refusal: (ReadRefused, WriteRefused)](
+    node: str, reply: wire.Reply, kind: type[Refusal]
+) -> None:
     """Raise what every other holder would reply as well."""
     if isinstance(reply, wire.RuleRejected):
         raise reply.error()
@@ -249,7 +247,7 @@ def _raise_if_final(node: str, reply: wire.Reply, kind: type[Refusal]) -> None:
         raise _refusal(node, reply, kind)
 
 
-def _unserved(
+def _unserved[Refusal: (ReadRefused, WriteRefused)](
     misses: Sequence[tuple[str, wire.Reply]], kind: type[Refusal], code: str
 ) -> LogRefusal | BadParams:
     """The error for a request that no holder served. A refusal that may clear comes first."""
@@ -272,7 +270,9 @@ def _unserved(
     return unserved
 
 
-def _refusal(node: str, reply: wire.Refused, kind: type[Refusal]) -> Refusal:
+def _refusal[Refusal: (ReadRefused, WriteRefused)](
+    node: str, reply: wire.Refused, kind: type[Refusal]
+) -> Refusal:
     detail = f"on {node}: {reply.detail}" if reply.detail else f"on {node}"
     return kind(reply.code, detail, reply.retry_after_s)
 

@@ -53,7 +53,7 @@ def body_of(record: Envelope) -> Body | None:
         return None
     try:
         body: Body = msgspec.json.decode(record.body, type=KINDS[record.kind])
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         return None
     if isinstance(body, Generation) and not record.gen < body.generation < 10**9:
         return None

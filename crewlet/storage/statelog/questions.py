@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
+from msgspec import Struct
+
 from crewlet.storage.statelog import schema, scope
 from crewlet.storage.statelog.answers import Incomplete
-from crewlet.storage.statelog.domain import A, Question, R, Rejected, Tables
+from crewlet.storage.statelog.domain import Question, Rejected, Tables
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.refusals import ReadRefused
 
 
-def ask(
+def ask[A: Struct, R](
     tables: Tables, stream: str, question: Question[A, R], args: A
 ) -> tuple[R, Position, Incomplete | None]:
     """Return the result, the checkpoint that it is from, and what it may lack."""
@@ -20,7 +22,9 @@ def ask(
     return question.run(tables, args), Position(stream, generation, seq), missing
 
 
-def coverage(tables: Tables, stream: str, question: Question[A, Any], args: A) -> Incomplete | None:
+def coverage[A: Struct](
+    tables: Tables, stream: str, question: Question[A, Any], args: A
+) -> Incomplete | None:
     """The retained records that could change a set. Raises ReadRefused for a point read."""
     if schema.retained_at(tables, scope.EVERYTHING) is not None:
         raise ReadRefused("deferred_scope_unknown")

@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NoReturn, TypeVar
+from typing import NoReturn
+
+from msgspec import Struct
 
 from crewlet.storage.statelog import questions, reads, schema
 from crewlet.storage.statelog.answers import Answer, Freshness
 from crewlet.storage.statelog.appender import Appender
 from crewlet.storage.statelog.applier import Applier
-from crewlet.storage.statelog.domain import A, Question, R
+from crewlet.storage.statelog.domain import Question
 from crewlet.storage.statelog.fold import FAULTS
 from crewlet.storage.statelog.position import Mark, Position
 from crewlet.storage.statelog.reads import Barrier, Health, Refuse, Serve, Wait
 from crewlet.storage.statelog.refusals import BadParams, ReadRefused
 from crewlet.storage.statelog.schema import Reading
 from crewlet.storage.statelog.store import Store
-
-T = TypeVar("T")
 
 
 class Reader:
@@ -30,7 +30,9 @@ class Reader:
         self._applier = applier
         self._appender = appender
 
-    async def read(self, question: Question[A, R], args: A, freshness: Freshness) -> Answer[R]:
+    async def read[A: Struct, R](
+        self, question: Question[A, R], args: A, freshness: Freshness
+    ) -> Answer[R]:
         if freshness.level is None:
             raise BadParams("a read of a replica needs a level")
         if fault := reads.fault_of(freshness, self._stream):
@@ -67,7 +69,7 @@ class Reader:
     def _is_evicted(self, tables: Reading) -> bool:
         return self._node_id in schema.checkpoint(tables).evicted
 
-    async def run(self, job: Callable[[Reading], T], *, light: bool) -> T:
+    async def run[T](self, job: Callable[[Reading], T], *, light: bool) -> T:
         """Run a job in one read transaction. An error of the disk is the refusal `stalled`."""
         try:
             return self._store.read_now(job) if light else await self._store.read(job)

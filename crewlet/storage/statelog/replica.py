@@ -7,6 +7,8 @@ from pathlib import Path
 from random import SystemRandom
 from typing import Final
 
+from msgspec import Struct
+
 from actors.ports import Clock
 from crewlet import topics
 from crewlet.broker.logs import LogEntry, LogSpec, LogState, StateLogs
@@ -15,7 +17,7 @@ from crewlet.storage.statelog import decisions, identity, operation_id, schema
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
 from crewlet.storage.statelog.appender import Appender
 from crewlet.storage.statelog.applier import Applier
-from crewlet.storage.statelog.domain import A, Command, Domain, Question, R, Tables
+from crewlet.storage.statelog.domain import Command, Domain, Question, Tables
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.operation_id import RandomBits
 from crewlet.storage.statelog.own_records import Eviction
@@ -100,7 +102,9 @@ class Replica:
             if self.indexer is not None:
                 await self.indexer.stop()
 
-    async def read(self, question: Question[A, R], args: A, freshness: Freshness) -> Answer[R]:
+    async def read[A: Struct, R](
+        self, question: Question[A, R], args: A, freshness: Freshness
+    ) -> Answer[R]:
         """Raises ReadRefused, BadParams, and the question's Rejected."""
         if self.indexer is None or question.search is None:
             return await self._reader.read(question, args, freshness)
@@ -108,7 +112,7 @@ class Replica:
             question, args, lambda q: self._reader.read(q, args, freshness)
         )
 
-    async def write(
+    async def write[A: Struct](
         self,
         command: Command[A],
         args: A,
@@ -175,7 +179,7 @@ class Replica:
             lambda tables: schema.wakes(tables, after, limit), light=limit <= 100
         )
 
-    async def look_up(self, job: Callable[[Tables], R]) -> R:
+    async def look_up[R](self, job: Callable[[Tables], R]) -> R:
         """Run a short job on this copy's rows as they are. Raises ReadRefused."""
         return await self._reader.run(job, light=True)
 

@@ -175,7 +175,7 @@ def check_usable(db: apsw.Connection, domain: Domain) -> int:
         raise UnusableFile(f"{newer} (format {version})")
     try:
         stream, statements = db.execute("SELECT stream, statements FROM log_checkpoint").get
-    except (apsw.SQLError, TypeError):
+    except apsw.SQLError, TypeError:
         raise UnusableFile("the file is not a copy of a state log") from None
     if stream != domain.stream:
         raise UnusableFile(f"the file is a copy of {stream}, not of {domain.stream}")

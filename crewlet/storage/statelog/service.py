@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -35,8 +35,6 @@ if TYPE_CHECKING:
     from crewlet.storage.statelog.holders import Holders
     from crewlet.storage.statelog.replica import Replica
 
-A = TypeVar("A", bound=Struct)
-R = TypeVar("R")
 
 START_S: Final = 2.0
 """How long a read or a write waits for a replica that is starting."""
@@ -147,7 +145,7 @@ class StateLogService:
         """Have all later reads of seats and operators on that log include `position`."""
         self.floors.raise_to(position)
 
-    async def read(
+    async def read[A: Struct, R](
         self,
         question: Question[A, R],
         args: A,
@@ -176,7 +174,9 @@ class StateLogService:
         self.reads[question.domain, level, "served"] += 1
         return answer if chosen.overruled is None else replace(answer, overruled=chosen.overruled)
 
-    async def write(self, command: Command[A], args: A, *, by: Author, op_id: str = "") -> Written:
+    async def write[A: Struct](
+        self, command: Command[A], args: A, *, by: Author, op_id: str = ""
+    ) -> Written:
         """Write, under a new id if none is given. Raises WriteRefused, Rejected and BadParams."""
         try:
             written = await self._write(command, args, by, op_id)
@@ -188,7 +188,7 @@ class StateLogService:
             self.floors.raise_to(written.position)
         return written
 
-    async def _read(
+    async def _read[A: Struct, R](
         self, question: Question[A, R], args: A, freshness: Freshness, surface: Surface
     ) -> Answer[R]:
         """A question about replication is about the copy that is asked, so no other answers it."""
@@ -205,7 +205,9 @@ class StateLogService:
                 own = refused
         return await self._others().read(question, args, freshness, own)
 
-    async def _write(self, command: Command[A], args: A, by: Author, op_id: str) -> Written:
+    async def _write[A: Struct](
+        self, command: Command[A], args: A, by: Author, op_id: str
+    ) -> Written:
         stream = self._domain(command.domain).stream
         own: WriteRefused | None = None
         if (slot := self.slot(command.domain)) is not None:

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import apsw
 
@@ -20,8 +20,6 @@ from crewlet.storage.statelog.group_commit import GroupCommit
 from crewlet.storage.statelog.schema import Checkpoint, Reading, UnusableFile
 from crewlet.storage.statelog.writer_thread import WriterThread
 from crewlet.storage.threads import run_in
-
-T = TypeVar("T")
 
 READ_S: Final = 2.0
 """The longest transaction of a question. The WAL cannot be reset while one is open."""
@@ -102,11 +100,11 @@ class Store:
         self._refuse_reads()
         await self._in_writer(self._set_aside)
 
-    async def write(self, job: Callable[[apsw.Connection], T]) -> T:
+    async def write[T](self, job: Callable[[apsw.Connection], T]) -> T:
         """Run a job on the writer's connection, after all earlier ones."""
         return await self._in_writer(lambda: job(self._connection()))
 
-    async def write_small(self, job: Callable[[apsw.Connection], T]) -> T:
+    async def write_small[T](self, job: Callable[[apsw.Connection], T]) -> T:
         """`write` for a job that takes less time than a switch to the thread and back.
 
         The job may share one open transaction, the `group`, with other small writes. `read_now`
@@ -124,7 +122,7 @@ class Store:
         self._wal_pages = 0  # no group until a commit has succeeded
         self.on_undone(error)
 
-    async def _in_writer(self, job: Callable[[], T]) -> T:
+    async def _in_writer[T](self, job: Callable[[], T]) -> T:
         self.group.commit()
         self._writer_job = job
         result = await run_in(self._writer, job)
@@ -140,7 +138,7 @@ class Store:
                 db.wal_checkpoint(name, apsw.SQLITE_CHECKPOINT_PASSIVE)
         return apsw.SQLITE_OK
 
-    def read_now(self, job: Callable[[Reading], T]) -> T:
+    def read_now[T](self, job: Callable[[Reading], T]) -> T:
         """Run a job in one read transaction on the event loop."""
         if self.group.is_open:
             return self.group.run(self._connection(), lambda db: job(Reading(db)))
@@ -152,7 +150,7 @@ class Store:
             self._on_loop = Reading(self._connect_reader())
         return _in_transaction(self._on_loop, job)
 
-    async def read(self, job: Callable[[Reading], T], *, within_s: float | None = READ_S) -> T:
+    async def read[T](self, job: Callable[[Reading], T], *, within_s: float | None = READ_S) -> T:
         """Run a job in one read transaction in a thread. Raises Rejected if it takes too long."""
         self.group.commit()
         if self._readers is None:
@@ -250,7 +248,7 @@ class Store:
             return self._place.db
         return sqlite.open_reader(self._place, cache_kib=READER_CACHE_KIB)
 
-    def _read(self, job: Callable[[Reading], T], within_s: float | None) -> T:
+    def _read[T](self, job: Callable[[Reading], T], within_s: float | None) -> T:
         with self._borrowed() as db:
             if within_s is not None:
                 deadline = self._clock.monotonic() + within_s
@@ -318,7 +316,7 @@ def _copy_to(tables: Reading, path: Path) -> Checkpoint:
     return checkpoint
 
 
-def _in_transaction(tables: Reading, job: Callable[[Reading], T]) -> T:
+def _in_transaction[T](tables: Reading, job: Callable[[Reading], T]) -> T:
     db = tables.db
     db.execute("BEGIN")
     try:

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Final, NoReturn, TypeVar
+from typing import Final, NoReturn
 
 from actors.machines.retry_policy import Backoff
 from actors.ports import Clock
@@ -26,8 +26,6 @@ from crewlet.storage.statelog.schema import Reading
 from crewlet.storage.statelog.store import Store
 from crewlet.storage.statelog.verdicts import DROPS
 from crewlet.storage.statelog.writes import DecideAfter, Resend
-
-T = TypeVar("T")
 
 CONTEND_S: Final = 10.0
 """How long a write waits for its lock and decides again after lost races."""
@@ -323,7 +321,7 @@ class Writer:
             self._check_fit()
             self._refuse(Refuse("behind", f"it has not applied record {seq} yet"))
 
-    def _read(self, job: Callable[[Reading], T]) -> T:
+    def _read[T](self, job: Callable[[Reading], T]) -> T:
         try:
             return self._store.read_now(job)
         except FAULTS as error:

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from random import Random
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from msgspec import Struct
 
@@ -20,8 +20,6 @@ from actors.simulation.host import Host
 from crewlet.common.task_status import TaskStatus
 from crewlet.errors import CrewletError
 from crewlet.events.ids import named_id
-
-T = TypeVar("T")
 
 TASKS_PER_S: Final = 0.15
 CALL_S: Final = 8.0
@@ -112,7 +110,9 @@ class Callers:
                 key=status.answer or status.reason,
             )  # fmt: skip
 
-    async def _call(self, call: Callable[[Desks], Awaitable[T]], hosts: Sequence[Host] = ()) -> T:
+    async def _call[T](
+        self, call: Callable[[Desks], Awaitable[T]], hosts: Sequence[Host] = ()
+    ) -> T:
         fleet = self._fleet
         while True:
             host = self._chance.choice(hosts or fleet.hosts)
@@ -124,7 +124,7 @@ class Callers:
                     return value
             await asyncio.sleep(AGAIN_S)
 
-    async def _serve(
+    async def _serve[T](
         self, call: Callable[[Desks], Awaitable[T]], node: Desks, reply: asyncio.Future[T | None]
     ) -> None:
         """In the node's process."""

@@ -68,7 +68,7 @@ def digests(replay: Replay, timeout_s: float) -> list[str] | None:
             if any(child.wait(timeout_s) for child in children.values()):
                 return None
             return [(folder / hash_seed).read_text() for hash_seed in children]
-        except (subprocess.TimeoutExpired, FileNotFoundError):
+        except subprocess.TimeoutExpired, FileNotFoundError:
             return None
 
 

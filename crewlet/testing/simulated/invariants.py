@@ -36,7 +36,7 @@ class Invariants:
             return
         try:
             sentence = _judged(name, invariant, record)
-        except (KeyboardInterrupt, SystemExit, CancelledError):
+        except KeyboardInterrupt, SystemExit, CancelledError:
             raise
         except BaseException as error:  # what `pytest.fail` raises is no Exception
             error.add_note(

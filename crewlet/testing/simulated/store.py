@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec import Struct, field
@@ -16,8 +16,6 @@ from actors.simulation.host import Host
 from crewlet.broker.coordination.store import LEASES, LEDGER, Bucket, Conflict, Entry, Heard, Watch
 from crewlet.broker.memory.store import MemoryStore, MemoryWatch
 from crewlet.errors import StoreUnavailable
-
-T = TypeVar("T")
 
 TRIES_S: Final = (2.0, 3.0)
 """Deadlines of a write and of its retry under the same id, as in the real client."""
@@ -67,7 +65,7 @@ class StoreOffice:
         self.unanswered: set[str] = set()
         self._decided: dict[int, Any] = {}
 
-    async def once(self, number: int, serve: Callable[[], Awaitable[T]]) -> T:
+    async def once[T](self, number: int, serve: Callable[[], Awaitable[T]]) -> T:
         """Apply a write once, and repeat its result for a retry."""
         if number not in self._decided:
             try:
@@ -218,7 +216,7 @@ class LinkedStore:
         old = self._office.old()
         return None if old is None or not self._connection.line.mute else old.get(bucket.name, {})
 
-    async def _read(self, serve: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def _read[T](self, serve: Callable[[], Coroutine[Any, Any, T]]) -> T:
         try:
             return await self._connection.ask(serve, _late, read=True)
         except StoreUnavailable:
@@ -258,7 +256,7 @@ class LinkedStore:
         await self._decided(partial(write, dict(rows), fence))
         await self._edge("after_complete_before_ack")
 
-    async def _decided(self, serve: Callable[[], Awaitable[T]]) -> T:
+    async def _decided[T](self, serve: Callable[[], Awaitable[T]]) -> T:
         self._numbers += 1
         once = partial(self._office.once, self._numbers, serve)
         try:

@@ -7,13 +7,14 @@ from typing import Final
 
 import apsw
 import msgspec
+from msgspec import Struct
 
 from actors.system.clock import EPOCH
 from crewlet.broker.logs import LogEntry
 from crewlet.storage.statelog import decisions, envelope, fold, questions, schema
 from crewlet.storage.statelog.answers import Answer, Lag, Written
 from crewlet.storage.statelog.decisions import NoChange, Proposal
-from crewlet.storage.statelog.domain import A, Command, Domain, Question, R, Wake
+from crewlet.storage.statelog.domain import Command, Domain, Question, Wake
 from crewlet.storage.statelog.envelope import OPERATOR, Author, Envelope
 from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.storage.statelog.position import NEVER, Position
@@ -49,7 +50,7 @@ class DomainTester:
     def position(self) -> Position:
         return schema.checkpoint(self.tables).position
 
-    def write(
+    def write[A: Struct](
         self, command: Command[A], args: A, *, by: Author = TESTER, op_id: str | None = None
     ) -> Written:
         """Decide and apply. Raises Rejected and WriteRefused."""
@@ -64,7 +65,7 @@ class DomainTester:
             return Written(outcome="pending", position=self.position, op_id=op.id)
         return decisions.answer_of(outcome.entry, self.domain.stream, op)
 
-    def propose(
+    def propose[A: Struct](
         self, command: Command[A], args: A, *, by: Author = TESTER, op_id: str | None = None
     ) -> Envelope:
         """Return the record that a command would append now."""
@@ -91,10 +92,10 @@ class DomainTester:
         self.log.append(LogEntry(len(self.log) + 1, subject, data, at_us))
         return fold.apply_batch(self.db, self.domain, self.log[-1:])
 
-    def read(self, question: Question[A, R], args: A) -> R:
+    def read[A: Struct, R](self, question: Question[A, R], args: A) -> R:
         return self.answer(question, args).value
 
-    def answer(self, question: Question[A, R], args: A) -> Answer[R]:
+    def answer[A: Struct, R](self, question: Question[A, R], args: A) -> Answer[R]:
         """Like `read`, with position and coverage. Raises Rejected and ReadRefused."""
         if self._index is not None and question.search is not None:
             self._index.recheck()
@@ -138,7 +139,7 @@ class DomainTester:
             done += records
         return other
 
-    def _operation(
+    def _operation[A: Struct](
         self, command: Command[A], args: A, by: Author, op_id: str | None
     ) -> decisions.Operation:
         self._operations += 1

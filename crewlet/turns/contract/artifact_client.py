@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from datetime import date
 from typing import Any
 
-from crewlet.turns.contract.domain_client import R, ToolClient
+from crewlet.turns.contract.domain_client import ToolClient
 
 
-class ArtifactClient(ToolClient[R]):
+class ArtifactClient[R](ToolClient[R]):
     """Each method takes the arguments of its tool `artifact_*` and returns the result as a dict.
 
     If the turn runs again, an equal write returns its earlier result. A rule that says no raises
@@ -35,7 +35,7 @@ class ArtifactClient(ToolClient[R]):
         return self._call("artifact_list", **filters)
 
 
-class DataClient(ToolClient[R]):
+class DataClient[R](ToolClient[R]):
     """The tools `data_query` and `data_write`. Each method returns the result as a dict.
 
     A condition is a text such as `status=open` or `score>=3`. A rule that says no raises

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Mapping
 from datetime import date
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 import msgspec
 
@@ -15,10 +15,8 @@ from crewlet.storage.statelog.refusals import refusal_from
 Reply: TypeAlias = dict[str, Any]
 AsyncReply: TypeAlias = Coroutine[Any, Any, Reply]
 
-R = TypeVar("R")
 
-
-class ToolClient(Generic[R]):
+class ToolClient[R]:
     """Base of a domain's client. `R` is AsyncReply in a coroutine, and Reply in a thread."""
 
     def __init__(self, call: Callable[[str, Mapping[str, Any]], R]) -> None:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from crewlet.turns.contract.domain_client import R, ToolClient
+from crewlet.turns.contract.domain_client import ToolClient
 
 
-class PageClient(ToolClient[R]):
+class PageClient[R](ToolClient[R]):
     """Each method takes the arguments of its tool `page_*` and returns the result as a dict.
 
     `page` is an id or `SPACE/Title`. If the turn runs again, an equal write returns its earlier

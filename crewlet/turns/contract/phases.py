@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, Protocol, Self, TypeVar
+from typing import Any, Final, Protocol, Self
 
 import msgspec
 from msgspec import UNSET, Struct, structs
@@ -31,7 +31,6 @@ MAX_LISTED: Final = 1000
 MAX_NAME: Final = 200
 MAX_REASON: Final = 500
 
-_S = TypeVar("_S", Round, ToolUse)
 _entered: ContextVar[Phase | None] = ContextVar("phase", default=None)
 _unfinished: Final = Tasks()
 
@@ -236,7 +235,7 @@ class Phase:
         if error is not None and not self._error_kind:
             self.fail(*_failure(error))
 
-    def _checked(self, item: _S) -> _S:
+    def _checked[S: (Round, ToolUse)](self, item: S) -> S:
         """Validate the values, and fill in the start time from the duration."""
         try:
             item = msgspec.convert(structs.asdict(item), type(item))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import reprlib
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, Final, TypeAlias, TypeVar, cast
+from typing import Any, Final, TypeAlias, cast
 
 import msgspec
 from msgspec import Struct
@@ -13,8 +13,6 @@ from msgspec import Struct
 from crewlet.common.task_arguments import as_json
 from crewlet.errors import StepFailed
 from crewlet.events.ids import derived_id
-
-T = TypeVar("T")
 
 MAX_NAME: Final = 200
 """Maximum characters of a step's name."""
@@ -135,7 +133,7 @@ def run_step_blocking(
     return _decoded(name, wait(lambda: _store(steps, step, result)), shape)
 
 
-def without_loop(call: Callable[[], Coroutine[Any, Any, T]]) -> T:
+def without_loop[T](call: Callable[[], Coroutine[Any, Any, T]]) -> T:
     """The `Wait` outside a node, where no call of `Steps` ever suspends."""
     try:
         call().send(None)

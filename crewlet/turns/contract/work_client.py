@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from crewlet.turns.contract.domain_client import R, ToolClient
+from crewlet.turns.contract.domain_client import ToolClient
 
 
-class WorkClient(ToolClient[R]):
+class WorkClient[R](ToolClient[R]):
     """Each method takes the arguments of its tool `work_*` and returns the result as a dict.
 
     If the turn runs again, an equal write returns its earlier result. A rule that says no raises

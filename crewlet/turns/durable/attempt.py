@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from actors.fleet.lease import Fenced, SeatLease
 from actors.ports import Clock
@@ -20,8 +20,6 @@ from crewlet.turns.contract.step import Begun, Steps, step_key
 from crewlet.turns.contract.turn import Outcome
 from crewlet.turns.durable.rows import MAX_STEPS, StepRow, TaskSteps, read_steps
 from crewlet.turns.pending import PendingTurn
-
-T = TypeVar("T")
 
 TRIES: Final = 30
 AGAIN_S: Final = 1.0
@@ -152,7 +150,7 @@ class AttemptSteps(Steps):
                 )
         return self._stored[task]
 
-    async def _retried(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def _retried[T](self, call: Callable[[], Awaitable[T]]) -> T:
         try:
             return await retry_until_answered(call, StoreUnavailable, tries=TRIES, pause_s=AGAIN_S)
         except (Fenced, StoreUnavailable) as error:

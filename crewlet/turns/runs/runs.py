@@ -225,7 +225,7 @@ class Runs:
             stored = await self._active.change(
                 run.handle, run.run_id, Adopted(self._node_id), touch=True
             )
-        except (NoRun, IllegalInput):
+        except NoRun, IllegalInput:
             return  # the turn that opened it has withdrawn it
         await self._finisher.worked(stored.run)
         if stored.run.over:

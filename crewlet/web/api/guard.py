@@ -192,7 +192,7 @@ async def json_body(request: Request, limit: int = BODY_BYTES) -> Any:
                 # Counted as it arrives, because a chunked body states no length.
                 if len(body) > limit:
                     raise Refused("too_large", f"a body has at most {limit} bytes")
-    except (TimeoutError, ClientDisconnect):
+    except TimeoutError, ClientDisconnect:
         raise Refused("timeout", f"the body did not arrive within {BODY_S:.0f} s") from None
     try:
         return msgspec.json.decode(body)

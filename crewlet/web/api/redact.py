@@ -16,7 +16,7 @@ from actors.admin import Caller, Refused
 from crewlet.common.redaction import HIDDEN, OWN_TOKEN, known_secrets, node_secrets, redacted
 from crewlet.framework.people import includes, is_local
 
-_TRACEBACK: Final = re.compile(rb'(?<=[{,]"traceback":")(?:[^"\\]++|\\.|(?!))++')
+_TRACEBACK: Final = re.compile(rb'(?<=[{,]"traceback":")(?:[^"\\]++|\\.)++')
 _TOKEN: Final = re.compile(OWN_TOKEN.pattern.encode())
 
 

@@ -19,7 +19,7 @@ UPLOAD_S: Final = 300.0
 async def form_args(request: Request) -> dict[str, Any]:
     """Each part with a file name is a file, and that name is its path."""
 
-    async def limited() -> AsyncGenerator[bytes, None]:
+    async def limited() -> AsyncGenerator[bytes]:
         size = 0
         async for chunk in request.stream():
             if (size := size + len(chunk)) > MAX_VERSION_BYTES + MIB:
@@ -30,7 +30,7 @@ async def form_args(request: Request) -> dict[str, Any]:
     try:
         async with asyncio.timeout(UPLOAD_S):
             form = await parser.parse()
-    except (TimeoutError, ClientDisconnect):
+    except TimeoutError, ClientDisconnect:
         raise Refused("timeout", f"the files did not arrive within {UPLOAD_S:.0f} s") from None
     except (MultiPartException, ValueError) as error:
         raise Refused("bad_args", f"the form cannot be read: {error}", exit=2) from None

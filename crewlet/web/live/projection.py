@@ -169,7 +169,7 @@ class Projection:
         self._feed = sorted((*self._feed, *added), key=lambda row: row.key)[-FEED:]
         for point in points:
             live = self._points.get(point.at) or Point(point.at)
-            self._points[point.at] = Point(*map(max, astuple(point), astuple(live)))
+            self._points[point.at] = Point(*map(max, astuple(point), astuple(live), strict=False))
 
     def set_spend(self, spend: Spend | None, until: datetime) -> None:
         """Take the history's total before `until`; later spend comes from the events."""

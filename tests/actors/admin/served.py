@@ -35,12 +35,12 @@ class Verbs:
         self.started = threading.Event()
         self.sent = 0
 
-    async def count(self, args: Count, caller: Caller) -> AsyncGenerator[object, None]:
+    async def count(self, args: Count, caller: Caller) -> AsyncGenerator[object]:
         for number in range(args.to):
             self.sent += 1
             yield {"number": number, "text": "x" * args.size}
 
-    async def follow(self, args: Nothing, caller: Caller) -> AsyncGenerator[object, None]:
+    async def follow(self, args: Nothing, caller: Caller) -> AsyncGenerator[object]:
         try:
             yield {"type": "first"}
             self.started.set()
@@ -48,7 +48,7 @@ class Verbs:
         finally:
             self.closed.set()
 
-    async def slow(self, args: Nothing, caller: Caller) -> AsyncGenerator[object, None]:
+    async def slow(self, args: Nothing, caller: Caller) -> AsyncGenerator[object]:
         try:
             self.started.set()
             await asyncio.Event().wait()
@@ -56,15 +56,15 @@ class Verbs:
         finally:
             self.closed.set()
 
-    async def refuse(self, args: Nothing, caller: Caller) -> AsyncGenerator[object, None]:
+    async def refuse(self, args: Nothing, caller: Caller) -> AsyncGenerator[object]:
         yield {"number": 1}
         raise Refused("no_mailbox", "there is no seat of this handle")
 
-    async def break_(self, args: Nothing, caller: Caller) -> AsyncGenerator[object, None]:
+    async def break_(self, args: Nothing, caller: Caller) -> AsyncGenerator[object]:
         raise RuntimeError("out of cheese")
         yield
 
-    async def explained(self, args: Nothing, caller: Caller) -> AsyncGenerator[object, None]:
+    async def explained(self, args: Nothing, caller: Caller) -> AsyncGenerator[object]:
         raise Explained("the broker did not answer")
         yield
 

@@ -92,7 +92,7 @@ def test_integers_of_any_size_stay_exact(tmp_path: Path):
     from actors.admin import Caller, Verb
     from tests.actors.admin.served import Nothing
 
-    async def big(args: Nothing, caller: Caller) -> AsyncGenerator[object, None]:
+    async def big(args: Nothing, caller: Caller) -> AsyncGenerator[object]:
         yield {"n": Raw(b"123456789012345678901234567890"), "f": Raw(b"1.10")}
 
     with served(tmp_path / "data", {"big": Verb(Nothing, big)}) as node:

@@ -111,7 +111,7 @@ def test_a_stop_waits_for_a_verb_that_ends_by_itself(tmp_path: Path):
     started, release = threading.Event(), asyncio.Event()
     rows: list[object] = []
 
-    async def last(args: Nothing, caller: Caller) -> AsyncGenerator[object, None]:
+    async def last(args: Nothing, caller: Caller) -> AsyncGenerator[object]:
         started.set()
         await release.wait()
         yield "done"

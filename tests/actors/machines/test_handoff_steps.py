@@ -6,8 +6,6 @@ was released or its owner's session has ended. Inputs may arrive at any time.
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
@@ -19,8 +17,6 @@ from actors.machines import handoff as h
 from actors.machines.handoff import Handoff, State
 from actors.machines.signals import IllegalInput
 from crewlet.testing.strategies import fences, give_ups, handoff_inputs, takes
-
-Asked = TypeVar("Asked", bound=h.Effect)
 
 
 class Node:
@@ -42,7 +38,7 @@ class Node:
     def awaits(self, kind: type[h.Effect]) -> bool:
         return any(isinstance(one, kind) for one in self.pending)
 
-    def answered(self, kind: type[Asked]) -> Asked | None:
+    def answered[Asked: h.Effect](self, kind: type[Asked]) -> Asked | None:
         """Remove and return the oldest outstanding effect of this kind."""
         found = next((one for one in self.pending if isinstance(one, kind)), None)
         if found is not None:

@@ -30,7 +30,7 @@ def post(url, body, tries=3):
         client.request("POST", f"/{path}", json.dumps(body), {"anthropic-version": "2023-06-01"})
         response = client.getresponse()
         text = response.read().decode()
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         if tries == 1:
             raise
         return post(url, body, tries - 1)

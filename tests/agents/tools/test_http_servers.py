@@ -65,7 +65,7 @@ async def served(*calls, token="right", listing=None, seen=None, **options):
             if status:
                 start = f"HTTP/1.1 {status} X\r\nconnection: close\r\n{headers}\r\n\r\n"
                 writer.write((start + body).encode())
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             pass
         writer.close()
 

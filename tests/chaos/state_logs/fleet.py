@@ -159,7 +159,7 @@ class LogFleet(Fleet):
             async with asyncio.timeout(PATIENCE_S):
                 status, _, text = (await reader.read()).partition(b"\r\n\r\n")
             return int(status.split()[1]), json.loads(text)
-        except (OSError, TimeoutError, ValueError, IndexError):
+        except OSError, TimeoutError, ValueError, IndexError:
             return 0, {}
         finally:
             writer.close()

@@ -64,7 +64,7 @@ class IdentityFleet(LogFleet):
             return await asyncio.to_thread(any_node.call, data, verb, args)
         except CallFailed as failed:
             return failed.failure.code
-        except (NotRunning, NoAnswer, OSError):
+        except NotRunning, NoAnswer, OSError:
             return None
 
     async def status(self, secret, line, body=None, node=None):

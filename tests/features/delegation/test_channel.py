@@ -89,7 +89,7 @@ def test_a_channel_only_moves_forward_and_closes_once(happens: list[Input]) -> N
         before = channel
         try:
             channel = step(before, given_)
-        except (ReplyRefused, Illegal):
+        except ReplyRefused, Illegal:
             continue
         assert ORDER[channel.state] >= ORDER[before.state]
         ends += channel.state == "closed" != before.state

@@ -43,7 +43,7 @@ class Script:
     name: str
     seat: str
     end: str
-    parent: "Script | None"
+    parent: Script | None
     rounds: list = field(default_factory=list)
 
     @property

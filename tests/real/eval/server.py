@@ -55,7 +55,7 @@ def repair(choice, call_id):
     try:
         call = json.JSONDecoder().raw_decode(text + "}}")[0]
         function = {"name": call["name"], "arguments": json.dumps(call["arguments"])}
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return
     calls = [{"id": call_id, "type": "function", "function": function}]
     choice["message"].update(content="", tool_calls=calls)

@@ -47,7 +47,7 @@ WantedBy=multi-user.target
 """
 # It runs in the root folder but not in the emulator, where compiling would take minutes.
 SET_UP = """
-python3 -m venv /opt/crewlet
+/usr/local/bin/python3 -m venv /opt/crewlet
 /opt/crewlet/bin/pip install --no-index --find-links /wheels 'crewlet[agents]'
 rm -r /wheels
 ln -s /opt/crewlet/bin/crewlet /usr/local/bin
@@ -73,8 +73,11 @@ def make_disk(folder, trials):
     without_wheels = (copy_of_source(folder / "source"), "thespian")
     run(*pip, "wheel", *pinned, "--no-deps", "--wheel-dir", folder, *without_wheels)
     (wheel,) = folder.glob("crewlet-*.whl")
-    for_debian = ("--python-version=3.11", "--only-binary=:all:", "--find-links", folder, *pinned)
+    for_debian = ("--only-binary=:all:", "--find-links", folder, *pinned)
     run(*pip, "download", *for_debian, "--dest", root / "wheels", f"{wheel}[agents]")
+    # Debian's own Python is too old for crewlet.
+    shutil.copytree(sys.base_prefix, root / "usr/local", dirs_exist_ok=True)
+    run("chroot", root, "ldconfig")
     (root / "trials").mkdir()
     for name in SHARED:
         shutil.copy(ROOT / name, root / "trials")

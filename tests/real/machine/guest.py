@@ -212,7 +212,7 @@ TRIALS = {trial.__name__: trial for trial in (service, example, podman)}
 def passes(name):
     try:
         TRIALS[name]()
-    except (AssertionError, subprocess.SubprocessError):
+    except AssertionError, subprocess.SubprocessError:
         traceback.print_exc()
         print(f"{name}: failed")
         Shell("root", "/")("journalctl -o cat -n 60; systemctl stop crewlet || true")

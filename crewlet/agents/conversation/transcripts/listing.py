@@ -104,7 +104,7 @@ async def turns_page(
 
 async def turns_back(
     transcripts: Transcripts, handle: str, conversation: str
-) -> AsyncGenerator[Span, None]:
+) -> AsyncGenerator[Span]:
     """The turns of a log, the latest first. Each is read only when it is asked for."""
     async for turn in (await transcripts.reader(handle, conversation)).turns():
         yield turn

@@ -336,7 +336,7 @@ def normalised(completion: Completion, names: Collection[str], nth: int) -> Mode
     if message.keys() & {"reasoning_content", "reasoning_details"}:
         message.pop("reasoning", None)  # vLLM and OpenRouter send the same text under both names
     if calls:
-        message["tool_calls"] = list(map(_passed_back, calls.values(), made))
+        message["tool_calls"] = list(map(_passed_back, calls.values(), made, strict=False))
     is_cut = finish_of(choice.finish_reason) == "cut"
     return ModelReply(
         message=message,

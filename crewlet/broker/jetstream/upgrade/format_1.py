@@ -21,7 +21,7 @@ import random
 import time
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import structlog
@@ -56,9 +56,6 @@ from crewlet.broker.jetstream.upgrade.format_4 import PURGED, RESHAPED
 from crewlet.broker.jetstream.upgrade.permissions import check_permissions
 from crewlet.broker.subjects import is_seat_mailbox, mailbox_of
 from crewlet.errors import BrokerRefused, StoreUnavailable
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 UNFINISHED: Final = "1"
 """The value of FORMAT_KEY from step 2 until step 5."""
@@ -274,7 +271,7 @@ def _refuse_readers(durables: Sequence[Durable]) -> None:
         )
 
 
-async def _each(step: str, items: Sequence[T], work: Callable[[T], Awaitable[R]]) -> list[R]:
+async def _each[T, R](step: str, items: Sequence[T], work: Callable[[T], Awaitable[R]]) -> list[R]:
     """Do the work for all items and log the progress. The first error ends it.
 
     It runs in batches: the server answers requests for information only while no change is
@@ -299,7 +296,7 @@ async def _each(step: str, items: Sequence[T], work: Callable[[T], Awaitable[R]]
     return results
 
 
-async def _with_retries(work: Callable[[T], Awaitable[R]], item: T) -> R:
+async def _with_retries[T, R](work: Callable[[T], Awaitable[R]], item: T) -> R:
     deadline = None
     while True:
         try:

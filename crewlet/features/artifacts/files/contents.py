@@ -8,7 +8,7 @@ import hashlib
 import secrets
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from actors.failpoints import reached
 from crewlet.broker.blobs import Blobs
@@ -22,8 +22,6 @@ from crewlet.features.artifacts.files.results import Contents
 from crewlet.framework.domains.parts import Access
 from crewlet.storage.statelog.answers import Written
 from crewlet.storage.statelog.domain import Rejected
-
-T = TypeVar("T")
 
 ON_THE_LOOP_BYTES: Final = 256 * 1024
 """More is hashed in a thread, so that turns and leases do not wait for it."""
@@ -133,7 +131,7 @@ def _has_secret(data: bytes) -> bool:
     return redacted_for_storage(text) != text
 
 
-async def _computed(function: Callable[[bytes], T], data: bytes) -> T:
+async def _computed[T](function: Callable[[bytes], T], data: bytes) -> T:
     if len(data) <= ON_THE_LOOP_BYTES:
         return function(data)
     return await asyncio.to_thread(function, data)

@@ -6,7 +6,7 @@ import asyncio
 import hashlib
 import secrets
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -44,8 +44,6 @@ from crewlet.sources.compose import bounded
 from crewlet.storage.statelog.answers import Answer, Freshness, Level, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import ReadRefused
-
-T = TypeVar("T")
 
 LOST_CHARS: Final = 1000
 
@@ -97,7 +95,7 @@ async def _losses(access: Access, new: AddVersion, written: Written) -> list[str
     asked = ShowArtifact(artifact=written.result["id"], version=before)
     try:
         old = (await access.read(questions.SHOW, asked)).value
-    except (ReadRefused, Rejected):  # the write has succeeded all the same
+    except ReadRefused, Rejected:  # the write has succeeded all the same
         return [f"this replaces all files of version {before}, which could not be compared"]
     found = []
     if lost := ", ".join(file.path for file in old.files if file.path not in new.files):
@@ -255,7 +253,7 @@ async def _holder(access: Access, login: str, level: Level) -> str:
     return f"{login}/{person.id}/{person.epoch}"
 
 
-def holding(answer: Answer[Any], value: T) -> Answer[T]:
+def holding[T](answer: Answer[Any], value: T) -> Answer[T]:
     """The same read with another value."""
     return replace(answer, value=value)
 

@@ -108,7 +108,7 @@ def _ordered(tables: Tables, store: Store, args: Select) -> tuple[int, list[_Pla
         try:
             last = json.decode(args.after, type=tuple[bool, Cell, int])
             places = [one for one in places if (one < last if down else one > last)]
-        except (MsgspecError, TypeError):
+        except MsgspecError, TypeError:
             why = "`after` must be the `next` of an answer with the same `order`"
             raise Rejected("bad_cursor", why) from None
     return total, sorted(places, reverse=down)

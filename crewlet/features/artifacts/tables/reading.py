@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec import MsgspecError, Struct, field, json, structs
 
@@ -19,8 +19,6 @@ from crewlet.features.artifacts.tables.columns import ID, KINDS, Cell, Columns, 
 from crewlet.features.artifacts.tables.csv_grid import BLANK, bad_file, read_grid
 from crewlet.features.artifacts.tables.spelling import DAY_ORDERS, MARKS, DayOrder, Mark
 from crewlet.storage.statelog.domain import Rejected
-
-T = TypeVar("T")
 
 MAX_FILE_BYTES: Final = 128 * 2**20
 
@@ -141,7 +139,7 @@ def _text_of(data: bytes, encoding: str) -> str:
     return text if fenced is None else fenced[1]
 
 
-def _at(line: int, check: Callable[[], T]) -> T:
+def _at[T](line: int, check: Callable[[], T]) -> T:
     try:
         return check()
     except Rejected as error:
@@ -273,7 +271,7 @@ def _unescaped(text: str) -> str:
     return text[1:] if text.startswith("'") and ESCAPED.match(text) else text
 
 
-def _agreed(possible: Sequence[Sequence[T]]) -> T | None:
+def _agreed[T](possible: Sequence[Sequence[T]]) -> T | None:
     """The convention of the columns that can be read in one way only, if they agree."""
     certain = {one[0] for one in possible if len(one) == 1}
     return certain.pop() if len(certain) == 1 else None
@@ -340,6 +338,6 @@ class Column:
         return read
 
 
-def _left(possible: Sequence[T], preferred: T | None, every: Sequence[T]) -> Sequence[T]:
+def _left[T](possible: Sequence[T], preferred: T | None, every: Sequence[T]) -> Sequence[T]:
     choices = possible or every
     return [preferred] if preferred is not None and preferred in choices else choices

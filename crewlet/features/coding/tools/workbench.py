@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec import structs
@@ -39,8 +39,6 @@ TIMED_OUT: Final = 124
 """The exit code of `timeout`."""
 
 _REFUSALS: Final = (Refusal, ValueError, GitFailed, Damaged, SeatBlocked)
-
-_A = TypeVar("_A")
 
 
 class Workbench:
@@ -234,7 +232,7 @@ def _has_limit(turn: Turn) -> bool:
     return agent is not None and bool(agent.max_tokens or agent.max_cost_usd)
 
 
-def _parsed(given: Mapping[str, Any], kind: type[_A], text: str = "") -> _A:
+def _parsed[A](given: Mapping[str, Any], kind: type[A], text: str = "") -> A:
     """`null` and '' mean that an argument is not given. The argument `text` may be empty, but
     not forgotten. Raises Refusal and ValidationError."""
     stated = {name: value for name, value in given.items() if value not in (None, "")}

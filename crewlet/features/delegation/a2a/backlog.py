@@ -34,7 +34,7 @@ async def backlog_of(host: Host, handle: str) -> Backlog:
         mailbox = topics.inbox_of(handle)
         states = [one for one in await host.broker.list(mailbox.topic) if one.mailbox == mailbox]
         oldest = await host.broker.peek(mailbox, MAX_BATCH)
-    except (BrokerError, StoreUnavailable):
+    except BrokerError, StoreUnavailable:
         return Backlog(is_partial=True)
     events = []
     for message in oldest:

@@ -58,7 +58,7 @@ class Auxiliary:
         budgets = [one for one in company.budgets if one.covers(handle, path)]
         try:
             usages = await self._budgets.usages(budgets)
-        except (StoreUnavailable, TimeoutError):
+        except StoreUnavailable, TimeoutError:
             return False
         return all(one.free >= KEPT_FOR_WORK * one.limit.ceiling for one in usages)
 

@@ -84,7 +84,7 @@ def lesson_in(
     """Return the lesson of an answer, or None. Raises Refused for an answer that is dropped."""
     try:  # models put JSON into a code block, or explain it
         found = msgspec.json.decode(answer[answer.find("{") : answer.rfind("}") + 1], type=_Answer)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeError, RecursionError:
         raise Refused("invalid", "the answer is not the JSON that was asked for") from None
     if found.lesson is None:
         return None

@@ -33,7 +33,7 @@ _NEXT_LINE: Final = rf"(?!{_REMEMBER}|{_MENTION}|{_SIGN_OFF})\S.*"
 _LINE: Final = re.compile(
     rf"^ {{0,3}}(?P<to>(?:(?:{_MENTION})[ ,:]{{1,4}}){{0,10}}){_REMEMBER}"
     # A list belongs to the paragraph before it, also after an empty line.
-    rf"(?P<text>.*(?:\n[ \t]*+{_NEXT_LINE}|\n[ \r]*\n[ \t]*{_ITEM}.*|(?!))*+)",
+    rf"(?P<text>.*(?:\n[ \t]*+{_NEXT_LINE}|\n[ \r]*\n[ \t]*{_ITEM}.*)*+)",
     re.IGNORECASE | re.MULTILINE,
 )
 _BLOCK: Final = re.compile(

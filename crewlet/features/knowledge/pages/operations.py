@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -24,8 +24,6 @@ from crewlet.framework.domains.seats import handle_of, known_handle
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
-
-Write = TypeVar("Write", CreatePage, ChangePage)
 
 
 async def declare(access: Access) -> None:
@@ -143,7 +141,7 @@ def _default_space(access: Access) -> str:
     return company.space_of(access.by.seat) or next(iter(outermost), "")
 
 
-def _with_handles(access: Access, args: Write) -> Write:
+def _with_handles[Write: (CreatePage, ChangePage)](access: Access, args: Write) -> Write:
     """Replace each name of a seat by its handle. A seat that has left can still be removed."""
     company = access.company
     by = access.by

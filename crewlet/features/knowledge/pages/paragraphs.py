@@ -7,7 +7,7 @@ from collections import defaultdict, deque
 from collections.abc import Sequence
 from typing import Final
 
-_PARAGRAPH: Final = re.compile(r"^[ \t\r]*+[^\n]++(?:\n[ \t\r]*+[^\n]++|(?!))*+", re.MULTILINE)
+_PARAGRAPH: Final = re.compile(r"^[ \t\r]*+[^\n]++(?:\n[ \t\r]*+[^\n]++)*+", re.MULTILINE)
 
 
 def paragraphs(body: str) -> list[tuple[int, str]]:

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
-from typing import TypeVar
 from weakref import WeakKeyDictionary
 
 from msgspec import Struct
@@ -29,9 +28,6 @@ from crewlet.storage.statelog.domain import Question, Rejected
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
 from crewlet.storage.statelog.search.one_off import Texts
 from crewlet.turns.contract.turn import Turn
-
-A = TypeVar("A", bound=Struct)
-R = TypeVar("R")
 
 
 class Skill(Struct, frozen=True, kw_only=True):
@@ -181,7 +177,9 @@ class Library:
         except BadSkill as error:
             return page, None, str(error)
 
-    async def _read(self, question: Question[A, R], args: A, *, exact: bool = False) -> R:
+    async def _read[A: Struct, R](
+        self, question: Question[A, R], args: A, *, exact: bool = False
+    ) -> R:
         """A linearizable read appends to the log, which is too much for the start of each turn."""
         service = self._host.state_logs
         if exact:

@@ -92,7 +92,7 @@ class EndpointEmbedder:
             vectors, tokens = _vectors(response, len(texts))
             ending = Ending(usage=Usage(tokens))
             return vectors
-        except (TextRefused, _NotBilled):
+        except TextRefused, _NotBilled:
             ending = Ending(error_kind="rejected")
             raise
         finally:

@@ -186,6 +186,6 @@ class _Comment:
         try:
             run = await self._host.runs.get(row.seat, row.request)
             await decide(self._host.runs, run, replace(verdict, at=max(verdict.at, run.opened_at)))
-        except (NoRun, IllegalInput):
+        except NoRun, IllegalInput:
             return False
         return True

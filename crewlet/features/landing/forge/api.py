@@ -199,6 +199,6 @@ async def _end_of(url: str) -> bytes:
         ):
             async for chunk in response.raise_for_status().aiter_bytes():
                 end = (end + chunk)[-LOG_END_BYTES:]
-    except (httpx.HTTPError, httpx.InvalidURL, TimeoutError):
+    except httpx.HTTPError, httpx.InvalidURL, TimeoutError:
         return b""
     return end

@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
 import structlog
@@ -21,8 +21,6 @@ from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.thread import marked, marker_in
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
-
-T = TypeVar("T")
 
 _NO_VERDICT: Final = ("COMMENTED", "COMMENT", "PENDING", "REQUEST_REVIEW")
 """The states of a review that only comments, is a draft or is asked for. Any other is a verdict,
@@ -308,7 +306,7 @@ class Forge(ABC):
         return await lists.whole(self.api, self._path + path, key, **query)
 
 
-async def if_allowed(read: Awaitable[T]) -> T | None:
+async def if_allowed[T](read: Awaitable[T]) -> T | None:
     """Return None if the token, the plan or the server's version does not have this read."""
     try:
         return await read

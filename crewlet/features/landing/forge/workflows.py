@@ -30,7 +30,7 @@ async def may_stay_silent(forge: Forge, base: str) -> bool:
         try:
             if always_starts(base64.b64decode(content).decode(), base):
                 return False
-        except (ValueError, yaml.YAMLError, RecursionError):
+        except ValueError, yaml.YAMLError, RecursionError:
             continue  # the forge cannot run it either
     return True
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence, Set
 from datetime import datetime
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -43,15 +43,12 @@ CHASED_FROM: Final = StoreTable(
 IDLE_SEATS: Final = 256
 """Seats without items or messages whose state is read too. A company may have 10,000."""
 
-A = TypeVar("A", bound=Struct)
-R = TypeVar("R", bound=Struct)
-
 
 def has_tracker(host: Host) -> bool:
     return any(domain.name == TRACKER for domain in host.state_logs.domains())
 
 
-async def read_tracker(host: Host, question: Question[A, R], args: A) -> R:
+async def read_tracker[A: Struct, R: Struct](host: Host, question: Question[A, R], args: A) -> R:
     """Include this node's own writes. A stricter read would append to the log at each look."""
     logs = host.state_logs
     fresh = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))

@@ -23,8 +23,8 @@ from crewlet.features.people.team.spans import Data, Span, data_of, line_end, li
 WIDTH: Final = 100
 
 _BREAK: Final = re.compile(r"\r\n|\r|\n")
-_DASH: Final = re.compile(r"(?:\s|#[^\r\n]*|&\S+|(?!))*+-")
-_COMMA: Final = re.compile(r"(?:\s|#[^\r\n]*|(?!))*+,")
+_DASH: Final = re.compile(r"(?:\s|#[^\r\n]*|&\S+)*+-")
+_COMMA: Final = re.compile(r"(?:\s|#[^\r\n]*)*+,")
 _COLON: Final = re.compile(r"\s*:")
 _SPACES: Final = re.compile(r"[ \t]*")
 _HEADER: Final = re.compile(r"(?:&\S+\s+)?([|>][-+0-9]*)")

@@ -71,7 +71,7 @@ _FIELDS: Final = msgspec.json.Decoder(_Fields)
 def counted(event: Added) -> Iterator[Counted]:
     try:
         body = _FIELDS.decode(event.body)
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         return  # any program may publish an event under these names
     if event.type == types.AGENT_TURN_COMPLETED:
         amounts = Amounts(turns=1, turn_ms=round(1000 * body.duration_s))

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import date, timedelta
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -29,8 +29,6 @@ OPEN_DAYS: Final = 3
 
 PURGED_AFTER: Final = timedelta(days=KEEP_DAYS + 2)
 """A record is written on its day or later, in some time zone. Readers go by its own date."""
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -156,8 +154,8 @@ class UsagePublisher:
         return _Seat(count, subject, *((0, b"") if entry is None else (entry.seq, entry.body)))
 
 
-def _decoded(entry: LogEntry | None, kind: type[T]) -> T | None:
+def _decoded[T](entry: LogEntry | None, kind: type[T]) -> T | None:
     try:
         return None if entry is None else msgspec.json.decode(entry.body, type=kind)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeError, RecursionError:
         return None

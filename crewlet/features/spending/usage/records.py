@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import date, datetime
 from operator import ge
-from typing import Final, Generic, TypeAlias, TypeVar
+from typing import Final, TypeAlias
 
 from msgspec import Struct, field
 from msgspec.structs import astuple
@@ -19,8 +19,6 @@ MAX_ENTRIES: Final = 200
 
 PROGRESS: Final = "progress"
 """The last segment of the subject of a node's `Progress`."""
-
-T = TypeVar("T")
 
 
 class Amounts(Struct, omit_defaults=True, gc=False):
@@ -39,10 +37,10 @@ class Amounts(Struct, omit_defaults=True, gc=False):
     turn_ms: int = 0
 
     def __add__(self, other: Amounts) -> Amounts:
-        return Amounts(*map(int.__add__, astuple(self), astuple(other)))
+        return Amounts(*map(int.__add__, astuple(self), astuple(other), strict=False))
 
     def covers(self, other: Amounts) -> bool:
-        return all(map(ge, astuple(self), astuple(other)))
+        return all(map(ge, astuple(self), astuple(other), strict=False))
 
 
 NOTHING: Final = Amounts()
@@ -50,7 +48,7 @@ NOTHING: Final = Amounts()
 Entries: TypeAlias = dict[str, Amounts]
 
 
-class SeatDay(Struct, Generic[T], frozen=True, kw_only=True):
+class SeatDay[T](Struct, frozen=True, kw_only=True):
     """What one node's event store has of one seat and day. `by` has the entries by dimension.
 
     `through` is the time of the latest event that it counts, in microseconds since 1970."""

@@ -52,6 +52,6 @@ class Answering(ItemQuestions):
         try:
             new = AddComment(key=key, text=redacted_for_storage(text))
             written = await self._host.state_logs.write(ADD_COMMENT, new, by=by)
-        except (CrewletError, ValueError):
+        except CrewletError, ValueError:
             return False
         return written.outcome != "unknown"

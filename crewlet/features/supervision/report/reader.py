@@ -6,7 +6,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import asdict, replace
 
@@ -65,8 +65,6 @@ _ITEM_ORDER: Final = {"asked": 1, "review": 2, "assigned": 3, "unassigned": 4, "
 _FOR_ITEMS: Final = ("blocked", "parts")
 _PASSING: Final = ("ask", "run", "check", "unread", "forge")
 """The codes of the waits for other items, and of those that end without a person."""
-
-T = TypeVar("T")
 
 
 class Reader:
@@ -309,7 +307,7 @@ class Reader:
                 self._miss(part, f"only the last {len(page.rows):,} were read")
         return [decode(bytes(row.event)) for row in reversed(page.rows) if row.event != NO_BODY]
 
-    async def _part(self, name: str, read: Awaitable[T]) -> T | None:
+    async def _part[T](self, name: str, read: Awaitable[T]) -> T | None:
         try:
             async with asyncio.timeout(PART_S):
                 return await read

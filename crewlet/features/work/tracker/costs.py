@@ -59,7 +59,7 @@ class ItemCosts:
                     surface="rest",
                     freshness=Freshness(level="stale", min_position=floor),
                 )
-        except (CrewletError, TimeoutError, ValueError):
+        except CrewletError, TimeoutError, ValueError:
             return None
         return ItemCost(**structs.asdict(answer.value))
 

@@ -44,7 +44,7 @@ async def read_item(logs: StateLogService, key: str, *, stale: bool = False) -> 
             return (await logs.read(questions.SHOW, asked, surface="seat")).value
         known = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
         return (await logs.read(questions.SHOW, asked, surface="rest", freshness=known)).value
-    except (Rejected, ValueError):
+    except Rejected, ValueError:
         return None
 
 
@@ -63,7 +63,7 @@ async def strangers_copy(logs: StateLogService, key: str) -> str:
         with suppress(Rejected):  # this node may not have the item yet
             return (await logs.read(STRANGERS_COPY, asked, surface="rest", freshness=known)).value
         return (await logs.read(STRANGERS_COPY, asked, surface="seat")).value
-    except (Rejected, ValueError):  # it was purged, or the key is malformed
+    except Rejected, ValueError:  # it was purged, or the key is malformed
         return ""
     except LogRefusal as error:
         raise StoreUnavailable(f"cannot read {key}: {error}") from error
@@ -85,7 +85,7 @@ async def read_surroundings(logs: StateLogService, key: str) -> Surroundings | N
         if not found.is_part:
             return found
         return (await logs.read(SURROUNDINGS, asked, surface="seat")).value
-    except (Rejected, ValueError):  # it was purged, or the key is malformed
+    except Rejected, ValueError:  # it was purged, or the key is malformed
         return None
     except LogRefusal as error:
         raise StoreUnavailable(f"cannot read {key}: {error}") from error

@@ -344,7 +344,7 @@ async def _as_known(access: Access, args: Show) -> Detail | None:
     known = Freshness(level="stale", min_position=access.service.floors.of(STREAM))
     try:
         return (await access.service.read(SHOW, args, surface="rest", freshness=known)).value
-    except (LogRefusal, Rejected):
+    except LogRefusal, Rejected:
         return None
 
 

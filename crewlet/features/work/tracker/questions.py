@@ -90,7 +90,7 @@ def _show(tables: Tables, args: Show) -> Detail:
         comments=_comments(tables, item, args),
         comment_count=tables.all("SELECT count(*) FROM comment WHERE item = ?", this)[0][0],
         history=[_entry(row, whole=False) for row in reversed(history)],
-        turns=[TurnView(*(*row[:-1], time_text(row[-1]))) for row in reversed(turns)],
+        turns=[_turn(*row) for row in reversed(turns)],
         cost=_cost(tables, args),
         budgets=covering(tables, item),
         parts_cost_usd=parts_cost(tables, item.id) if children else 0.0,
@@ -113,6 +113,12 @@ def _cost(tables: Tables, args: OneItem) -> Cost:
 
 def _related(items: Iterable[Item]) -> list[Related]:
     return [Related(item.key, item.title, item.state, item.assignee or None) for item in items]
+
+
+def _turn(
+    turn: str, seat: str, outcome: str, tokens: int, seconds: float, cost_usd: float, at_us: int
+) -> TurnView:
+    return TurnView(turn, seat, outcome, tokens, seconds, cost_usd, time_text(at_us))
 
 
 def _comments(tables: Tables, item: Item, args: Show) -> list[CommentView]:

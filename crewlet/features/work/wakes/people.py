@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 import structlog
@@ -37,7 +37,6 @@ NOTICES: Final = StoreTable[tuple[Delivery, Change, str] | None](
 )
 """None replaces a notice that was sent, so that a repeated wake tells no person twice."""
 
-T = TypeVar("T")
 
 log = structlog.get_logger(__name__)
 
@@ -141,7 +140,7 @@ def _key(delivery: Delivery, change: Change, handle: str) -> str:
     return derived_id(delivery.position, change.conversation, handle)
 
 
-async def _retried(call: Callable[[], Awaitable[T]]) -> T:
+async def _retried[T](call: Callable[[], Awaitable[T]]) -> T:
     while True:
         with suppress(StoreUnavailable):
             return await call()

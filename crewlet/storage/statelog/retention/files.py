@@ -9,12 +9,9 @@ import shutil
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
-from typing import IO, Final, ParamSpec, TypeVar
+from typing import IO, Final
 
 from actors.syscalls import flush_to_disk
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 CHUNK: Final = 1024 * 1024
 
@@ -43,7 +40,7 @@ class Scratch:
         if not self._threads:
             self._folder = None
 
-    async def run(self, call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    async def run[**P, T](self, call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Run a call that blocks."""
         if self._threads:
             return await asyncio.to_thread(call, *args, **kwargs)

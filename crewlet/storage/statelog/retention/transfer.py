@@ -194,7 +194,7 @@ class SnapshotClient:
                 head, _, chunk = answer.partition(b"\n")
                 try:
                     reply = msgspec.json.decode(head, type=Reply)
-                except (msgspec.MsgspecError, UnicodeDecodeError):
+                except msgspec.MsgspecError, UnicodeDecodeError:
                     raise TransferFailed("its reply is unreadable") from None
                 if reply.error:
                     raise TransferFailed(reply.error)

@@ -164,5 +164,5 @@ def _sealed(positions: list[NodePosition] | None, newest: NodePosition | None) -
 async def _read(name: str, keep_from: Awaitable[int]) -> Term:
     try:
         return Term(name, await keep_from)
-    except (StoreUnavailable, LogError):
+    except StoreUnavailable, LogError:
         return Term(name, None)

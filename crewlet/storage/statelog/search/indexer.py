@@ -6,19 +6,18 @@ import asyncio
 import dataclasses
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
+from msgspec import Struct
 
 from actors.tasks import cancel_and_wait
 from crewlet.common.chores import Chore, Chores
 from crewlet.storage.statelog.corpus import Found
-from crewlet.storage.statelog.domain import A, Question, R, Row, Tables
+from crewlet.storage.statelog.domain import Question, Row, Tables
 from crewlet.storage.statelog.search.index import SearchIndex
 from crewlet.storage.statelog.search.meaning import Indexed, Similarities
 from crewlet.storage.statelog.store import Store
-
-T = TypeVar("T")
 
 log = structlog.get_logger(__name__)
 
@@ -31,7 +30,7 @@ CATCH_UP_S: Final = 0.5
 RETRY_S: Final = 5.0
 
 
-def with_index(
+def with_index[A: Struct, R](
     question: Question[A, R],
     index: SearchIndex,
     seen: list[Found] | None = None,
@@ -105,7 +104,7 @@ class Indexer:
         """Return the group, title and body that the rows have now."""
         return await self._store.read(lambda tables: tables.one(self._index.corpus.document, (id,)))
 
-    async def read(
+    async def read[A: Struct, R, T](
         self, question: Question[A, R], args: A, read: Callable[[Question[A, R]], Awaitable[T]]
     ) -> T:
         """Ask a question. If it searched an index that is behind, wait briefly and ask again."""

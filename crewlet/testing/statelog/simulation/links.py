@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from actors.fleet.lease import Fence
 from crewlet.broker import logs
@@ -16,8 +16,6 @@ from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.testing.statelog.simulation.audit import Audit
 from crewlet.testing.statelog.simulation.steps import Life
 from crewlet.testing.statelog.simulation.world import World
-
-T = TypeVar("T")
 
 LATE_S: Final = 8.0
 """The longest time that a request is on its way after its caller has given up."""
@@ -40,7 +38,7 @@ class Link:
     def is_cut(self) -> bool:
         return not self.life.alive or ("cut", self.node) in self.world.active
 
-    async def call(
+    async def call[T](
         self, act: Callable[[], T], silence: type[CrewletError], within_s: float = TIMEOUT_S
     ) -> T:
         """Run `act` at the broker. If no answer arrives, raise `silence` after `within_s`."""
@@ -54,7 +52,7 @@ class Link:
             await sleep(self.delay_s())
             try:
                 result = act()
-            except (NoQuorum, StoreUnavailable):
+            except NoQuorum, StoreUnavailable:
                 await sleep(within_s)
                 raise
             except CrewletError:
@@ -165,7 +163,7 @@ class FaultyLogs:
     async def set_capacity(self, stream: str, max_bytes: int) -> None:
         raise NotImplementedError("the simulated log keeps its capacity")
 
-    async def _read(self, find: Callable[[StoredLog], T]) -> T:
+    async def _read[T](self, find: Callable[[StoredLog], T]) -> T:
         def read() -> T:
             if (old := self._world.old_logs.get(self._node)) is None:
                 return find(self._leader())

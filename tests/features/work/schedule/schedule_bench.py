@@ -6,7 +6,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from datetime import UTC, datetime, timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 from actors.fleet.lease import Fence, SeatLease, Session
 from crewlet import topics
@@ -18,8 +18,6 @@ from crewlet.events.bodies import ScheduledTask, ScheduledTaskFired
 from crewlet.features.work.schedule.scheduler import Scheduler
 from crewlet.queue import Publisher
 from crewlet.testing import MemoryBroker, run_virtual
-
-T = TypeVar("T")
 
 FOR_EVER = float("inf")
 
@@ -134,7 +132,7 @@ def _lease() -> SeatLease:
     return SeatLease(Fence("worker:scheduler", 1, 1), session, 1)
 
 
-def in_a_world(
+def in_a_world[T](
     text: str, start: datetime, play: Callable[[World], Coroutine[Any, Any, T]], *, seed: int = 0
 ) -> T:
     async def main() -> T:

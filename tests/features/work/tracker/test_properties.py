@@ -47,7 +47,7 @@ class Item:
     key: str = ""
     state: str = "todo"
     assignee: str | None = None
-    parent: "Item | None" = None
+    parent: Item | None = None
     blocked_by: frozenset = frozenset()
     labels: frozenset = frozenset()
     comments: int = 0
@@ -168,7 +168,7 @@ def racing_records(rng, count):
         name, args = command(rng, keys[-7:])
         try:
             flying.append(board.draft(name, **args))
-        except (Rejected, AssertionError):  # refused, or nothing to change
+        except Rejected, AssertionError:  # refused, or nothing to change
             continue
         while len(flying) > rng.randrange(4):
             landed.append(flying.pop(rng.randrange(len(flying))))

@@ -20,8 +20,8 @@ from crewlet.features.knowledge.pages.folder import page_file
 from crewlet.features.knowledge.pages.folder.file_names import INDEX_STEMS, SUFFIXES
 from crewlet.features.knowledge.pages.folder.scan import Local
 
-_LABEL: Final = r"(?:[^\[\]\n]|\[[^\[\]\n]{0,100}+\]|(?!)){0,500}+"
-_TARGET: Final = r"<[^<>\n]{1,500}+>|(?:[^\s()\\]|\\.|\([^\s()]{0,100}+\)|(?!)){1,500}+"
+_LABEL: Final = r"(?:[^\[\]\n]|\[[^\[\]\n]{0,100}+\]){0,500}+"
+_TARGET: Final = r"<[^<>\n]{1,500}+>|(?:[^\s()\\]|\\.|\([^\s()]{0,100}+\)){1,500}+"
 _TITLE: Final = r"""(?: ++(?:"[^"]{0,200}+"|'[^']{0,200}+'|\([^()]{0,200}+\)))?"""
 _LINK: Final = re.compile(
     r"``[^`]++``|`[^`]++`"

@@ -8,13 +8,11 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import permutations
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.git.diff import Diff, diff_of
 from crewlet.features.landing.checks.git.listing import Entry, tree_with
-
-T = TypeVar("T")
 
 Span: TypeAlias = tuple[str, str]
 """The commits before and after a change."""
@@ -43,7 +41,7 @@ async def combined(repository: Repository, spans: Iterable[Span], *, binary: boo
     return diffs
 
 
-def joined(changes: Sequence[tuple[T, T]]) -> list[tuple[T, T]]:
+def joined[T](changes: Sequence[tuple[T, T]]) -> list[tuple[T, T]]:
     """Join each change with one that continues it. What ends as it began is left out."""
     left = list(changes)
     while pair := _continued(left):
@@ -53,6 +51,6 @@ def joined(changes: Sequence[tuple[T, T]]) -> list[tuple[T, T]]:
     return [(old, new) for old, new in dict.fromkeys(left) if old != new]
 
 
-def _continued(changes: Sequence[tuple[T, T]]) -> tuple[int, int] | None:
+def _continued[T](changes: Sequence[tuple[T, T]]) -> tuple[int, int] | None:
     pairs = permutations(range(len(changes)), 2)
     return next(((a, b) for a, b in pairs if changes[a][1] == changes[b][0]), None)

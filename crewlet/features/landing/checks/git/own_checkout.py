@@ -119,7 +119,7 @@ class OwnCheckout:
             try:
                 await asyncio.to_thread(self._write_journal, old, new, paths)
                 await asyncio.to_thread(self._merge, old, new, lock)
-            except (GitFailed, OSError):
+            except GitFailed, OSError:
                 await self._recover()
                 raise
             await self._flush(paths)
@@ -333,7 +333,7 @@ def _link(source: Path, to: Path) -> None:
         os.link(source, to, follow_symlinks=False)
     except FileExistsError:
         raise
-    except (OSError, NotImplementedError):  # another disk, or one without hard links
+    except OSError, NotImplementedError:  # another disk, or one without hard links
         shutil.copy2(source, to, follow_symlinks=False)
 
 

@@ -36,7 +36,7 @@ async def _checkouts_among(repository: Repository, folders: Iterable[Path]) -> s
     for folder in folders:
         try:
             roots[folder] = await _roots_of(folder / ".git")
-        except (GitFailed, OSError):
+        except GitFailed, OSError:
             unknown.add(folder)
     if not (asked := "".join(f"{root}\n" for some in roots.values() for root in some)):
         return unknown

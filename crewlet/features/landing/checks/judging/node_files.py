@@ -161,7 +161,7 @@ def _imports(source: bytes) -> Iterator[tuple[int, str]]:
     try:
         with warnings.catch_warnings(action="ignore"):
             tree = ast.parse(source)
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):

@@ -57,7 +57,7 @@ def _recipes(path: str, text: str, commands: str) -> str:
 def _as_makefile(package: str) -> str:
     try:
         scripts = json.loads(package)["scripts"].items()
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except ValueError, LookupError, TypeError, AttributeError, RecursionError:
         return ""
     return "\n".join(f"{name}:\n\t{command}" for name, command in scripts)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
-from typing import TypeVar
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -45,9 +44,6 @@ from crewlet.turns.attempt import STOPPED
 from crewlet.turns.cancelled import has_cancelled
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.runs.request import Verdict
-
-A = TypeVar("A", bound=Struct)
-R = TypeVar("R")
 
 
 class Holds:
@@ -252,7 +248,7 @@ class Holds:
         rest = await self._changes(key, start_of(page.next or "")) if page.more else []
         return [*page.changes, *rest]
 
-    async def _read(self, question: Question[A, R], args: A) -> R:
+    async def _read[A: Struct, R](self, question: Question[A, R], args: A) -> R:
         logs = self._host.state_logs
         if self._exact:
             return (await logs.read(question, args, surface="seat")).value

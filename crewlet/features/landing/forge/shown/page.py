@@ -23,7 +23,7 @@ _PART: Final = re.compile(
         |[^>][^\t\n\f />=]*+
          (?:[\t\n\f ]*+=[\t\n\f ]*+(?:"[^"\0]*+"|'[^'\0]*+'|(?!["'])[^\t\n\f >]*+)
            |(?![\t\n\f ]*+=))
-        |(?!))*+)>
+        )*+)>
     |<(?:!(?!--)|\?|/(?![a-z]))[^>]*+>
     |(?P<unclosed>.+)""",
     re.ASCII | re.DOTALL | re.IGNORECASE | re.VERBOSE,
