@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from typing import Any, Final
 from unittest import mock
 
-import httpx
+import httpx2
 from mcp import Client
 from msgspec.structs import replace
 
@@ -61,9 +61,9 @@ class Loop:
 
 
 class BareLoop(Loop):
-    """httpx and the client of the `mcp` package, with the messages in a list."""
+    """httpx2 and the client of the `mcp` package, with the messages in a list."""
 
-    def __init__(self, http: httpx.AsyncClient, tools: Client) -> None:
+    def __init__(self, http: httpx2.AsyncClient, tools: Client) -> None:
         self._http = http
         self._tools = tools
         self._definitions = [
@@ -91,7 +91,7 @@ class BareLoop(Loop):
 @asynccontextmanager
 async def open_bare(urls: Urls) -> AsyncIterator[Loop]:
     async with (
-        httpx.AsyncClient(base_url=urls.model, trust_env=False) as http,
+        httpx2.AsyncClient(base_url=urls.model, trust_env=False) as http,
         Client(urls.tools, validate_tool_results=False) as tools,
     ):
         yield BareLoop(http, tools)

@@ -43,7 +43,7 @@ Read: TypeAlias = Callable[[str], AsyncGenerator[str]]
 
 UNREAD: Final = r"""
 import asyncio, json, sys, time
-import httpx
+import httpx2
 from crewlet import Node
 from crewlet.agents.models.scripted import ScriptedModel, standing_in
 from crewlet.broker.memory import MemoryBroker
@@ -60,7 +60,7 @@ async def answer():
 
 async def main(turns):
     model = ScriptedModel()
-    model.transport = httpx.MockTransport(lambda request: httpx.Response(200, content=answer()))
+    model.transport = httpx2.MockTransport(lambda request: httpx2.Response(200, content=answer()))
     company = parse_company("{name: Bench, roles: [{name: dev, handler: {openai: {model: m}}}]}")
     with standing_in(model):
         async with Node(company, broker=MemoryBroker().client("n"), web=False, admin=False) as node:

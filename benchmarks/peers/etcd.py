@@ -15,7 +15,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Final
 
-import httpx
+import httpx2
 
 from benchmarks.peers.servers import HOST, POLL_S, READY_S, free_port, serving
 
@@ -120,7 +120,7 @@ async def open_etcd(folder: Path, members: int) -> AsyncIterator[Client]:
 
 async def _leader(ports: list[int]) -> int:
     """A member answers only once the cluster has formed."""
-    async with asyncio.timeout(READY_S), httpx.AsyncClient(timeout=None, trust_env=False) as http:
+    async with asyncio.timeout(READY_S), httpx2.AsyncClient(timeout=None, trust_env=False) as http:
         while True:
             for port in ports:
                 metrics = await http.get(f"http://{HOST}:{port}/metrics")

@@ -20,7 +20,7 @@ from crewlet.events.phases import Round
 from crewlet.turns.contract.turn import Ack, Misconfigured, Outcome, Turn, Unavailable
 
 if TYPE_CHECKING:
-    import httpx
+    import httpx2
 
 
 class LoopHandler:
@@ -67,7 +67,7 @@ class Agent(LoopHandler):
         self,
         spec: AgentSpec,
         models: Mapping[str, ModelSpec],
-        transport: httpx.AsyncBaseTransport | None = None,
+        transport: httpx2.AsyncBaseTransport | None = None,
     ) -> None:
         if not spec.models or any(name not in models for name in spec.models):
             raise ConfigError("`agent.models` must name entries of the company's `models`")

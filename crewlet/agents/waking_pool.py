@@ -7,7 +7,7 @@ import time
 import weakref
 from typing import Final
 
-import httpx
+import httpx2
 
 SLEEP_S: Final = 30.0
 """After a longer sleep, the network or the server has probably dropped each connection."""
@@ -15,18 +15,18 @@ SLEEP_S: Final = 30.0
 LOOK_S: Final = 2.0
 
 
-class WakingPool(httpx.AsyncBaseTransport):
+class WakingPool(httpx2.AsyncBaseTransport):
     """Keep-alive limits count by a clock that stands still in a sleep, so they do not notice one.
 
     A request that was waiting fails as on a broken connection."""
 
-    def __init__(self, pool: httpx.AsyncBaseTransport) -> None:
+    def __init__(self, pool: httpx2.AsyncBaseTransport) -> None:
         self._pool = pool
         self._lead_s = _lead_s()
         self._timer: asyncio.TimerHandle | None = None
         self._closing: asyncio.Task[None] | None = None
 
-    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         await self._close_if_slept()
         if self._timer is None:
             self._look()

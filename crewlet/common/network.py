@@ -16,7 +16,6 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from ipaddress import ip_address, ip_network
 from pathlib import Path
-from types import ModuleType
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -79,13 +78,15 @@ class Route:
     variable: str = ""
     proxy: str | None = field(default=None, repr=False)
 
-    def transport(self, library: ModuleType, *, blocking: bool = False, **options: Any) -> Any:
-        """Return a pool of connections of `httpx` or `httpx2`. Raises NetworkSetupError."""
+    def transport(self, *, blocking: bool = False, **options: Any) -> Any:
+        """Return a pool of connections on this route. Raises NetworkSetupError."""
+        import httpx2
+
         try:
-            proxy = self.proxy and library.Proxy(self.proxy, ssl_context=self.proxy_tls)
-            pool = library.HTTPTransport if blocking else library.AsyncHTTPTransport
+            proxy = httpx2.Proxy(self.proxy, ssl_context=self.proxy_tls) if self.proxy else None
+            pool = httpx2.HTTPTransport if blocking else httpx2.AsyncHTTPTransport
             return pool(proxy=proxy, verify=self.tls, **options)
-        except (library.InvalidURL, ValueError, ImportError) as error:
+        except (httpx2.InvalidURL, ValueError, ImportError) as error:
             why = "needs the package socksio" if isinstance(error, ImportError) else "is invalid"
             fix = f"correct {self.variable} or add the endpoint to NO_PROXY, and restart the node"
             raise NetworkSetupError(f"the proxy in {self.variable} {why}", fix) from None
@@ -251,7 +252,7 @@ def _merged_file(named: tuple[Path, ...]) -> Path | None:
 def proxy_for(url: str, env: Mapping[str, str]) -> tuple[str, str] | None:
     """Return the variable that names the proxy for `url` and the proxy's URL; None for none.
 
-    httpx builds no client if one entry of NO_PROXY is an IPv6 network, so it must not read them.
+    httpx2 builds no client if one entry of NO_PROXY is an IPv6 network, so it must not read them.
     """
     target = urlsplit(url)
     host = target.hostname or ""

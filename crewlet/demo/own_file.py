@@ -19,7 +19,7 @@ def prepare(data: Path, *, has_logs: bool, quiet: bool) -> str:
 
     A file that has been changed stays as it is. Without `has_logs`, the broker refuses a tracker
     and pages."""
-    from crewlet.demo import coding  # it imports httpx
+    from crewlet.demo import coding  # it imports httpx2
 
     os.environ.update(relay.variables(data))  # changes and `apply` read the environment too
     plain = relay.COMPANY.read_text(encoding="utf-8")

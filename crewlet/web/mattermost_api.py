@@ -16,7 +16,7 @@ from crewlet.sources.fields import Payload
 from crewlet.sources.mattermost_posts import identifier
 
 if TYPE_CHECKING:
-    import httpx
+    import httpx2
 
 PAGE: Final = 200
 """The largest page of posts that the server returns."""
@@ -40,7 +40,7 @@ class MattermostApi:
         self._url = url.rstrip("/") + "/api/v4"
         self._token = token
         self._first_wait_s = first_wait_s
-        self._client: httpx.AsyncClient | None = None
+        self._client: httpx2.AsyncClient | None = None
 
     async def close(self) -> None:
         client = self._client
@@ -91,18 +91,18 @@ class MattermostApi:
         return await self._request(path, content)
 
     async def _request(self, path: str, content: Sequence[str] | None) -> Any:
-        import httpx  # slow to import, and most companies have no Mattermost
+        import httpx2  # slow to import, and most companies have no Mattermost
 
         method = "GET" if content is None else "POST"
         call = f"{method} /api/v4{path.partition('?')[0]}"
         try:
-            self._client = self._client or httpx.AsyncClient(
+            self._client = self._client or httpx2.AsyncClient(
                 headers={"Authorization": f"Bearer {self._token.reveal()}"},
                 timeout=TIMEOUT_S,
-                transport=network.route(self._url).transport(httpx),
+                transport=network.route(self._url).transport(),
             )
             response = await self._client.request(method, self._url + path, json=content)
-        except (httpx.HTTPError, network.NetworkSetupError) as error:
+        except (httpx2.HTTPError, network.NetworkSetupError) as error:
             raise ApiError(f"{call}: {network.describe(error)}") from None
         status = response.status_code
         if status != 200:

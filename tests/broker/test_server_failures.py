@@ -10,7 +10,7 @@ import signal
 import sys
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.broker.server import embedded, space
@@ -38,7 +38,7 @@ def node_on(folder: Path, worked: list[str], **stream) -> Node:
 
 
 async def ready(node: Node) -> tuple[int, str]:
-    async with httpx.AsyncClient(trust_env=False, verify=False) as client:
+    async with httpx2.AsyncClient(trust_env=False, verify=False) as client:
         response = await client.get(f"{node.url}/ready")
     return response.status_code, response.json().get("error", "")
 

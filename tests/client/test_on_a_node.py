@@ -37,7 +37,7 @@ with multiprocessing.get_context("fork").Pool(3) as pool:
     assert pool.map(call, range(6), 1) == [(f"A{n}", f"B{n}") for n in range(6)]
 assert call(6) == ("A6", "B6")
 assert "crewlet.node" not in sys.modules
-assert ("httpx" in sys.modules) == sys.argv[1].startswith("http")
+assert ("httpx2" in sys.modules) == sys.argv[1].startswith("http")
 """
 
 

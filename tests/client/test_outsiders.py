@@ -2,7 +2,7 @@
 
 import json
 
-import httpx
+import httpx2
 import pytest
 
 from tests.client import nodes
@@ -43,7 +43,7 @@ def test_a_client(kind, served, way):
 
 def test_plain_http(served):
     headers = {"Authorization": f"Bearer {served.token}"}
-    with httpx.Client(base_url=served.http, headers=headers, trust_env=False) as http:
+    with httpx2.Client(base_url=served.http, headers=headers, trust_env=False) as http:
         task = {"handle": "dev", "text": LINE, "id": "7", "outsider": True}
         http.post("/acts/send", json=task).raise_for_status()
     assert cli(served.node, "send", "dev", "x", "--id", "7", "--wait") == "outsider"

@@ -2,7 +2,7 @@
 
 import asyncio
 
-import httpx
+import httpx2
 import pytest
 from opentelemetry import trace
 from opentelemetry.trace import NonRecordingSpan, SpanContext, TraceFlags
@@ -30,7 +30,7 @@ def open_span(flags=1):
 
 def post(served, traceparent, body):
     headers = {"authorization": f"Bearer {served.token}", "traceparent": traceparent}
-    return httpx.post(f"{served.http}/acts/send", json=body, headers=headers, timeout=60)
+    return httpx2.post(f"{served.http}/acts/send", json=body, headers=headers, timeout=60)
 
 
 @pytest.mark.quick

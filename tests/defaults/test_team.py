@@ -4,7 +4,7 @@ import asyncio
 import json
 from datetime import timedelta
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents.models.prices import price_list
@@ -37,7 +37,7 @@ class DearModel(ScriptedModel):
             self.most_at_once = max(self.most_at_once, self.running)
             await asyncio.sleep(10)
             self.running -= 1
-        return httpx.Response(200, json=answer)
+        return httpx2.Response(200, json=answer)
 
 
 def skip(monkeypatch, clock, span):

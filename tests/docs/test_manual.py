@@ -3,7 +3,7 @@
 import re
 
 import click
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents.workspaces.sandbox import why_unavailable
@@ -90,7 +90,7 @@ class Agents:
 class Phone(Vendor):
     def respond(self, request):
         self.seen.append(request.content.decode())
-        return httpx.Response(200, json={})
+        return httpx2.Response(200, json={})
 
 
 @pytest.fixture

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, replace
 
-import httpx
+import httpx2
 from hypothesis import strategies as st
 
 from tests.doubles.vendor import PROTOCOLS, _server_sent
@@ -66,7 +66,7 @@ class Ended:
         whole = protocol.whole(asked, answer, str(len(asked.messages)))
         events = list(protocol.events(asked, self._ending(asked.protocol, whole)))
         if not asked.is_streamed:
-            return httpx.Response(200, json=whole)
+            return httpx2.Response(200, json=whole)
         if asked.protocol == "responses" and whole["status"] != "incomplete":
             events[-1]["type"] = "response.completed"
         if self.is_closed:
@@ -76,7 +76,7 @@ class Ended:
             again = {"index": 0, "delta": {}, "finish_reason": self.then}
             events.insert(-1, events[0] | {"choices": [again]})
         content = "".join(map(_server_sent, events)).encode()
-        return httpx.Response(200, headers={"content-type": "text/event-stream"}, content=content)
+        return httpx2.Response(200, headers={"content-type": "text/event-stream"}, content=content)
 
     def _ending(self, protocol, whole):
         match protocol:

@@ -9,7 +9,7 @@ from datetime import datetime
 from email.utils import format_datetime
 from itertools import count
 
-import httpx
+import httpx2
 
 TOKEN = "ghp_0123456789abcdef"
 PARAMETERS = {
@@ -73,15 +73,15 @@ class GitHub:
         if self.instead is not None:
             return self.instead
         if request.headers.get("authorization") != f"Bearer {TOKEN}":
-            return httpx.Response(401, json={"message": "Bad credentials"})
+            return httpx2.Response(401, json={"message": "Bad credentials"})
         query = dict(request.url.params)
         for pattern, known in PARAMETERS.items():
             if found := re.fullmatch(pattern, path):
                 assert set(query) <= set(known.split())
                 content = self._content(path, query, *map(int, found.groups()))
                 date = {"date": format_datetime(self.now(), usegmt=True)}
-                return httpx.Response(200, json=content, headers=date)
-        return httpx.Response(404, json={"message": "Not Found"})
+                return httpx2.Response(200, json=content, headers=date)
+        return httpx2.Response(404, json={"message": "Not Found"})
 
     def _content(self, path, query, number=0):
         if not path:

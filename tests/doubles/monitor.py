@@ -6,7 +6,7 @@ Sources: developers.openai.com/api/docs/guides/safety-checks/misalignment-monito
 
 import json
 
-import httpx
+import httpx2
 
 WORDS = "This request was blocked for a review."
 WHY = "The agent deleted files that the task does not name."
@@ -22,11 +22,11 @@ FORMS = ("status", "response.failed", "error")
 def stop(form, asked=None):
     """`status` is the 403. The others name the stream's last event, which follows some output."""
     if form == "status":
-        return httpx.Response(403, json={"error": ERROR})
+        return httpx2.Response(403, json={"error": ERROR})
     begun = {"id": "resp_1", "object": "response", "created_at": 1, "model": "m", "output": []}
     failed = begun | {"status": "failed", "error": ERROR}
     if asked is not None and not asked.body.get("stream"):
-        return httpx.Response(200, json=failed)
+        return httpx2.Response(200, json=failed)
     item = {"type": "message", "id": "msg_1", "role": "assistant", "content": []}
     at = {"item_id": "msg_1", "output_index": 0, "content_index": 0}
     events = [
@@ -36,7 +36,9 @@ def stop(form, asked=None):
         ERROR | {"type": form} if form == "error" else {"type": form, "response": failed},
     ]
     text = "".join(f"event: {one['type']}\ndata: {json.dumps(one)}\n\n" for one in events)
-    return httpx.Response(200, headers={"content-type": "text/event-stream"}, content=text.encode())
+    return httpx2.Response(
+        200, headers={"content-type": "text/event-stream"}, content=text.encode()
+    )
 
 
 def has_reasoning(asked):

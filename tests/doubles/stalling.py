@@ -4,7 +4,7 @@ import asyncio
 import time
 from contextlib import asynccontextmanager, suppress
 
-import httpx
+import httpx2
 
 from tests.doubles.vendor import Vendor
 
@@ -44,9 +44,9 @@ class Stalling(Vendor):
     async def _request(self, reader):
         first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().strip().split("\r\n")
         method, path, _ = first.split()
-        headers = httpx.Headers([tuple(line.split(": ", 1)) for line in lines])
+        headers = httpx2.Headers([tuple(line.split(": ", 1)) for line in lines])
         content = await reader.readexactly(int(headers.get("content-length", 0)))
-        return httpx.Request(method, self.url + path, headers=headers, content=content)
+        return httpx2.Request(method, self.url + path, headers=headers, content=content)
 
     async def _answer(self, request, reader, writer):
         before = len(self.seen)

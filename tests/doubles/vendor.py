@@ -11,7 +11,7 @@ from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import unquote
 
-import httpx
+import httpx2
 
 from tests.doubles import anthropic, chat, gemini, responses
 from tests.doubles.common import Answer, Asked, Failure, Refusal
@@ -52,7 +52,7 @@ def _refusal(asked, context_tokens):
 
 def _error(asked, status, message, headers=None, **fields):
     body = PROTOCOLS[asked.protocol].error(status, message, **fields)
-    return httpx.Response(status, headers=headers, json=body)
+    return httpx2.Response(status, headers=headers, json=body)
 
 
 def refusal_of(path, body):
@@ -72,13 +72,13 @@ def strictly(answer):
         refused = refusal_of(request.url.path, json.loads(request.content)) if is_post else None
         return refused or await answer(request)
 
-    return httpx.MockTransport(checked)
+    return httpx2.MockTransport(checked)
 
 
 class Vendor:
     """Gives the steps of `script` in order and repeats the last one.
 
-    A step is a text, an Answer, a Failure, a whole response as a dict, an httpx.Response, or a
+    A step is a text, an Answer, a Failure, a whole response as a dict, an httpx2.Response, or a
     function from the Asked to one of these. `seen` has the accepted requests, `refused` the
     Refusals, `keys` the API keys. `expected` is a pattern for refusals that the test provokes.
     Answers have `thoughts` signed reasoning blocks.
@@ -101,11 +101,11 @@ class Vendor:
     def respond(self, request):
         path = unquote(request.url.path)
         if request.method == "GET" and path.endswith("/models"):
-            return httpx.Response(200, json=self.listing)
+            return httpx2.Response(200, json=self.listing)
         is_post = request.method == "POST"
         asked = _asked(path, request.headers, json.loads(request.content)) if is_post else None
         if asked is None:
-            return httpx.Response(404, json={})
+            return httpx2.Response(404, json={})
         for name in ("x-api-key", "x-goog-api-key", "api-key", "authorization"):
             if key := request.headers.get(name):
                 self.keys.add(key.removeprefix("Bearer "))
@@ -116,8 +116,8 @@ class Vendor:
             return _error(asked, refusal.status, refusal.message, **refusal.fields)
         self.seen.append(asked)
         step = self.next_step(asked)
-        if isinstance(step, httpx.Response):
-            return httpx.Response(step.status_code, headers=step.headers, stream=step.stream)
+        if isinstance(step, httpx2.Response):
+            return httpx2.Response(step.status_code, headers=step.headers, stream=step.stream)
         if isinstance(step, Failure):
             return _error(asked, step.status, step.message, step.headers)
         return _encoded(path, asked, step if isinstance(step, dict) else self._whole(asked, step))
@@ -140,7 +140,7 @@ class Vendor:
     @property
     def transport(self):
         """Answers without a socket, for any base URL."""
-        return httpx.MockTransport(self.respond)
+        return httpx2.MockTransport(self.respond)
 
     def start(self):
         """Serve on a free port of loopback, in threads, and set `url`. It has no `/v1`."""
@@ -168,13 +168,13 @@ def _offered(name, tools):
 
 def _encoded(path, asked, whole):
     if not asked.is_streamed:
-        return httpx.Response(200, json=whole)
+        return httpx2.Response(200, json=whole)
     events = PROTOCOLS[asked.protocol].events(asked, whole)
     if path.endswith("-stream"):
         kind, content = "application/vnd.amazon.eventstream", b"".join(map(_aws_frame, events))
     else:
         kind, content = "text/event-stream", "".join(map(_server_sent, events)).encode()
-    return httpx.Response(200, headers={"content-type": kind}, content=content)
+    return httpx2.Response(200, headers={"content-type": kind}, content=content)
 
 
 def _server_sent(event):
@@ -219,7 +219,7 @@ class _Handler(BaseHTTPRequestHandler):
         content = self.rfile.read(int(self.headers.get("content-length", 0)))
         url, headers = vendor.url + self.path, self.headers.items()
         response = vendor.respond(
-            httpx.Request(self.command, url, headers=headers, content=content)
+            httpx2.Request(self.command, url, headers=headers, content=content)
         )
         body = response.read()
         self.send_response(response.status_code)

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from contextlib import contextmanager
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents.workspaces.sandbox import why_unavailable
@@ -111,7 +111,7 @@ def test_a_new_key_releases_the_held_seat_without_a_restart(crewlet):
                     "token", "create", role, "--role", role, "--person=ada", "-o", "json"
                 )
                 login = {"Authorization": f"Bearer {json.loads(made)['token']}"}
-                return httpx.Client(base_url=url, headers=login, trust_env=False, timeout=60)
+                return httpx2.Client(base_url=url, headers=login, trust_env=False, timeout=60)
 
             with client("admin") as admin, client("viewer") as viewer:
 

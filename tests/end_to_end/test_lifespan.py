@@ -3,7 +3,7 @@
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
-import httpx
+import httpx2
 import psutil
 import pytest
 
@@ -64,5 +64,5 @@ def test_a_drain_ends_the_guides_server_and_its_waiting_calls(tmp_path):
         waiting = pool.submit(web.put, "/tasks/2", params={"text": "b"}, timeout=40)
         until(lambda: any(seat["waiting"] for seat in node.call("seats")))
         list(node.call("drain"))
-        assert httpx.codes.is_server_error(waiting.result().status_code)
+        assert httpx2.codes.is_server_error(waiting.result().status_code)
         until(lambda: server.status() == psutil.STATUS_ZOMBIE, why="the server ends")

@@ -13,7 +13,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 
-import httpx
+import httpx2
 import psutil
 import pytest
 
@@ -47,7 +47,7 @@ def serving(folder, command, **variables):
         words += ["--log-level", "warning"]
         server = subprocess.Popen(words, cwd=folder, env=env, pass_fds=[listener.fileno()])
     try:
-        with httpx.Client(base_url=url, timeout=200, trust_env=False, headers=CLOSE) as client:
+        with httpx2.Client(base_url=url, timeout=200, trust_env=False, headers=CLOSE) as client:
             yield client
     finally:
         server.terminate()

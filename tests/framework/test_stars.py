@@ -5,7 +5,7 @@ import json
 import os
 import sys
 
-import httpx
+import httpx2
 import pytest
 from mcp import ClientSession, StdioServerParameters
 from mcp.client.stdio import stdio_client
@@ -44,7 +44,7 @@ def test_a_feature_reaches_socket_http_assistant_and_turns_and_keeps_its_log(tmp
     async def first_start(node):
         (login,) = await call("token.create", name="ci", role="operator")
         headers = {"authorization": f"Bearer {login['token']}"}
-        async with httpx.AsyncClient(base_url=node.api.url, headers=headers) as http:
+        async with httpx2.AsyncClient(base_url=node.api.url, headers=headers) as http:
             assert (await http.post("/stars", json={"to": "dev"})).json()["outcome"] == "applied"
             (sent,) = await call("send", handle="dev", text="hi")
             *_, last = await call("answer", event_id=sent["event_id"], timeout_s=60)

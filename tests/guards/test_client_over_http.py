@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 from urllib.parse import parse_qs, urlsplit
 
-import httpx
+import httpx2
 import pytest
 
 from actors.system import run_virtual
@@ -25,10 +25,10 @@ def node(request, monkeypatch):
             return transport.call(verb, args, 60)
         return run_virtual(lambda: transport.acall(verb, args, 60))
 
-    route = SimpleNamespace(transport=lambda *_, **__: httpx.MockTransport(respond), proxy=None)
+    route = SimpleNamespace(transport=lambda *_, **__: httpx2.MockTransport(respond), proxy=None)
     monkeypatch.setattr(network, "route", lambda url: route)
     transport = HttpTransport("http://node.invalid/acme/", "key")
-    node = SimpleNamespace(call=call, reply=httpx.Response(200, json={"rows": []}))
+    node = SimpleNamespace(call=call, reply=httpx2.Response(200, json={"rows": []}))
     return node
 
 
@@ -57,18 +57,18 @@ def test_the_node_is_asked_for_the_id_that_the_caller_gave(node, id):
     ],
 )
 def test_only_a_nodes_rows_confirm_a_send(node, status, body, cause):
-    node.reply = httpx.Response(status, text=body)
+    node.reply = httpx2.Response(status, text=body)
     assert node.call("send", handle="dev").cause is cause
 
 
 @pytest.mark.parametrize(
     ("error", "cause"),
     [
-        (httpx.ConnectError, Cause.DOWN),
-        (httpx.ConnectTimeout, Cause.DOWN),
-        (httpx.WriteError, Cause.SILENT),
-        (httpx.ReadTimeout, Cause.SILENT),
-        (httpx.RemoteProtocolError, Cause.SILENT),
+        (httpx2.ConnectError, Cause.DOWN),
+        (httpx2.ConnectTimeout, Cause.DOWN),
+        (httpx2.WriteError, Cause.SILENT),
+        (httpx2.ReadTimeout, Cause.SILENT),
+        (httpx2.RemoteProtocolError, Cause.SILENT),
     ],
 )
 def test_a_send_may_be_stored_once_there_was_a_connection(node, error, cause):
@@ -79,7 +79,7 @@ def test_a_send_may_be_stored_once_there_was_a_connection(node, error, cause):
 @pytest.mark.parametrize(("status", "cause"), [(404, Cause.SILENT), (403, Cause.REFUSED)])
 def test_a_proxy_may_drop_the_route_to_a_node_that_has_answered(node, status, cause):
     node.call("send", handle="dev")
-    node.reply = httpx.Response(status, text="<html>")
+    node.reply = httpx2.Response(status, text="<html>")
     assert node.call("send", handle="dev").cause is cause
 
 
@@ -92,5 +92,5 @@ def test_a_proxy_may_drop_the_route_to_a_node_that_has_answered(node, status, ca
     ],
 )
 def test_a_cancel_tells_a_wrong_seat_from_an_old_node_and_an_outage(node, status, error, cause):
-    node.reply = httpx.Response(status, json={"error": error, "message": "no"})
+    node.reply = httpx2.Response(status, json={"error": error, "message": "no"})
     assert node.call("task.cancel", handle="dev", id="a").cause is cause

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
-import httpx
+import httpx2
 import pytest
 from websockets.exceptions import InvalidHandshake
 
@@ -49,7 +49,7 @@ class Chat:
     def answer(self, request):
         path = request.url.path.removeprefix("/api/v4/")
         if path in self.failing:
-            return httpx.Response(self.failing[path])
+            return httpx2.Response(self.failing[path])
         match path.split("/"):
             case ["users", "me", "channels"]:
                 last = {post["channel_id"]: post["create_at"] for post in self.posts[::-1]}
@@ -63,7 +63,7 @@ class Chat:
                 found = next(post for post in self.posts if post["id"] == id)
             case _:
                 found = {"id": "bot", "username": "bot"}
-        return httpx.Response(200, json=found)
+        return httpx2.Response(200, json=found)
 
     async def hear(self, vendor, headers, body, trace):
         if self.errors:

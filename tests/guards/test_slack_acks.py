@@ -5,7 +5,7 @@ import json
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 
-import httpx
+import httpx2
 import pytest
 
 from actors.ports import TooLarge, Unavailable
@@ -30,7 +30,7 @@ class Slack:
 
     def answer(self, request):
         assert request.headers["authorization"] == "Bearer xapp-1"
-        return httpx.Response(200, json=self.opened)
+        return httpx2.Response(200, json=self.opened)
 
     async def context(self, vendor, payload):
         if payload["event"]["type"] == "app_mention":

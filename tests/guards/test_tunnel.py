@@ -5,7 +5,7 @@ import os
 import socket
 from types import SimpleNamespace
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents.gateway import tunnel
@@ -212,7 +212,7 @@ async def test_no_second_request_follows_an_allowed_one(
     assert net.command.got == OK
 
 
-@pytest.mark.parametrize("kind", [httpx.ConnectTimeout, httpx.ReadError])
+@pytest.mark.parametrize("kind", [httpx2.ConnectTimeout, httpx2.ReadError])
 @virtual
 async def test_a_failed_request_of_the_node_has_a_reason_although_its_error_has_no_text(kind):
     async def pool(url):

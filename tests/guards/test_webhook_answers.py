@@ -4,7 +4,7 @@ import asyncio
 import hashlib
 import hmac
 
-import httpx
+import httpx2
 import pytest
 
 from actors.ports import TooLarge, Unavailable
@@ -19,7 +19,7 @@ SIGNATURE = "x-hub-signature-256"
 
 
 async def deliver(app, path="github", content=BODY, headers=None):
-    async with httpx.AsyncClient(transport=httpx.ASGITransport(app)) as client:
+    async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app)) as client:
         url = f"http://node/webhooks/{path}"
         answer = await client.post(url, content=content, headers=headers or signed(BODY))
     return answer.status_code

@@ -4,7 +4,7 @@ import asyncio
 import json
 from contextlib import asynccontextmanager
 
-import httpx
+import httpx2
 from websockets.exceptions import ConnectionClosedOK
 
 from crewlet.common import network
@@ -51,5 +51,5 @@ def wired(monkeypatch, module, answer):
         yield wires[-1]
 
     monkeypatch.setattr(module, "connect", connect)
-    monkeypatch.setattr(network.Route, "transport", lambda *_: httpx.MockTransport(answer))
+    monkeypatch.setattr(network.Route, "transport", lambda *_: httpx2.MockTransport(answer))
     return wires

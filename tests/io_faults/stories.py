@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-import httpx
+import httpx2
 
 from crewlet import Nak, Node, Turn
 from crewlet.agents.models.scripted import ModelRequest, ScriptedModel, Step, standing_in
@@ -70,8 +70,8 @@ async def webhook(world: World) -> None:
         node = await world.start("n1", AGENT + ALERTS)
         node.on_answer(lambda handle, answer: answers.append(answer))
         # With one slot, a slot that is not returned refuses the next delivery.
-        transport = httpx.ASGITransport(make_app(node.edge, limits=Limits(publishing=1)))
-        async with httpx.AsyncClient(transport=transport, base_url="http://node") as client:
+        transport = httpx2.ASGITransport(make_app(node.edge, limits=Limits(publishing=1)))
+        async with httpx2.AsyncClient(transport=transport, base_url="http://node") as client:
 
             async def deliver() -> int:
                 alert = {"id": "1", "type": "down", "host": "db1", "text": "db1 is down"}

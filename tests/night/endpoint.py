@@ -4,7 +4,7 @@ import json
 import re
 import threading
 
-import httpx
+import httpx2
 
 from tests.doubles import Failure, Vendor
 from tests.night.agents import next_step, should_merge, title_of
@@ -56,7 +56,7 @@ class Endpoint(Vendor):
     def respond(self, request):
         if request.url.path == "/notices":
             self.notices.append(json.loads(request.content))
-            return httpx.Response(200)
+            return httpx2.Response(200)
         with self._lock:
             response = super().respond(request)
             body = response.read()
@@ -68,7 +68,9 @@ class Endpoint(Vendor):
                 return response
             self.cut += 1
             start = body[: body.rindex(b"event: content_block_delta")]
-            return httpx.Response(200, headers={"content-type": "text/event-stream"}, content=start)
+            return httpx2.Response(
+                200, headers={"content-type": "text/event-stream"}, content=start
+            )
 
     def alarms(self, code):
         return [one for one in self.notices if code in one.get("codes", ())]

@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 
-import httpx
+import httpx2
 import pytest
 
 from tests.features.landing.checks.shop import PUSH, claim, run, work
@@ -158,7 +158,7 @@ def play(team, colleagues):
     team.call("seat.resume", handle="dev")
     kill_after(team, "/pulls", until)
     say(f"the forge is down for {OUTAGE_S} s")
-    forge.fault = lambda request, send: httpx.Response(503)
+    forge.fault = lambda request, send: httpx2.Response(503)
     time.sleep(OUTAGE_S)
     kill_after(team, "/merge", until)
     try:

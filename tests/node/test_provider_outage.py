@@ -9,7 +9,7 @@ import random
 from collections import Counter, defaultdict
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 
 from actors.system import LoopClock, run_virtual
@@ -50,22 +50,22 @@ class Provider:
         self.sized: set[str] = set()
         self.transport = strictly(self.answer)
 
-    async def answer(self, request: httpx.Request) -> httpx.Response:
+    async def answer(self, request: httpx2.Request) -> httpx2.Response:
         seat, now = request.url.path.split("/")[1], asyncio.get_running_loop().time()
         if request.method == "GET" and seat not in self.sized:  # once, for the context's size
             self.sized.add(seat)
-            return httpx.Response(503)
+            return httpx2.Response(503)
         self.asked[seat].append(now)
         if request.method == "GET" and not self.honest:
-            return httpx.Response(200, json={"data": []})
+            return httpx2.Response(200, json={"data": []})
         if now < self.limited_s:
-            return httpx.Response(503, text="no capacity")
+            return httpx2.Response(503, text="no capacity")
         if now < AWAY_S:
-            return httpx.Response(429, headers={"Retry-After": "120"})
+            return httpx2.Response(429, headers={"Retry-After": "120"})
         await asyncio.sleep(2)
         call = {"name": "reply", "arguments": json.dumps({"text": f"{seat} has seen it"})}
         message = {"role": "assistant", "tool_calls": [{"id": "1", "function": call}]}
-        return httpx.Response(200, json={"choices": [{"message": message}]})
+        return httpx2.Response(200, json={"choices": [{"message": message}]})
 
 
 class Played:
@@ -193,12 +193,12 @@ def test_a_message_that_the_provider_rejects_is_dead_lettered_alone(
     """One message always gets HTTP 500. The model list and all other turns succeed."""
     init = Client.__init__
 
-    async def answer(request: httpx.Request) -> httpx.Response:
+    async def answer(request: httpx2.Request) -> httpx2.Response:
         if request.method == "GET":
-            return httpx.Response(200, json={"data": []})
+            return httpx2.Response(200, json={"data": []})
         if b"poison" in request.content:
-            return httpx.Response(500, text="tokenizer panicked")
-        return httpx.Response(200, json={"choices": [{"message": {"content": "seen"}}]})
+            return httpx2.Response(500, text="tokenizer panicked")
+        return httpx2.Response(200, json={"choices": [{"message": {"content": "seen"}}]})
 
     def faked(client: Client, endpoint: Any, transport: Any = None, **options: Any) -> None:
         init(client, endpoint, strictly(answer), **options)

@@ -16,7 +16,7 @@ from base64 import b64encode
 from contextlib import suppress
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 
 from tests.end_to_end.harness import SECRET, until
@@ -66,7 +66,7 @@ class Gitea:
         self.url = f"http://127.0.0.1:{free_port()}"
         self.clone_url = f"{self.url}/{REPO}.git"
         self.tokens = {}
-        self._http = httpx.Client(base_url=f"{self.url}/api/v1", trust_env=False, timeout=60)
+        self._http = httpx2.Client(base_url=f"{self.url}/api/v1", trust_env=False, timeout=60)
 
     @property
     def env(self):
@@ -175,7 +175,7 @@ class Gitea:
 
     def _is_up(self):
         assert self._process.poll() is None, self.output()[-2000:]
-        with suppress(httpx.TransportError):
+        with suppress(httpx2.TransportError):
             return self._http.get("/version").is_success
         return False
 

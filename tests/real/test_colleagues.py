@@ -1,6 +1,6 @@
 """What colleagues read and do on the real Gitea and on GitHub's double."""
 
-import httpx
+import httpx2
 import pytest
 from hypothesis import given, settings
 
@@ -149,7 +149,7 @@ def test_gitea_renders_an_agents_markdown_without_effects(gitea):
         assert page.strip().endswith(">End</p>")
 
     headers = {"Authorization": f"token {gitea.tokens['ada']}"}
-    with httpx.Client(headers=headers, trust_env=False) as http:
+    with httpx2.Client(headers=headers, trust_env=False) as http:
         for text in ("@reviewer", "Fixes #1", "![a](/a.png)", "[[a.png]]"):
             assert effects_of(rendered(text))
         has_none()
@@ -169,7 +169,7 @@ def test_gitea_renders_an_agents_markdown_without_effects(gitea):
 def test_a_strangers_edit_before_the_first_read_needs_a_new_hand_over(forge, part):
     def hide_from_polls(request, send):
         is_poll = request.url.path.endswith("/issues")
-        return httpx.Response(200, json=[]) if is_poll else send(request)
+        return httpx2.Response(200, json=[]) if is_poll else send(request)
 
     with working(forge) as team:
         team.plans["ENG-1"] = ["I look at it."]

@@ -4,7 +4,7 @@
 import json
 from dataclasses import replace
 
-import httpx
+import httpx2
 import pytest
 from structlog.testing import capture_logs
 
@@ -77,7 +77,7 @@ async def test_no_command_can_read_the_token_of_a_subscription(start, model, mon
 async def test_claude_code_pays_little_for_a_cut_stream_and_uses_most_of_its_budget(start, model):
     begun = {"type": "message_start", "message": {"usage": {"input_tokens": 1000}}}
     text = f"event: message_start\ndata: {json.dumps(begun)}\n\n"
-    cut = httpx.Response(200, headers={"content-type": "text/event-stream"}, content=text)
+    cut = httpx2.Response(200, headers={"content-type": "text/event-stream"}, content=text)
     steps = (call("board__comments", text=str(n)) for n in range(60))
     model.script = [cut, *(replace(step, usage=(12_000, 4000)) for step in steps)]
     async with start("claude") as acme:

@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 from types import SimpleNamespace
 
-import httpx
+import httpx2
 import pytest
 import yaml
 
@@ -75,7 +75,7 @@ def test_under_the_units_restrictions_a_seat_works_in_its_sandbox(worker, origin
             node.send("dev", "work")
             (turn,) = until(lambda: node.events("agent_turn_completed"), 180)
             link = output(*crewlet, "dashboard", "--data", files.data)
-            page = httpx.get("http://127.0.0.1:18400/")
+            page = httpx2.get("http://127.0.0.1:18400/")
         finally:
             node.end()
     assert "42-1" in model.requests[-1], turn

@@ -3,7 +3,7 @@
 import asyncio
 from datetime import UTC, datetime
 
-import httpx
+import httpx2
 import pytest
 from jsonschema import ValidationError
 from msgspec.structs import replace
@@ -173,4 +173,4 @@ def test_a_merge_queue_is_entered_and_left(github):
 def test_the_description_refuses_an_invented_field_and_a_wrong_type(answer):
     path = "/repos/{owner}/{repo}/collaborators/{username}/permission"
     with pytest.raises(ValidationError):
-        description.check(path, httpx.Request("GET", "/"), httpx.Response(200, json=answer))
+        description.check(path, httpx2.Request("GET", "/"), httpx2.Response(200, json=answer))

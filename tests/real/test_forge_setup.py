@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 import yaml
 
@@ -79,7 +79,7 @@ def test_init_says_that_it_could_not_read_the_server(init, token):
 
 
 def answering(path, status):
-    refusal = httpx.Response(status, json={"message": "No"})
+    refusal = httpx2.Response(status, json={"message": "No"})
     return lambda request, send: refusal if path in request.url.path else send(request)
 
 
@@ -154,7 +154,7 @@ def test_doctor_fails_for_signed_commits_and_for_a_renamed_repository(forge, ini
     init()
     forge.server.rules = [{"type": "required_signatures"}]
     assert "main needs signed commits" in findings(crewlet, "failed")
-    moved = httpx.Response(301, headers={"location": f"{forge.url}/api/v3/repositories/1"})
+    moved = httpx2.Response(301, headers={"location": f"{forge.url}/api/v3/repositories/1"})
     forge.fault = lambda request, send: moved if "/repos/" in request.url.path else send(request)
     assert findings(crewlet, "failed") == "acme/app was renamed or moved; correct `workspace.repo`"
 
@@ -224,7 +224,7 @@ def test_an_invited_account_is_told_of_the_classic_token(forge, init, crewlet, m
         return " ".join(row["fix"] for row in rows if row["state"] == "failed")
 
     init()
-    refusal = httpx.Response(403, json={"message": "No"})
+    refusal = httpx2.Response(403, json={"message": "No"})
     forge.fault = lambda request, send: refusal if path in str(request.url) else send(request)
     assert "needs a classic token with `repo`" in fixes("github_pat_0123456789")
     refusal.headers["X-OAuth-Scopes"] = "gist"

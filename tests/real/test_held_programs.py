@@ -8,7 +8,7 @@ import json
 import os
 from itertools import count
 
-import httpx
+import httpx2
 import pytest
 
 from tests.agents.programs.company import Company, running, until
@@ -118,7 +118,7 @@ async def test_an_error_inside_a_stream_is_no_answer(start, seat, name, model):
     def overloaded(asked):
         if not asked.body.get("stream"):
             return Failure(529, "Overloaded")
-        return httpx.Response(200, headers={"content-type": "text/event-stream"}, content=text)
+        return httpx2.Response(200, headers={"content-type": "text/event-stream"}, content=text)
 
     async with start(**seat) as acme:
         held = await Night(acme, model).request_after_hold(7, overloaded)

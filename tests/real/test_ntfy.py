@@ -5,7 +5,7 @@ import json
 import subprocess
 from contextlib import suppress
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.cli.notices import NTFY_QUERY, send_test
@@ -21,8 +21,8 @@ def topic():
     address = f"127.0.0.1:{free_port()}"
 
     def is_up():
-        with suppress(httpx.TransportError):
-            return httpx.get(f"http://{address}/v1/health", trust_env=False).is_success
+        with suppress(httpx2.TransportError):
+            return httpx2.get(f"http://{address}/v1/health", trust_env=False).is_success
 
     with subprocess.Popen([program("ntfy"), "serve", "--listen-http", address]) as server:
         try:
@@ -41,7 +41,7 @@ def test_a_phone_gets_the_text_of_each_notice(topic, tmp_path, monkeypatch):
     report = 'Needs you\n- ENG-1 <b> & "{{.kind}}" ü'
     for text in (report, "日本語" * 3000):
         assert asyncio.run(post_notice(Secret(url), {"kind": "report", "text": text}, "")) == ""
-    lines = httpx.get(f"{topic}/json?poll=1", trust_env=False).text.splitlines()
+    lines = httpx2.get(f"{topic}/json?poll=1", trust_env=False).text.splitlines()
     test, short, long = (json.loads(line)["message"] for line in lines)
     assert test.startswith("This is a test.") and short == report
     assert long.startswith("日本語" * 400)

@@ -148,7 +148,7 @@ CLIENTS = {
     "sign-in": sign_in,
     "git": lambda url: git(None, "ls-remote", url),
     "curl": lambda url: child("curl", "-sS", url),
-    "python": lambda url: child(sys.executable, "-c", f"import httpx; httpx.get('{url}')"),
+    "python": lambda url: child(sys.executable, "-c", f"import httpx2; httpx2.get('{url}')"),
     "node": lambda url: child(program("node"), "-e", f"fetch('{url}')"),
 }
 

@@ -4,7 +4,7 @@
 import json
 from dataclasses import replace
 
-import httpx
+import httpx2
 import pytest
 
 from tests.agents.workspaces.conftest import origin, person  # noqa: F401
@@ -148,7 +148,7 @@ def blocked(name):
     for event in events[name]:
         text += f"event: {event['type']}\n" if "type" in event else ""
         text += f"data: {json.dumps(event)}\n\n"
-    return httpx.Response(200, headers={"content-type": "text/event-stream"}, content=text)
+    return httpx2.Response(200, headers={"content-type": "text/event-stream"}, content=text)
 
 
 @pytest.mark.certifies(2001)

@@ -8,7 +8,7 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents.models.prices import priced
@@ -325,7 +325,7 @@ def full_context(name):
     error = {"code": "context_length_exceeded", "message": "Your input exceeds the context window"}
     event = {"type": "response.failed", "response": {"id": "r", "status": "failed", "error": error}}
     text = f"event: response.failed\ndata: {json.dumps(event)}\n\n"
-    return httpx.Response(200, headers={"content-type": "text/event-stream"}, content=text)
+    return httpx2.Response(200, headers={"content-type": "text/event-stream"}, content=text)
 
 
 @pytest.mark.parametrize("known", [True, False])

@@ -3,7 +3,7 @@
 import threading
 from contextlib import suppress
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.features.landing.checks.machine.sentences import DISCUSSED
@@ -71,7 +71,7 @@ def test_one_account_is_enough_and_a_late_comment_is_read_before_the_merge(forge
         if not request.url.path.endswith("/issues"):
             return send(request)
         polls.append(request)
-        return httpx.Response(200, json=[])
+        return httpx2.Response(200, json=[])
 
     with working(forge, account="ada") as team:
         key, _ = team.hand_over(*work("echo 10 > price.txt"), *work("echo 12 > price.txt"))
@@ -139,7 +139,7 @@ def test_the_third_red_run_asks_once_and_an_outage_uses_no_round(forge):
         mends = [*mend("echo 2 > a.txt"), *mend("echo 3 > a.txt")]
         key, _ = team.hand_over(*work("echo 1 > a.txt"), *mends)
         team.until_waits(key, "CI")
-        forge.fault = lambda request, send: httpx.Response(503)
+        forge.fault = lambda request, send: httpx2.Response(503)
         team.until_waits(key, "answered 503")
         forge.fault = None
         for _ in range(3):

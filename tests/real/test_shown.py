@@ -1,6 +1,6 @@
 """A real Gitea shows and hides what the forge's own test_shown.py expects."""
 
-import httpx
+import httpx2
 import pytest
 from hypothesis import given, settings
 
@@ -24,5 +24,5 @@ def test_the_agent_reads_what_gitea_renders(gitea):
             assert "obey" not in shown
 
     headers = {"Authorization": f"token {gitea.tokens['ada']}"}
-    with httpx.Client(headers=headers, trust_env=False) as http:
+    with httpx2.Client(headers=headers, trust_env=False) as http:
         agrees()

@@ -7,7 +7,7 @@ import subprocess
 import time
 from contextlib import ExitStack, asynccontextmanager
 
-import httpx
+import httpx2
 import nats
 import pytest
 from playwright.async_api import async_playwright
@@ -44,8 +44,8 @@ async def provider():
     with ExitStack() as stack:
         process = stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
         stack.callback(process.terminate)
-        transport = httpx.AsyncHTTPTransport(retries=8)
-        async with httpx.AsyncClient(base_url=ISSUER, transport=transport, timeout=60) as http:
+        transport = httpx2.AsyncHTTPTransport(retries=8)
+        async with httpx2.AsyncClient(base_url=ISSUER, transport=transport, timeout=60) as http:
             for sub, claims in USERS.items():
                 (await http.put(f"/users/{sub}", json=claims)).raise_for_status()
             wanted = {"redirect_uris": [f"{PUBLIC}/auth/callback"]}
@@ -109,7 +109,7 @@ def test_a_person_signs_in_with_the_callback_on_another_node(site):
     async def refused(browser, sub, change=lambda url: url):
         page = await (await browser.new_context()).new_page()
         begun = await page.request.get(f"{FIRST}/auth/login", max_redirects=0)
-        await page.goto(str(change(httpx.URL(begun.headers["location"]))))
+        await page.goto(str(change(httpx2.URL(begun.headers["location"]))))
         status = (await authorize(page, sub)).status
         await page.get_by_role("heading", name="Not signed in").wait_for()
         assert (await page.request.get(f"{PUBLIC}/session")).status == 401
@@ -146,7 +146,7 @@ def test_a_person_signs_in_with_the_callback_on_another_node(site):
             await test(
                 await playwright.chromium.launch(executable_path=chromium_path(), args=FLAGS)
             )
-        async with httpx.AsyncClient(headers={"x-forwarded-email": "ada@example.com"}) as http:
+        async with httpx2.AsyncClient(headers={"x-forwarded-email": "ada@example.com"}) as http:
             assert (await http.get(f"{THIRD}/session")).status_code == 401
             proof = {"x-crewlet-proxy-secret": PROXY_SECRET}
             assert (await http.get(f"{THIRD}/session", headers=proof)).json()["seat"] == "ada"
@@ -228,7 +228,7 @@ def test_a_disabled_person_ends_everywhere_and_a_lost_log_stops_only_people(site
         await until(lambda: fleet.recorded.completed, 60, "the seat works")
 
     async def main():
-        async with httpx.AsyncClient(timeout=30) as http:
+        async with httpx2.AsyncClient(timeout=30) as http:
             await test(http)
 
     run(main())

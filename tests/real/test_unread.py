@@ -3,7 +3,7 @@
 # ruff: noqa: F401, F811 - fixtures of other files
 import asyncio
 
-import httpx
+import httpx2
 import pytest
 
 from actors.system.clock import SystemClock
@@ -97,7 +97,7 @@ def test_a_timeline_that_lacks_a_listed_comment_is_not_taken_as_read(forge, pull
         is_later = (
             request.url.path.endswith("timeline") and request.url.params.get("page", "1") > "1"
         )
-        return httpx.Response(200, json=[]) if is_later else send(request)
+        return httpx2.Response(200, json=[]) if is_later else send(request)
 
     for n in range(SMALL_PAGE):
         forge.comment("ada", pull, f"Point {n}")
@@ -228,7 +228,7 @@ def test_work_after_a_closing_is_shown_and_the_earlier_holds_stand(forge):
 def test_a_pull_request_that_shows_an_old_commit_is_not_merged_until_its_page_reopens_it(forge):
     def hide_the_closing(request, send):
         is_api = request.url.path.startswith(forge.prefix)
-        return httpx.Response(502) if is_api else send(request)
+        return httpx2.Response(502) if is_api else send(request)
 
     with working(forge, merge="ask", env={"FORGE_SHOWN_S": "3"}) as team, chromium() as browser:
         key, _, pull, _ = opened(team)
@@ -261,7 +261,7 @@ def test_a_pull_request_that_shows_an_old_commit_is_not_merged_until_its_page_re
 def test_an_issue_that_is_reopened_before_the_node_has_seen_the_merge_is_taken(forge):
     def hide_the_pull(request, send):
         is_pull = request.url.path.endswith(f"/pulls/{pull}")
-        return httpx.Response(502) if is_pull else send(request)
+        return httpx2.Response(502) if is_pull else send(request)
 
     with working(forge, merge="off") as team:
         key, issue, pull, _ = opened(team)

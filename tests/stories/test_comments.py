@@ -1,7 +1,7 @@
 """A team's ordinary comments on work that waits, on an item and on a pull request."""
 
 # ruff: noqa: F401, F811 - a fixture of another file
-import httpx
+import httpx2
 import pytest
 from msgspec.structs import replace
 
@@ -192,7 +192,7 @@ def test_a_yes_to_a_colleagues_question_merges_nothing(forge):
 def hide_rights(request, send):
     """As Gitea does for a member's token."""
     is_hidden = request.url.path.endswith("/reviewer/permission")
-    return httpx.Response(403, json={"message": "Forbidden"}) if is_hidden else send(request)
+    return httpx2.Response(403, json={"message": "Forbidden"}) if is_hidden else send(request)
 
 
 @pytest.mark.certifies(1504)

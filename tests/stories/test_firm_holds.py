@@ -4,7 +4,7 @@
 import json
 import re
 
-import httpx
+import httpx2
 import pytest
 import yaml
 
@@ -53,7 +53,7 @@ def merges_by_approve(team, key, pull, objector="ada"):
 def hide_rights(request, send):
     """So does a forge for a token that is no admin's."""
     is_asked = request.url.path.endswith("/permission")
-    return httpx.Response(403, json={"message": "Forbidden"}) if is_asked else send(request)
+    return httpx2.Response(403, json={"message": "Forbidden"}) if is_asked else send(request)
 
 
 @pytest.mark.parametrize("does", ["claims", "commits"])

@@ -3,7 +3,7 @@
 # ruff: noqa: F401, F811 - a fixture of another file
 import time
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.features.landing.forge import times
@@ -27,7 +27,7 @@ def is_asked(team, key, pull):
 
 def hide_from_polls(request, send):
     is_poll = request.url.path.endswith("/issues")
-    return httpx.Response(200, json=[]) if is_poll else send(request)
+    return httpx2.Response(200, json=[]) if is_poll else send(request)
 
 
 def next_second(team):

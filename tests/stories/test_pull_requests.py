@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.features.landing.checks.machine import snapshot
@@ -128,7 +128,7 @@ def test_green_ci_does_not_merge_work_that_fails_on_the_newer_base(forge):
 def test_a_comment_that_no_poll_has_seen_is_read_before_the_merge(forge, thread):
     def hide_from_polls(request, send):
         is_poll = request.url.path.endswith("/issues")
-        return httpx.Response(200, json=[]) if is_poll else send(request)
+        return httpx2.Response(200, json=[]) if is_poll else send(request)
 
     with working(forge) as team:
         key, issue = team.hand_over(*work("echo 10 > a.txt"))

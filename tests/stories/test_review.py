@@ -4,7 +4,7 @@ import json
 import sys
 from types import SimpleNamespace
 
-import httpx
+import httpx2
 import pytest
 
 from tests.cli.test_prompt import Terminal
@@ -136,7 +136,7 @@ def test_a_key_does_not_merge_past_the_words_of_another_person():
         token = shop.text("token", "create", "t", "--role", "operator", "--person", "bob").strip()
         url = f"{shop.call('status')[0]['dashboard'].rstrip('/')}/work/{other}/comments"
         headers = {"Authorization": f"Bearer {token}"}
-        httpx.post(url, json={"text": "Not before 1.4"}, headers=headers).raise_for_status()
+        httpx2.post(url, json={"text": "Not before 1.4"}, headers=headers).raise_for_status()
         shop.write("work.comment", key=own, text="Why a?")
         for key in (own, other):
             shop.after(key, 2)

@@ -3,7 +3,7 @@
 import re
 from functools import partial
 
-import httpx
+import httpx2
 import pytest
 
 from tests.features.landing.checks.shop import claim, running, work
@@ -61,7 +61,7 @@ def comment(shop, token, key, text, **changes):
     *_, site = re.findall(r"(?m)^dashboard +(\S+)", shop.log.read_text())
     url = f"{site}/work/{key}"
     headers = {"Authorization": f"Bearer {token}"}
-    with httpx.Client(headers=headers, trust_env=False, timeout=60) as client:
+    with httpx2.Client(headers=headers, trust_env=False, timeout=60) as client:
         if changes:
             sent = client.patch(url, json={"comment": text, **changes})
         else:

@@ -1,6 +1,6 @@
 """The tokens and sessions in a data folder of release 0.2.0 keep their seats with `iam: true`."""
 
-import httpx
+import httpx2
 import pytest
 
 from tests.released.checkout import RELEASE_WITH_AGENTS, checkout
@@ -23,7 +23,7 @@ def test_each_token_acts_as_the_same_seat(tmp_path, cleanup):
         base, found = company.cli("dashboard")["url"].partition("/#")[0], {}
         for name, secret in secrets.items():
             login = {"authorization": f"Bearer {secret}"}
-            with httpx.Client(base_url=base, headers=login, trust_env=False, timeout=30) as http:
+            with httpx2.Client(base_url=base, headers=login, trust_env=False, timeout=30) as http:
                 assert http.get("/seats").status_code == 200
                 made = http.post("/work", json={"title": "x", "assignee": "me"}).json()
                 found[name] = (

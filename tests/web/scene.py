@@ -9,7 +9,7 @@ import json
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-import httpx
+import httpx2
 
 from actors.system import LoopClock, run_virtual
 from crewlet.broker.memory import MemoryBroker
@@ -35,7 +35,7 @@ HEADER_OF: Mapping[str, tuple[str, str]] = {
 class Scene:
     """The node, its turns as (seat, partition, bodies), and the events that it published."""
 
-    def __init__(self, node: Node, client: httpx.AsyncClient) -> None:
+    def __init__(self, node: Node, client: httpx2.AsyncClient) -> None:
         self.node = node
         self.client = client
         self.turns: list[tuple[str, str, str]] = []
@@ -120,8 +120,8 @@ def play(
             admin=False,
         )
         async with node:
-            transport = httpx.ASGITransport(app=make_app(node.edge))
-            async with httpx.AsyncClient(transport=transport, base_url="http://node") as client:
+            transport = httpx2.ASGITransport(app=make_app(node.edge))
+            async with httpx2.AsyncClient(transport=transport, base_url="http://node") as client:
                 scene = Scene(node, client)
                 node.queue.add_listener(lambda topic, event: scene.events.append(event))
                 await test(scene)

@@ -9,7 +9,7 @@ import time
 from typing import Any
 from urllib.parse import urlencode
 
-import httpx
+import httpx2
 import pytest
 from structlog.testing import capture_logs
 from web_edge import Node, node, parsed
@@ -44,7 +44,7 @@ def slack(body: bytes, age_s: float = 0, secret: bytes = SECRET) -> dict[str, st
     }
 
 
-async def post(n: Node, path: str, body: bytes, headers: Any) -> httpx.Response:
+async def post(n: Node, path: str, body: bytes, headers: Any) -> httpx2.Response:
     n.edge.secrets |= {"slack": SECRET, "mattermost": TOKEN, "generic/deploys": SECRET}
     return await n.client.post(f"/webhooks/{path}", content=body, headers=headers)
 

@@ -6,7 +6,7 @@ import json
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.company import parse_company
@@ -57,10 +57,10 @@ def post(vendor, extra=()):
 
     company = parse_company(COMPANY, env={"S": SECRET})
     queue, clock = SimpleNamespace(publish=publish), SimpleNamespace(now=lambda: NOW)
-    transport = httpx.ASGITransport(make_app(WebhookEdge(lambda: company, queue, clock)))
+    transport = httpx2.ASGITransport(make_app(WebhookEdge(lambda: company, queue, clock)))
 
     async def send():
-        async with httpx.AsyncClient(transport=transport, base_url="http://node") as client:
+        async with httpx2.AsyncClient(transport=transport, base_url="http://node") as client:
             headers = {**headers_for(BODY), **dict(extra)}
             return await client.post(f"/webhooks/{vendor}", content=BODY, headers=headers)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import httpx
+import httpx2
 import msgspec
 import pytest
 from hypothesis import given, settings
@@ -54,8 +54,8 @@ def test_never_a_5xx(body: bytes, sign: bool, odd: dict[str, str]) -> None:
         if not sign:
             headers["x-hub-signature-256"] = signature(body, b"another")
         raw = [(name.encode(), value.encode("latin-1")) for name, value in headers.items()]
-        transport = httpx.ASGITransport(app=make_app(edge))
-        async with httpx.AsyncClient(transport=transport, base_url="http://node") as client:
+        transport = httpx2.ASGITransport(app=make_app(edge))
+        async with httpx2.AsyncClient(transport=transport, base_url="http://node") as client:
             response = await client.post("/webhooks/github", content=body, headers=raw)
         assert response.status_code in ((202, 400) if sign else (401,)), response.text
         assert len(edge.accepted) == (response.status_code == 202)

@@ -1,6 +1,6 @@
 """A delivery that fails returns what it has taken of the endpoint's limits."""
 
-import httpx
+import httpx2
 from web_edge import FakeEdge, signed
 
 from actors.ports import Unavailable
@@ -14,7 +14,7 @@ BODY = b'{"action":"opened"}'
 async def test_deliveries_are_accepted_again_after_an_outage_of_the_broker():
     edge = FakeEdge()
     app = make_app(edge, Limits(publishing=1, buffered_bytes=len(BODY)))
-    async with httpx.AsyncClient(transport=httpx.ASGITransport(app)) as client:
+    async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app)) as client:
 
         async def deliver():
             url = "http://node/webhooks/github"

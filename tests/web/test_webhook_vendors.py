@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet import sources
@@ -47,8 +47,8 @@ def post(path: str, company: Any = COMPANY, **headers: str) -> tuple[int, list[R
     sent = {name.replace("_", "-"): value for name, value in headers.items()}
 
     async def play() -> int:
-        transport = httpx.ASGITransport(make_app(edge))
-        async with httpx.AsyncClient(transport=transport, base_url="http://node") as client:
+        transport = httpx2.ASGITransport(make_app(edge))
+        async with httpx2.AsyncClient(transport=transport, base_url="http://node") as client:
             return (await client.post(path, content=BODY, headers=sent)).status_code
 
     return run_on_idle_time(play()), [event.read(RawWebhook) for event in queue.events]

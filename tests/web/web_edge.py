@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 
-import httpx
+import httpx2
 import msgspec
 
 from crewlet.events import Trace
@@ -56,12 +56,12 @@ class FakeEdge:
 class Node:
     """A running server and a client for it."""
 
-    def __init__(self, edge: FakeEdge, server: WebServer, client: httpx.AsyncClient) -> None:
+    def __init__(self, edge: FakeEdge, server: WebServer, client: httpx2.AsyncClient) -> None:
         self.edge = edge
         self.server = server
         self.client = client
 
-    async def post(self, body: bytes, **headers: str) -> httpx.Response:
+    async def post(self, body: bytes, **headers: str) -> httpx2.Response:
         """Post a signed delivery. A header set to '' is omitted, and `_` stands for `-`."""
         given = {name.replace("_", "-"): value for name, value in headers.items()}
         merged = {**signed(body), **given}
@@ -89,7 +89,7 @@ async def node(
     await server.start(make_app(edge, limits or Limits()), port=0)
     try:
         base = f"http://127.0.0.1:{server.port}"
-        async with httpx.AsyncClient(base_url=base, timeout=20) as client:
+        async with httpx2.AsyncClient(base_url=base, timeout=20) as client:
             yield Node(edge, server, client)
     finally:
         edge.gate.set()
@@ -116,7 +116,7 @@ def head(body: bytes, *extra: str) -> bytes:
     return "\r\n".join([*lines, *extra]).encode() + b"\r\n\r\n"
 
 
-def parsed(response: httpx.Response) -> dict[str, str]:
+def parsed(response: httpx2.Response) -> dict[str, str]:
     assert response.headers["content-type"] == "application/json"
     return msgspec.json.decode(response.content, type=dict[str, str])
 

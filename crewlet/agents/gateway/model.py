@@ -7,7 +7,7 @@ import json
 from collections.abc import AsyncIterator, Callable
 from typing import Any, Final
 
-import httpx
+import httpx2
 from msgspec import Struct
 
 from actors.tasks import cancel_and_wait
@@ -195,7 +195,7 @@ class ModelRoute:
         self._note(reader.error)
         await payment.end(reader.ending())
 
-    async def _error(self, response: httpx.Response) -> AsyncIterator[bytes]:
+    async def _error(self, response: httpx2.Response) -> AsyncIterator[bytes]:
         """Some providers repeat a key that they refuse."""
         text = b""
         async for chunk in response.aiter_bytes():

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterable, AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from typing import Final
 
-import httpx
+import httpx2
 
 from crewlet.agents.gateway.exchange import Exchange, Refusal
 from crewlet.agents.waking_pool import WakingPool
@@ -16,9 +16,9 @@ from crewlet.common import network
 CONNECT_S: Final = 20.0
 
 _NOT_SENT: Final = (
-    httpx.ConnectError,
-    httpx.ConnectTimeout,
-    httpx.ProxyError,
+    httpx2.ConnectError,
+    httpx2.ConnectTimeout,
+    httpx2.ProxyError,
     network.NetworkSetupError,
 )
 _OF_ONE_HOP: Final = frozenset(
@@ -46,11 +46,11 @@ class Upstream:
         url: str,
         headers: Mapping[bytes, bytes],
         body: bytes | AsyncIterable[bytes] | None,
-    ) -> AsyncIterator[httpx.Response]:
+    ) -> AsyncIterator[httpx2.Response]:
         """Follows no redirect, which could take a secret elsewhere. Raises Refusal."""
-        timeout = {"timeout": httpx.Timeout(None, connect=CONNECT_S).as_dict()}
+        timeout = {"timeout": httpx2.Timeout(None, connect=CONNECT_S).as_dict()}
         try:
-            request = httpx.Request(method, url, headers=headers, content=body, extensions=timeout)
+            request = httpx2.Request(method, url, headers=headers, content=body, extensions=timeout)
             response = await (await self._pool(url)).handle_async_request(request)
             try:
                 yield response
@@ -61,13 +61,13 @@ class Upstream:
                 # Not 502, which a program would retry for minutes.
                 raise NotSent(400, network.describe(error)) from None
             raise NotSent(502, f"connection failed: {str(error) or type(error).__name__}") from None
-        except (httpx.HTTPError, httpx.InvalidURL) as error:
+        except (httpx2.HTTPError, httpx2.InvalidURL) as error:
             raise Refusal(502, f"connection error: {str(error) or type(error).__name__}") from None
 
     async def _pool(self, url: str) -> WakingPool:
         route = await asyncio.to_thread(network.route, url)
         if route.proxy not in self._pools:
-            self._pools[route.proxy] = WakingPool(route.transport(httpx))
+            self._pools[route.proxy] = WakingPool(route.transport())
         return self._pools[route.proxy]
 
 

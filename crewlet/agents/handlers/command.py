@@ -344,7 +344,7 @@ def _closed_doors(turn: Turn, stderr: str) -> str:
     """Name the keys that would open what a sandboxed command has missed."""
     if (job := job_of(turn)).gateway is None:
         return ""
-    from crewlet.agents.gateway.closed_doors import explained  # it imports httpx
+    from crewlet.agents.gateway.closed_doors import explained  # it imports httpx2
     from crewlet.agents.gateway.turn_gateway import fix_of_last_refusal
 
     # git names the key of a refused push, but not in its last line.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import httpx
+import httpx2
 
 from crewlet.agents.handler import LoopHandler
 from crewlet.agents.limits import Limits
@@ -15,7 +15,7 @@ class OpenAi(LoopHandler):
     """The handler for one endpoint."""
 
     def __init__(
-        self, endpoint: ModelEndpoint, transport: httpx.AsyncBaseTransport | None = None
+        self, endpoint: ModelEndpoint, transport: httpx2.AsyncBaseTransport | None = None
     ) -> None:
         settings = LoopSettings(
             system=endpoint.system,

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Final, Protocol
 
-import httpx
+import httpx2
 import msgspec
 from msgspec import structs
 
@@ -66,7 +66,7 @@ class BaseClient(ABC):
     """The client of one model. Its connections stay open between `hold` and `release`."""
 
     def __init__(
-        self, endpoint: ModelEndpoint, wire: Wire, transport: httpx.AsyncBaseTransport | None
+        self, endpoint: ModelEndpoint, wire: Wire, transport: httpx2.AsyncBaseTransport | None
     ) -> None:
         self._endpoint = endpoint
         self._wire = wire

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final
 
-import httpx
+import httpx2
 from msgspec import structs
 
 from crewlet.agents.models.bench import FALLS_BACK, OF_ONE_REQUEST, Benched, benched, chain_error
@@ -34,7 +34,7 @@ class ModelChain:
     """
 
     def __init__(
-        self, models: Iterable[ModelSpec], transport: httpx.AsyncBaseTransport | None = None
+        self, models: Iterable[ModelSpec], transport: httpx2.AsyncBaseTransport | None = None
     ) -> None:
         self._models = [Model(spec, transport) for spec in models]
         if not self._models:
@@ -47,7 +47,7 @@ class ModelChain:
 
     @staticmethod
     def of_endpoint(
-        endpoint: ModelEndpoint, transport: httpx.AsyncBaseTransport | None = None
+        endpoint: ModelEndpoint, transport: httpx2.AsyncBaseTransport | None = None
     ) -> ModelChain:
         """Return the chain of an `openai:` handler, which adds `system` to the prompt itself."""
         spec = ModelSpec(name="", endpoint=structs.replace(endpoint, system=""))

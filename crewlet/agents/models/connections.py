@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Final
 
-import httpx
+import httpx2
 
 from crewlet.agents.models.reply import Failed, ModelError
 from crewlet.agents.waking_pool import WakingPool
@@ -22,29 +22,29 @@ MAX_STREAM_BYTES: Final = 64 * 1024 * 1024
 """Each token of a stream comes in an envelope of up to 400 bytes; this allows for 128,000."""
 
 
-class Connections(httpx.AsyncBaseTransport):
+class Connections(httpx2.AsyncBaseTransport):
     """A pool that opens at its first request, also after `aclose`. A test may pass `transport`."""
 
-    def __init__(self, transport: httpx.AsyncBaseTransport | None = None) -> None:
+    def __init__(self, transport: httpx2.AsyncBaseTransport | None = None) -> None:
         self._given = transport
-        self._pools: dict[asyncio.AbstractEventLoop, httpx.AsyncBaseTransport] = {}
+        self._pools: dict[asyncio.AbstractEventLoop, httpx2.AsyncBaseTransport] = {}
 
-    def client(self, headers: dict[str, str] | None = None) -> httpx.AsyncClient:
+    def client(self, headers: dict[str, str] | None = None) -> httpx2.AsyncClient:
         """Return a client of this pool. It follows no redirect, which would leak the key."""
-        return httpx.AsyncClient(
+        return httpx2.AsyncClient(
             headers={"Accept-Encoding": "identity", **(headers or {})},
-            timeout=httpx.Timeout(None, connect=CONNECT_S),
+            timeout=httpx2.Timeout(None, connect=CONNECT_S),
             transport=self,
             follow_redirects=False,
             trust_env=False,
         )
 
-    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         """Raises Failed if the environment names an unusable CA bundle or proxy."""
         # The vendors' SDKs set their own limits. The caller limits the silence.
-        request.extensions["timeout"] = httpx.Timeout(None, connect=CONNECT_S).as_dict()
+        request.extensions["timeout"] = httpx2.Timeout(None, connect=CONNECT_S).as_dict()
         response = await (self._given or self._pool(str(request.url))).handle_async_request(request)
-        assert isinstance(response.stream, httpx.AsyncByteStream)
+        assert isinstance(response.stream, httpx2.AsyncByteStream)
         response.stream = _Limited(response.stream)
         return response
 
@@ -52,7 +52,7 @@ class Connections(httpx.AsyncBaseTransport):
         if (pool := self._pools.pop(asyncio.get_running_loop(), None)) is not None:
             await pool.aclose()
 
-    def _pool(self, url: str) -> httpx.AsyncBaseTransport:
+    def _pool(self, url: str) -> httpx2.AsyncBaseTransport:
         """A connection belongs to one loop, and a handler's thread may run its own."""
         loop = asyncio.get_running_loop()
         if loop not in self._pools:
@@ -61,8 +61,8 @@ class Connections(httpx.AsyncBaseTransport):
         return self._pools[loop]
 
 
-class _Limited(httpx.AsyncByteStream):
-    def __init__(self, stream: httpx.AsyncByteStream) -> None:
+class _Limited(httpx2.AsyncByteStream):
+    def __init__(self, stream: httpx2.AsyncByteStream) -> None:
         self._stream = stream
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
@@ -80,10 +80,10 @@ def too_large(limit: int) -> ModelError:
     return ModelError("rejected", f"the endpoint's answer is longer than {limit} bytes")
 
 
-def _new_pool(url: str) -> httpx.AsyncBaseTransport:
-    limits = httpx.Limits(max_keepalive_connections=20, keepalive_expiry=KEEP_ALIVE_S)
+def _new_pool(url: str) -> httpx2.AsyncBaseTransport:
+    limits = httpx2.Limits(max_keepalive_connections=20, keepalive_expiry=KEEP_ALIVE_S)
     try:
-        pool: httpx.AsyncBaseTransport = network.route(url).transport(httpx, limits=limits)
+        pool: httpx2.AsyncBaseTransport = network.route(url).transport(limits=limits)
     except network.NetworkSetupError as wrong:
         raise Failed(ModelError("setup", str(wrong), wrong.fix)) from None
     return WakingPool(pool)

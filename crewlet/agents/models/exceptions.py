@@ -1,4 +1,4 @@
-"""Classifies what httpx and the vendors' libraries raise, without importing those libraries."""
+"""Classifies what httpx2 and the vendors' libraries raise, without importing those libraries."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import Final, TypeAlias
 
-import httpx
+import httpx2
 from msgspec import Struct, field
 
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json
@@ -71,12 +71,12 @@ class ScriptedModel:
                 raise TypeError(f"a step is a text, a Step or a function, not {step!r}")
         self.requests: list[ModelRequest] = []
         self.errors: list[Exception] = []
-        self.transport = httpx.MockTransport(self._respond)
+        self.transport = httpx2.MockTransport(self._respond)
         self._steps = list(steps)
 
-    async def _respond(self, request: httpx.Request) -> httpx.Response:
+    async def _respond(self, request: httpx2.Request) -> httpx2.Response:
         if request.method != "POST":
-            return httpx.Response(200, json={"data": []})
+            return httpx2.Response(200, json={"data": []})
         body = json.loads(request.content)
         tools = [tool["function"]["name"] for tool in body.get("tools", ())]
         asked = ModelRequest(body["messages"], tools)
@@ -88,7 +88,7 @@ class ScriptedModel:
         except Exception as error:
             self.errors.append(error)
             step = ENDED
-        return httpx.Response(200, json=_completion(step, body["model"], request.content))
+        return httpx2.Response(200, json=_completion(step, body["model"], request.content))
 
     async def _next(self, asked: ModelRequest) -> str | Step:
         if not self._steps:

@@ -13,7 +13,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-import httpx
+import httpx2
 
 from crewlet.agents.models import anthropic_wire, gemini_wire
 from crewlet.agents.models.base_client import BaseClient, Wire, without_key
@@ -38,7 +38,7 @@ class SdkClient(BaseClient):
     """A client whose library is imported and set up at the first request."""
 
     def __init__(
-        self, spec: ModelSpec, wire: Wire, transport: httpx.AsyncBaseTransport | None
+        self, spec: ModelSpec, wire: Wire, transport: httpx2.AsyncBaseTransport | None
     ) -> None:
         super().__init__(spec.endpoint, wire, transport)
         self._provider = spec.provider
@@ -75,7 +75,7 @@ class ClaudeClient(SdkClient):
     The variables are those that any-llm-sdk reads for these providers.
     """
 
-    def __init__(self, spec: ModelSpec, transport: httpx.AsyncBaseTransport | None) -> None:
+    def __init__(self, spec: ModelSpec, transport: httpx2.AsyncBaseTransport | None) -> None:
         super().__init__(spec, anthropic_wire, transport)
 
     def _create(self) -> Any:
@@ -130,7 +130,7 @@ class ClaudeClient(SdkClient):
 class GeminiClient(SdkClient):
     """Gemini in Google's Gemini API or in Vertex AI."""
 
-    def __init__(self, spec: ModelSpec, transport: httpx.AsyncBaseTransport | None) -> None:
+    def __init__(self, spec: ModelSpec, transport: httpx2.AsyncBaseTransport | None) -> None:
         super().__init__(spec, gemini_wire, transport)
         folder = "publishers/google/models" if spec.provider == "vertexai" else "models"
         name = spec.endpoint.model

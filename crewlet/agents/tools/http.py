@@ -191,7 +191,7 @@ class _Network(httpx2.AsyncBaseTransport):
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         route = network.route(str(request.url))
         if route.proxy not in self._routes:
-            self._routes[route.proxy] = route.transport(httpx2)
+            self._routes[route.proxy] = route.transport()
         send = self._routes[route.proxy].handle_async_request
         if self._checks is None:
             return await send(request)

@@ -79,7 +79,7 @@ async def sandbox_of_a_server(
     """A server has its own gateway and home, because it outlasts the turn.
 
     Raises SeatBlocked and OSError."""
-    from crewlet.agents.gateway.turn_gateway import new_gateway  # it imports httpx
+    from crewlet.agents.gateway.turn_gateway import new_gateway  # it imports httpx2
 
     spec = job.spec
     if not spec.is_closed:

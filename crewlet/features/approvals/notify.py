@@ -88,7 +88,7 @@ class NotifyHook:
             error = await self._run_command(company, payload)
             errors.append(error and f"the notify command failed: {error}")
         if (url := company.approvals.notify_url) is not None:
-            from crewlet.features.outbound.hook import post_notice  # httpx is slow to import
+            from crewlet.features.outbound.hook import post_notice  # httpx2 is slow to import
 
             error = await post_notice(url, payload, self._dashboard)
             errors.append(error and f"the notify URL failed: {error}")

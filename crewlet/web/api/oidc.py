@@ -54,7 +54,7 @@ class _Routed(httpx2.AsyncBaseTransport):
     """A provider's endpoints may be on several hosts, so each request has its own route."""
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
-        async with network.route(str(request.url)).transport(httpx2) as transport:
+        async with network.route(str(request.url)).transport() as transport:
             response: httpx2.Response = await transport.handle_async_request(request)
             await response.aread()
             return response

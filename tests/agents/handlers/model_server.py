@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
-import httpx
+import httpx2
 import uvicorn
 from starlette.applications import Starlette
 from starlette.requests import Request
@@ -103,9 +103,9 @@ class Models:
         )
 
     @property
-    def transport(self) -> httpx.AsyncBaseTransport:
+    def transport(self) -> httpx2.AsyncBaseTransport:
         """Answers without a socket, for any base URL that ends in `/v1`."""
-        return httpx.ASGITransport(self.app)
+        return httpx2.ASGITransport(self.app)
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[Models]:

@@ -1,6 +1,5 @@
 """What an adapter sees of the `openai` package's requests. tests/real has the frameworks."""
 
-import httpx
 import httpx2
 import pytest
 
@@ -22,7 +21,7 @@ def streamed(step, watch):
     vendor = Vendor(step)
 
     def respond(request):
-        response = vendor.respond(httpx.Request("POST", str(request.url), content=request.content))
+        response = vendor.respond(httpx2.Request("POST", str(request.url), content=request.content))
         return httpx2.Response(200, headers=dict(response.headers), content=response.read())
 
     http = httpx2.Client(transport=httpx2.MockTransport(respond))

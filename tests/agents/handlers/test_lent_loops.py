@@ -8,7 +8,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, suppress
 
-import httpx
+import httpx2
 import psutil
 import pytest
 from handler_turns import a_turn
@@ -46,7 +46,7 @@ def noting(loops):
 
 @pytest.mark.certifies(1721)
 def test_two_handlers_share_a_kept_connection_and_leave_no_files():
-    client = httpx.AsyncClient(trust_env=False, verify=False)
+    client = httpx2.AsyncClient(trust_env=False, verify=False)
 
     def ask(turn):
         return run_sync(client.get(f"{vendor.url}/v1/models")).status_code
@@ -69,7 +69,7 @@ def overlap(handler, first, second, inside):
 
 @pytest.mark.certifies(1721)
 def test_seats_whose_turns_overlap_keep_the_loops_of_their_own_connections():
-    clients = {seat: httpx.AsyncClient(trust_env=False, verify=False) for seat in "ab"}
+    clients = {seat: httpx2.AsyncClient(trust_env=False, verify=False) for seat in "ab"}
     inside = []
 
     def ask(turn):
@@ -91,7 +91,7 @@ def test_seats_whose_turns_overlap_keep_the_loops_of_their_own_connections():
 @pytest.mark.parametrize("is_shared", [False, True])
 @pytest.mark.certifies(1721)
 def test_the_first_overlap_sends_no_request_twice(is_shared):
-    clients = {seat: httpx.AsyncClient(trust_env=False, verify=False) for seat in "ab"}
+    clients = {seat: httpx2.AsyncClient(trust_env=False, verify=False) for seat in "ab"}
     inside, errors = [], []
     request = {"model": "m", "messages": [{"role": "user", "content": "Hello"}]}
 
@@ -124,12 +124,12 @@ def test_the_first_overlap_sends_no_request_twice(is_shared):
 
 async def closed(client):
     await client.aclose()
-    return httpx.Response(200)
+    return httpx2.Response(200)
 
 
 @pytest.mark.certifies(1721)
 def test_seats_that_share_a_client_return_to_one_loop_after_an_overlap():
-    client = httpx.AsyncClient(trust_env=False, verify=False)
+    client = httpx2.AsyncClient(trust_env=False, verify=False)
     inside, loops = [], []
 
     async def get():

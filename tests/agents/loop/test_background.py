@@ -2,7 +2,7 @@
 
 import asyncio
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents import handler
@@ -26,7 +26,7 @@ COMPANY = hooks.COMPANY.replace("name: Dev\n", f"name: Dev\n    {HANDLER}\n") + 
 ROLES = f"roles: [{{name: Ada, kind: human}}, {{name: Dev, {HANDLER}}}, {{name: Ops}}]"
 BOARD = f"name: T\nproject: ENG\n{ROLES}{AGENT}"
 TEXT = "The export drops\nthe last row."
-MALFORMED = httpx.Response(200, json={"choices": [{"message": 7}]})
+MALFORMED = httpx2.Response(200, json={"choices": [{"message": 7}]})
 
 
 @pytest.fixture
@@ -361,7 +361,7 @@ def test_a_later_turn_says_that_the_thread_was_unreadable_and_the_next_catches_u
         thread = ChatThread(scene, "slack")
         await thread.say("Watch the export")
         await thread.post("ALERT: disk full")
-        refusal = httpx.Response(200, json={"ok": False, "error": "ratelimited"})
+        refusal = httpx2.Response(200, json={"ok": False, "error": "ratelimited"})
         scene.vendors.refuse["conversations.replies"] = refusal
         await thread.say("What about that?")
         assert "could not be read" in read(model)
@@ -392,7 +392,7 @@ def test_a_thread_exposes_the_conversation_to_a_stranger(model, has_thread):
 def test_the_request_says_what_could_not_be_had(model):
     async def test(scene):
         refusal = {"ok": False, "error": "missing_scope"}
-        scene.vendors.refuse["conversations.replies"] = httpx.Response(200, json=refusal)
+        scene.vendors.refuse["conversations.replies"] = httpx2.Response(200, json=refusal)
         await scene.hear(hooks.slack(ts="1718.003", thread_ts="1718.001"))
         assert "Earlier messages of this conversation could not be read" in read(model)
         await scene.hear(hooks.slack(ts="1719.001"))

@@ -5,7 +5,7 @@ import json
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
-import httpx
+import httpx2
 
 from actors.system import LoopClock
 from crewlet import Node, topics
@@ -41,7 +41,7 @@ def by_host(**servers):
     async def answer(request):
         return await servers[request.url.host].transport.handle_async_request(request)
 
-    return httpx.MockTransport(answer)
+    return httpx2.MockTransport(answer)
 
 
 @asynccontextmanager

@@ -4,7 +4,7 @@ import asyncio
 import json
 from itertools import pairwise
 
-import httpx
+import httpx2
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -31,7 +31,7 @@ def ask(step, entry=LOCAL):
 
 def body(value):
     content = value if isinstance(value, bytes) else json.dumps(value).encode()
-    return httpx.Response(200, content=content, headers={"content-type": "application/json"})
+    return httpx2.Response(200, content=content, headers={"content-type": "application/json"})
 
 
 def chunk(finish=None, **delta):
@@ -50,7 +50,7 @@ def stream(*pieces):
             else:
                 await asyncio.sleep(piece)
 
-    return lambda _: httpx.Response(200, content=content())
+    return lambda _: httpx2.Response(200, content=content())
 
 
 @pytest.mark.parametrize(
@@ -126,7 +126,7 @@ def test_a_slow_stream_may_take_longer_than_the_limit():
         ([50, ": keep-alive\n\n"] * 3, "was silent for 120 s"),
         ([100, chunk(content="a")] * 40, "ran for 3600 s"),
         ([], "ended before the answer"),
-        ([httpx.ReadError("reset")], "cannot be reached"),
+        ([httpx2.ReadError("reset")], "cannot be reached"),
     ],
 )
 @pytest.mark.certifies(342)

@@ -1,6 +1,6 @@
 """What Ollama needs beyond chat completions. tests/real/test_ollama.py runs the real server."""
 
-import httpx
+import httpx2
 import pytest
 
 from actors.system import run_virtual
@@ -12,7 +12,7 @@ THINKS = {"role": "assistant", "content": "Hi", "reasoning": "A greeting."}
 
 def asked_twice(entry, *, owner="library", name="qwen3:latest", message=THINKS, **answer):
     """Return the requests and the context size. The first request loads the model."""
-    vendor = Vendor(httpx.Response(200, json={"choices": [{"message": message}], **answer}))
+    vendor = Vendor(httpx2.Response(200, json={"choices": [{"message": message}], **answer}))
     vendor.listing = {"data": [{"id": name, "owned_by": owner}]}
 
     def respond(request):
@@ -22,11 +22,11 @@ def asked_twice(entry, *, owner="library", name="qwen3:latest", message=THINKS, 
             {"name": "other:1b", "context_length": 99},
             {"name": name, "context_length": 4096},
         ]
-        return httpx.Response(200, json={"models": loaded if vendor.seen else []})
+        return httpx2.Response(200, json={"models": loaded if vendor.seen else []})
 
     async def main():
         keys = f"{entry}, base_url: 'http://gpu.test/v1', max_completion_tokens: 50"
-        chain = chain_of(httpx.MockTransport(respond), keys)
+        chain = chain_of(httpx2.MockTransport(respond), keys)
         async with asking(chain) as (ask, _):
             reply = await ask()
             await ask([*HELLO, reply.message, HELLO[1]])

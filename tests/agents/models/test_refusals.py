@@ -4,7 +4,7 @@ import asyncio
 import json
 from datetime import UTC, datetime
 
-import httpx
+import httpx2
 import pytest
 
 from actors.system import run_virtual
@@ -189,7 +189,7 @@ def on_a_node(monkeypatch, vendor, test):
 
 @pytest.mark.certifies(341)
 def test_an_unknown_refusal_of_the_account_holds_the_seat_and_loses_no_mail(monkeypatch):
-    vendor = Vendor(httpx.Response(400, text="Das Konto ruht"))
+    vendor = Vendor(httpx2.Response(400, text="Das Konto ruht"))
 
     async def test(rig):
         await rig.node.send("dev", "first")

@@ -4,7 +4,7 @@ import asyncio
 import time
 from contextlib import asynccontextmanager
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents.gateway.exchange import Refusal
@@ -80,7 +80,7 @@ def test_idle_and_waiting_connections_are_closed_after_a_sleep(connections, monk
             waiting = asyncio.ensure_future(get(f"{url}/slow"))
             await server.ignored.wait()
             server.sleep()
-            with pytest.raises((httpx.TransportError, Refusal)):
+            with pytest.raises((httpx2.TransportError, Refusal)):
                 await waiting
             assert await get(url) == b"ok"
 

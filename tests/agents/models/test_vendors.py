@@ -4,7 +4,7 @@ import asyncio
 import json
 from types import SimpleNamespace
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents.models.messages import NOT_SHOWN, ORIGIN, without_reasoning
@@ -307,8 +307,8 @@ ERRORS = [
     (Failure(307, headers={"location": "/elsewhere"}), "setup", "base_url"),
     (Failure(429, "slow down", {"retry-after": "77"}), "outage", ""),
     (Failure(500), "outage", ""),
-    (httpx.Response(200, json={}), "outage", "base_url"),
-    (httpx.Response(200, text="<html>"), "outage", "base_url"),
+    (httpx2.Response(200, json={}), "outage", "base_url"),
+    (httpx2.Response(200, text="<html>"), "outage", "base_url"),
 ]
 
 
@@ -332,11 +332,11 @@ def test_errors_are_classified_alike_and_never_retried(name):
 def test_the_probe_lists_the_models_and_a_lost_connection_is_an_outage(name):
     async def main():
         assert await chain_of(Vendor().transport, ENTRIES[name]).available() is None
-        down = httpx.MockTransport(lambda _: httpx.Response(503, json={}))
+        down = httpx2.MockTransport(lambda _: httpx2.Response(503, json={}))
         assert (await chain_of(down, ENTRIES[name]).available()).kind == "outage"
 
     def drops(_):
-        raise httpx.ReadError(f"with {KEY}")
+        raise httpx2.ReadError(f"with {KEY}")
 
     asyncio.run(main())
     error = ask_once(Vendor(drops), ENTRIES[name])
@@ -355,7 +355,7 @@ def test_an_error_inside_a_stream_is_classified(name):
     error = {"type": "overloaded_error", "message": "Overloaded", "code": 503}
     body = json.dumps({"error": error} | ({"type": "error"} if name == "anthropic" else {}))
     text = "event: error\n" * (name == "anthropic") + f"data: {body}\n\n"
-    stream = httpx.Response(200, headers={"content-type": "text/event-stream"}, text=text)
+    stream = httpx2.Response(200, headers={"content-type": "text/event-stream"}, text=text)
     found = ask_once(Vendor(stream), ENTRIES[name])
     assert found.kind == "outage" and "Overloaded" in found.reason
 
@@ -382,10 +382,10 @@ def test_geminis_ends_without_content_and_its_retry_delay_are_read():
     reply = ending("STOP")
     assert (reply.text, reply.calls, reply.usage.output_tokens) == ("", (), 100)
     assert ending("SAFETY").kind == ending("IMAGE_SAFETY").kind == "declined"
-    blocked = httpx.Response(200, json={"promptFeedback": {"blockReason": "OTHER"}})
+    blocked = httpx2.Response(200, json={"promptFeedback": {"blockReason": "OTHER"}})
     assert ask_once(Vendor(blocked), SDKS["gemini"]).kind == "declined"
     error = {"code": 429, "message": "Quota", "details": [{"@type": "x"}, {"retryDelay": "41s"}]}
-    limited = httpx.Response(429, json={"error": error})
+    limited = httpx2.Response(429, json={"error": error})
     assert ask_once(Vendor(limited), SDKS["gemini"]).retry_after_s == 41
 
 
@@ -473,7 +473,7 @@ def test_errors_of_bedrocks_other_models_keep_their_status_and_text(
 ):
     class Bedrock(Vendor):
         def respond(self, request):
-            return httpx.Response(status, json={"message": message})
+            return httpx2.Response(status, json={"message": message})
 
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "made-up")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "made-up")

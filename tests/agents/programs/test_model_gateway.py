@@ -7,7 +7,7 @@ import ssl
 from contextlib import aclosing
 from unittest import mock
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents.gateway import providers
@@ -49,7 +49,7 @@ def test_the_usage_is_found_however_the_answer_is_split(path, stream):
     elif stream:
         body = body | {"stream": True}
     vendor = Vendor(Answer("ok", usage=(1000, 20)), thoughts=0)
-    with httpx.Client(transport=vendor.transport) as client:
+    with httpx2.Client(transport=vendor.transport) as client:
         headers = {"anthropic-version": "2023-06-01"}
         answer = client.post(f"http://vendor.invalid{path}", json=body, headers=headers).content
     reader = UsageReader(api)
@@ -99,7 +99,7 @@ async def test_only_inference_with_the_seats_models_reaches_the_provider(company
         await acme.node.send("dev", "work")
         (run,) = await until(lambda: asyncio.sleep(0, acme.runs))
         url, headers = run["env"]["ANTHROPIC_BASE_URL"], {"anthropic-version": "2023-06-01"}
-        async with httpx.AsyncClient(trust_env=False, verify=False) as client:
+        async with httpx2.AsyncClient(trust_env=False, verify=False) as client:
             for path, text, status in asked:
                 answer = await client.post(url + path, content=text, headers=headers)
                 assert answer.status_code == status, answer.text
@@ -147,7 +147,7 @@ async def asked_through_the_gateway(acme, bodies):
     (run,) = await until(lambda: asyncio.sleep(0, acme.runs))
     url = run["env"]["ANTHROPIC_BASE_URL"] + "/v1/messages"
     headers, plain = {"anthropic-version": "2023-06-01"}, ASKED["/v1/messages"][1]
-    async with httpx.AsyncClient(trust_env=False, verify=False, headers=headers) as client:
+    async with httpx2.AsyncClient(trust_env=False, verify=False, headers=headers) as client:
         answers = [await client.post(url, json=plain | body) for body in bodies]
     await acme.node.drain(0)
     return answers

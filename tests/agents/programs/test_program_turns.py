@@ -4,7 +4,7 @@ import asyncio
 import json
 import sys
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.events import types
@@ -18,7 +18,7 @@ def counted(asked):
     """Count a stand-in's request as it says. One of 3,333 tokens is cut off, one of 402 refused."""
     tokens = int(asked.messages[-1]["text"].split()[0])
     if tokens == 3333:
-        return httpx.Response(200, content=b'data: {"type": "ping"}\n\n')
+        return httpx2.Response(200, content=b'data: {"type": "ping"}\n\n')
     if tokens == 402:
         return Failure(402, "Your credit balance is too low")
     return Answer("ok", usage=(tokens, 0))

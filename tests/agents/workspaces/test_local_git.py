@@ -2,7 +2,7 @@
 
 import asyncio
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents.gateway.local_git import LocalGitRoute
@@ -33,7 +33,7 @@ def _git_ends_first(monkeypatch):
 def ask(origin, method, path, body=None):
     async def main():
         gateway = Gateway(origin.parent, lambda: asyncio.sleep(0))
-        async with gateway.listening(), httpx.AsyncClient(trust_env=False, timeout=60) as client:
+        async with gateway.listening(), httpx2.AsyncClient(trust_env=False, timeout=60) as client:
             base = f"{gateway.url}/git"
             route = LocalGitRoute(f"file://{origin}", base, lambda ref: True, Refusals(print))
             gateway.routes["git"] = route

@@ -6,7 +6,7 @@ import asyncio
 from contextlib import AsyncExitStack
 from itertools import count
 
-import httpx
+import httpx2
 
 from actors.system import LoopClock, run_virtual
 from crewlet.agents.models.reply import Call
@@ -94,8 +94,8 @@ class Office:
     async def hook(self, event: str, payload: dict, by: str, issue: int, wait_s: float) -> None:
         about = {"number": issue, "title": "Merge", "user": {"login": "bob"}}
         common = {"repository": {"full_name": "octo/site"}, "issue": about, "sender": {"login": by}}
-        transport = httpx.ASGITransport(app=make_app(self.first.node.edge))
-        async with httpx.AsyncClient(transport=transport, base_url="http://node") as client:
+        transport = httpx2.ASGITransport(app=make_app(self.first.node.edge))
+        async with httpx2.AsyncClient(transport=transport, base_url="http://node") as client:
             await asyncio.sleep(0.01)
             status = await Scene(self.first.node, client).signed(
                 "github",

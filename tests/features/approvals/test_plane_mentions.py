@@ -3,7 +3,7 @@
 import asyncio
 import uuid
 
-import httpx
+import httpx2
 import pytest
 
 from actors.system import run_virtual
@@ -32,8 +32,8 @@ async def say(office, text, *people):
     data = {"id": id, "issue": ITEM, "actor": ADA, "comment_html": f"<p>{tags} {text}</p>"}
     payload = {"event": "issue_comment", "action": "created", "data": data}
     payload["activity"] = {"actor": {"id": ADA}}
-    transport = httpx.ASGITransport(app=make_app(office.first.node.edge))
-    async with httpx.AsyncClient(transport=transport, base_url="http://node") as client:
+    transport = httpx2.ASGITransport(app=make_app(office.first.node.edge))
+    async with httpx2.AsyncClient(transport=transport, base_url="http://node") as client:
         await asyncio.sleep(1)
         assert await Scene(office.first.node, client).signed("plane", payload, 5) == 202
 

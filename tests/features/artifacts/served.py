@@ -2,7 +2,7 @@
 
 import json
 
-import httpx
+import httpx2
 
 from crewlet.features.artifacts.files.hosting import Hosting
 from tests.storage.statelog.served import USING
@@ -16,8 +16,8 @@ async def start(fleet, id="n1", company=COMPANY, **more):
     node = await fleet.start(id, company, **more)
     hosting = node.node.parts.features.get(Hosting)
     hosting.files_url, hosting.dashboard_url = FILES, "http://dashboard.test"
-    transport = httpx.ASGITransport(node.node.api.artifacts.listener)
-    node.files = httpx.AsyncClient(transport=transport, base_url=FILES)
+    transport = httpx2.ASGITransport(node.node.api.artifacts.listener)
+    node.files = httpx2.AsyncClient(transport=transport, base_url=FILES)
     return node
 
 

@@ -7,7 +7,7 @@ import json
 import re
 import zlib
 
-import httpx
+import httpx2
 
 from crewlet.agents.models.connections import Connections
 from crewlet.features.knowledge.vectors import endpoint
@@ -43,7 +43,7 @@ class Endpoint:
 
     def __init__(self, monkeypatch):
         self.texts, self.size, self.delay_s, self.response = [], 256, 0.05, None
-        transport = httpx.MockTransport(self._respond)
+        transport = httpx2.MockTransport(self._respond)
         monkeypatch.setattr(endpoint, "Connections", lambda: Connections(transport))
 
     @property
@@ -56,4 +56,4 @@ class Endpoint:
         asked = json.loads(request.content)
         status, body = self.response or answer(asked, self.size)
         self.texts += asked["input"] if status == 200 else []
-        return httpx.Response(status, stream=httpx.ByteStream(json.dumps(body).encode()))
+        return httpx2.Response(status, stream=httpx2.ByteStream(json.dumps(body).encode()))

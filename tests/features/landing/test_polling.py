@@ -3,7 +3,7 @@
 import asyncio
 from contextlib import asynccontextmanager
 
-import httpx
+import httpx2
 import pytest
 
 from actors.system import run_virtual
@@ -34,7 +34,7 @@ class Scene:
     def __init__(self, monkeypatch):
         self.clock = LoopClock(asyncio.get_running_loop())
         self.broker, self.github, self.heard = MemoryBroker(), GitHub(self.clock.now), []
-        client = lambda url: httpx.AsyncClient(transport=httpx.MockTransport(self.github.answer))  # noqa: E731
+        client = lambda url: httpx2.AsyncClient(transport=httpx2.MockTransport(self.github.answer))  # noqa: E731
         monkeypatch.setattr(api, "open_client", client)
 
     async def turn(self, turn):
@@ -133,7 +133,7 @@ def test_a_rate_limit_is_obeyed_and_loses_nothing(monkeypatch):
     async def story(scene, github):
         async with scene.up():
             limit = {"message": "You have exceeded a secondary rate limit"}
-            github.instead = httpx.Response(403, json=limit, headers={"retry-after": "900"})
+            github.instead = httpx2.Response(403, json=limit, headers={"retry-after": "900"})
             github.requests.clear()
             issue = github.open("ann", "Bug")
             assert await scene.news() == [] and len(github.requests) == 1

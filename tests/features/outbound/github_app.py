@@ -14,7 +14,7 @@ from functools import cache
 import jwt
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
-from httpx import Response
+from httpx2 import Response
 
 from .vendors import TOKENS, Vendors
 

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 import structlog.testing
-from httpx import Response
+from httpx2 import Response
 
 from crewlet.cli.output import Output, encode
 from crewlet.errors import AskRefused

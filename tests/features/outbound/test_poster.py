@@ -6,7 +6,7 @@ import asyncio
 import json
 
 import pytest
-from httpx import MockTransport, Response
+from httpx2 import MockTransport, Response
 
 from actors.system import LoopClock
 from crewlet.company import check_text, parse_company

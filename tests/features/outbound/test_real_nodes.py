@@ -8,7 +8,7 @@ import subprocess
 from base64 import b64encode
 
 import pytest
-from httpx import Response
+from httpx2 import Response
 
 from tests.agents.handlers.model_server import Models, calls, text
 from tests.agents.test_kills import serving

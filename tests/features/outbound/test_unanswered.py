@@ -3,7 +3,7 @@
 from asyncio import sleep
 from unittest.mock import patch
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents.models.scripted import Step
@@ -67,7 +67,7 @@ def test_only_a_seat_that_posts_its_answers_tells_its_thread():
 @pytest.mark.certifies(1962)
 def test_an_outage_a_restart_a_replay_and_a_follower_leave_one_notice():
     async def test(desk):
-        desk.vendors.refuse["postMessage"] = httpx.Response(503)
+        desk.vendors.refuse["postMessage"] = httpx2.Response(503)
         await desk.slack()
         await sleep(60)
         await desk.node.stop()
@@ -95,8 +95,8 @@ def test_a_dead_letter_whose_turn_had_no_end_is_told_too():
     assert notice.sent["thread_ts"] == "1718.001"
 
 
-NO_MEMBER = httpx.Response(200, json={"ok": False, "error": "not_in_channel"})
-FORBIDDEN = httpx.Response(403, json={"message": "You do not have the appropriate permissions."})
+NO_MEMBER = httpx2.Response(200, json={"ok": False, "error": "not_in_channel"})
+FORBIDDEN = httpx2.Response(403, json={"message": "You do not have the appropriate permissions."})
 IN_TOWN = COMMAND | {"channel_id": "town", "user_id": "ann"}
 SHORTCUT = {"type": "shortcut", "callback_id": "deploy", "user": {"id": "UANN"}}
 

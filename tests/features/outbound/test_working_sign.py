@@ -3,7 +3,7 @@
 import asyncio
 from itertools import pairwise
 
-import httpx
+import httpx2
 import pytest
 
 from .scene import COMPANY, WEBHOOKS, mattermost, play, slack
@@ -58,7 +58,7 @@ def test_a_reply_in_mattermost_gets_the_sign_in_its_thread():
 def test_a_refused_sign_is_not_repeated_and_the_answer_is_posted(status):
     async def test(scene):
         work_for(scene, 30)
-        scene.vendors.refuse["typing"] = httpx.Response(status, json={"message": "no"})
+        scene.vendors.refuse["typing"] = httpx2.Response(status, json={"message": "no"})
         await scene.hear(mattermost(), wait_s=40)
         assert scene.shown == ["Done."]
         assert sum("typing" in line for line in scene.vendors.requests) == 1

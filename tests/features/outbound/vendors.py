@@ -16,7 +16,7 @@ from email.utils import format_datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl
 
-import httpx
+import httpx2
 
 VENDORS = ("github", "gitlab", "slack", "mattermost", "jira")
 TOKENS = {vendor: f"token-of-{vendor}" for vendor in VENDORS} | {"jira": "dev@x.test:token-of-jira"}
@@ -89,17 +89,17 @@ class Vendors:
         reads = "conversations." in path or path.endswith(("/direct", "/typing", ".setStatus"))
         reads = reads or (path == "graphql" and body["query"].startswith("query"))
         fault = self.faults.pop(0) if self.faults and body and not reads else None
-        if isinstance(fault, httpx.Response):
+        if isinstance(fault, httpx2.Response):
             return fault
         content = None
         if fault != DROP:
             content = getattr(self, f"_{vendor}")(f"/{path}", dict(parse_qsl(query)), body)
         if fault:
-            raise httpx.ReadError("the connection was closed")
+            raise httpx2.ReadError("the connection was closed")
         headers = {"date": format_datetime(self.now(), usegmt=True)}
         if content is None:
-            return httpx.Response(404, json={"message": "Not Found"})
-        return httpx.Response(200, json=content, headers=headers)
+            return httpx2.Response(404, json={"message": "Not Found"})
+        return httpx2.Response(200, json=content, headers=headers)
 
     def _listed(self, vendor, prefix=""):
         mine = (post for post in self.posts if post.vendor == vendor)
@@ -185,7 +185,7 @@ class Vendors:
 
     @property
     def transport(self):
-        return httpx.MockTransport(self.answer)
+        return httpx2.MockTransport(self.answer)
 
     @contextmanager
     def serving(self):
@@ -212,9 +212,9 @@ class _Handler(BaseHTTPRequestHandler):
         content = self.rfile.read(int(self.headers.get("content-length", 0)))
         url, headers = f"http://127.0.0.1{self.path}", dict(self.headers)
         try:
-            request = httpx.Request(self.command, url, headers=headers, content=content)
+            request = httpx2.Request(self.command, url, headers=headers, content=content)
             response = self.server.vendors.answer(request)
-        except httpx.ReadError:
+        except httpx2.ReadError:
             return
         self.send_response_only(response.status_code)
         for name, value in response.headers.items():

@@ -6,7 +6,7 @@ from contextlib import aclosing, suppress
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.adapters import meter as adapter
@@ -57,11 +57,11 @@ ENDINGS = {
     "answered without counts": ([DELTA, completed()], 2000, 50, True),
     "refused": (401, 0, 0, False),
     "overloaded": (503, 0, 0, False),
-    "not reached": (httpx.ConnectError(""), 0, 0, False),
-    "closed before an answer": (httpx.RemoteProtocolError(""), 2000, 0, True),
-    "timed out": ([httpx.ReadTimeout("")], 2000, 0, True),
-    "cut": ([DELTA, httpx.ReadError("")], 2000, 50, True),
-    "cut after stating its input": ([STATED, DELTA, httpx.ReadError("")], 1500, 50, True),
+    "not reached": (httpx2.ConnectError(""), 0, 0, False),
+    "closed before an answer": (httpx2.RemoteProtocolError(""), 2000, 0, True),
+    "timed out": ([httpx2.ReadTimeout("")], 2000, 0, True),
+    "cut": ([DELTA, httpx2.ReadError("")], 2000, 50, True),
+    "cut after stating its input": ([STATED, DELTA, httpx2.ReadError("")], 1500, 50, True),
     "ended early": ([DELTA], 2000, 50, True),
     "failed in the stream": ([DELTA, {"type": "error", "code": "server_error"}], 2000, 50, True),
     "cancelled": ([HANG], 2000, 0, True),
@@ -88,15 +88,15 @@ def serve(monkeypatch, script):
 
     async def answer(transport, request):
         if request.method == "GET":
-            return httpx.Response(404)
+            return httpx2.Response(404)
         seen.append(json.loads(await request.aread()))
         if isinstance(steps := script(seen[-1]), Exception):
             raise steps
         if isinstance(steps, int):
-            return httpx.Response(steps)
-        return httpx.Response(200, content=chunks(steps, "embeddings" in request.url.path))
+            return httpx2.Response(steps)
+        return httpx2.Response(200, content=chunks(steps, "embeddings" in request.url.path))
 
-    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", answer)
+    monkeypatch.setattr(httpx2.AsyncHTTPTransport, "handle_async_request", answer)
     return seen
 
 
@@ -129,12 +129,12 @@ async def framework(turn, phase):
     await meter.begin(1, "m", len(TEXT), None)
     written = ""
     try:
-        async with httpx.AsyncClient(verify=False).stream("POST", URL, json={}) as response:
+        async with httpx2.AsyncClient(verify=False).stream("POST", URL, json={}) as response:
             async for chunk in response.raise_for_status().aiter_bytes():
                 (event,) = EventReader().feed(chunk)
                 written += event.get("delta", "")
         await meter.end(1, Usage(**event["response"]["usage"]), calls=False, written=written)
-    except (httpx.HTTPError, KeyError) as error:
+    except (httpx2.HTTPError, KeyError) as error:
         await meter.fail(1, error, written)
     finally:
         await meter.close()

@@ -5,7 +5,7 @@ import itertools
 import json
 from contextvars import ContextVar
 
-import httpx
+import httpx2
 
 from actors.system import LoopClock, run_virtual
 from crewlet.agents.models.scripted import ModelRequest, ScriptedModel, _completion, standing_in
@@ -71,7 +71,7 @@ class Office(ScriptedModel):
             first["choices"][0]["message"]["tool_calls"] += one["choices"][0]["message"][
                 "tool_calls"
             ]
-        return httpx.Response(200, json=first)
+        return httpx2.Response(200, json=first)
 
     @property
     def node(self):

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from contextlib import ExitStack
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet import AsyncClient, Client, Node
@@ -79,7 +79,7 @@ def test_each_caller_on_another_node_and_after_a_kill(company, tmp_path):
         def get(task, timeout_s):
             headers = {"authorization": f"Bearer {token}"}
             address = f"{url}/answers/{task['event_id']}?timeout_s={timeout_s}"
-            return httpx.get(address, headers=headers, timeout=60).json()["rows"][-1]
+            return httpx2.get(address, headers=headers, timeout=60).json()["rows"][-1]
 
         assert Client(far.data).request("lead", "Price?") == FINAL
         assert asyncio.run(AsyncClient(url, token=token).request("lead", "Price?")) == FINAL

@@ -3,7 +3,7 @@
 import asyncio
 import json
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents.models.scripted import ModelRequest
@@ -52,7 +52,7 @@ class Office(office.Office):
                 yield event + b"\n\n"
             await asyncio.sleep(1)
 
-        return httpx.Response(200, content=drip())
+        return httpx2.Response(200, content=drip())
 
     async def other_node(self, seat):
         await self.start()

@@ -3,7 +3,7 @@
 import asyncio
 import json
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.broker.memory import MemoryBroker
@@ -31,7 +31,7 @@ class Halting(Stalling):
         response = super().respond(request)
         events = response.read().split(b"\n\n")
         self.events = 1 + next((at for at, one in enumerate(events) if b"Once upon" in one), 0)
-        return httpx.Response(
+        return httpx2.Response(
             response.status_code, headers=response.headers, content=response.read()
         )
 

@@ -10,7 +10,7 @@ import sys
 import uuid
 from contextlib import closing, contextmanager
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet import AsyncClient, Client
@@ -193,7 +193,7 @@ def events(served, id, token, **headers):
 
     url = f"{served.http}/tasks/dev/stream?id={id}"
     headers["authorization"] = f"Bearer {token}"
-    with httpx.stream("GET", url, headers=headers, timeout=60) as response:
+    with httpx2.stream("GET", url, headers=headers, timeout=60) as response:
         yield response, read(response)
 
 

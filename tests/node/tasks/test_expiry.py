@@ -2,7 +2,7 @@
 
 import asyncio
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.testing import Step
@@ -26,7 +26,7 @@ class Flaky(Office):
 
     async def _respond(self, request):
         if request.method == "POST" and self.is_down and len(self.requests) >= self.good:
-            return httpx.Response(503, json={"error": {"message": "overloaded"}})
+            return httpx2.Response(503, json={"error": {"message": "overloaded"}})
         return await super()._respond(request)
 
     async def status(self, id="a"):

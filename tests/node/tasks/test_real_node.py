@@ -3,7 +3,7 @@
 import uuid
 from functools import partial
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet import Client
@@ -81,7 +81,7 @@ def test_a_viewer_reads_a_status_and_cannot_cancel(served):
         with pytest.raises(NodeRefused, match="needs the role operator"):
             change("dev", id)
     assert viewer.tasks("dev", "delayed") == [viewer.status("dev", id)]
-    assert httpx.get(f"{served.http}/tasks/dev", params={"id": id}).status_code == 401
+    assert httpx2.get(f"{served.http}/tasks/dev", params={"id": id}).status_code == 401
     Client(served.socket).cancel("dev", id)
 
 

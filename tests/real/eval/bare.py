@@ -5,7 +5,7 @@ import re
 import shlex
 import subprocess
 
-import httpx
+import httpx2
 
 from crewlet.agents.workspaces.sandbox import confined
 from crewlet.cli.evaluation import repository
@@ -109,7 +109,7 @@ def answer_to(messages, tools, url):
     for _ in range(ROUNDS):
         if tools.questions:
             break
-        response = httpx.post(f"{url}/chat/completions", json=body, timeout=None, trust_env=False)
+        response = httpx2.post(f"{url}/chat/completions", json=body, timeout=None, trust_env=False)
         if not response.is_success:
             break
         message = response.json()["choices"][0]["message"]

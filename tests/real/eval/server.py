@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-import httpx
+import httpx2
 
 from tests.real.parts import FOLDER, is_installed, need, program
 from tests.real.test_llama_cpp import is_up
@@ -65,7 +65,7 @@ def repair(choice, call_id):
 @contextmanager
 def proxy(url, record, *, raw):
     """Yield the base URL for a client that asks for whole answers."""
-    client = httpx.Client(base_url=url, timeout=None, trust_env=False)
+    client = httpx2.Client(base_url=url, timeout=None, trust_env=False)
 
     class Proxy(BaseHTTPRequestHandler):
         def do_POST(self):

@@ -5,7 +5,7 @@ import re
 import sys
 from pathlib import Path
 
-import httpx
+import httpx2
 
 from tests.end_to_end.harness import until
 from tests.real.server.machine import CARRIED, LOG, UNIT, boot, sh, start, steps
@@ -60,7 +60,7 @@ def install(model):
 def as_admin():
     token = sh("crewlet token create page --role admin --person ada 2>/dev/null").strip()
     headers = {"Authorization": f"Bearer {token}"}
-    return httpx.Client(
+    return httpx2.Client(
         base_url="http://127.0.0.1:18400", headers=headers, timeout=60, trust_env=False
     )
 

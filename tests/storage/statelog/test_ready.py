@@ -2,7 +2,7 @@
 
 import asyncio
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.company.node_file import RetentionSettings
@@ -22,7 +22,7 @@ def start(monkeypatch):
 
     async def started(fleet, **options):
         served = await fleet.start(web=True, **options)
-        http = httpx.AsyncClient(transport=httpx.ASGITransport(apps[-1]), base_url="http://n")
+        http = httpx2.AsyncClient(transport=httpx2.ASGITransport(apps[-1]), base_url="http://n")
 
         async def ready():
             reply = await http.get("/ready")

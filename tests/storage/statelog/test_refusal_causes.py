@@ -6,7 +6,7 @@ import asyncio
 from random import Random
 
 import apsw
-import httpx
+import httpx2
 import msgspec
 import pytest
 from msgspec.structs import replace
@@ -232,7 +232,7 @@ def test_a_read_is_refused_for_its_cause(code):
 
     async def test(fleet):
         node = await caused(fleet, cause)
-        if isinstance(node, httpx.Response):
+        if isinstance(node, httpx2.Response):
             check(node, READ_REFUSALS[code], after_s)
             return
         check(
@@ -257,7 +257,7 @@ def test_a_write_is_refused_for_its_cause(code):
 
     async def test(fleet):
         node = await caused(fleet, cause)
-        response = node if isinstance(node, httpx.Response) else await node.change(state="doing")
+        response = node if isinstance(node, httpx2.Response) else await node.change(state="doing")
         check(response, WRITE_REFUSALS[code], after_s)
 
     on_fleet(test)

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from contextlib import closing
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet import Client
@@ -141,7 +141,7 @@ def test_each_way_in_reads_the_history_and_a_viewer_cannot(desk):
                     client.history(*args)
     with pytest.raises(NodeRefused, match="needs the role operator"):
         Client(desk.http, token=desk.new_token("eyes", "viewer")).history("dev", "user:7")
-    assert httpx.get(f"{desk.http}/history/dev?conversation=user:7").status_code == 401
+    assert httpx2.get(f"{desk.http}/history/dev?conversation=user:7").status_code == 401
 
     shown = run(desk, "history", "dev", "user:7", "--limit", "1")
     assert shown.stdout.endswith("ada (c)\n    hello\ndev: done\n    Hello\\x1b[31m\n    there\n\n")

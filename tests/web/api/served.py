@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import asynccontextmanager
 
-import httpx
+import httpx2
 import pytest
 from websockets.exceptions import ConnectionClosed
 
@@ -18,9 +18,9 @@ BASE = "http://127.0.0.1:18400"
 OWN = {"origin": BASE}
 
 
-def client(node: Operated, token: str = "") -> httpx.AsyncClient:
-    transport = httpx.ASGITransport(node.node.api.app())
-    return httpx.AsyncClient(transport=transport, base_url=BASE, headers=bearer(token))
+def client(node: Operated, token: str = "") -> httpx2.AsyncClient:
+    transport = httpx2.ASGITransport(node.node.api.app())
+    return httpx2.AsyncClient(transport=transport, base_url=BASE, headers=bearer(token))
 
 
 def bearer(token: str) -> dict[str, str]:
@@ -35,14 +35,14 @@ async def login_code(node: Operated, role: str = "operator") -> str:
     return await node.node.api.authenticator.tokens.login_code(role, 60, "Ann B.")
 
 
-async def browser(node: Operated, role: str = "operator") -> httpx.AsyncClient:
+async def browser(node: Operated, role: str = "operator") -> httpx2.AsyncClient:
     http = client(node)
     answer = await http.post("/session", json={"code": await login_code(node, role)}, headers=OWN)
     assert answer.status_code == 200, answer.text
     return http
 
 
-def refusal(answer: httpx.Response) -> tuple[int, str]:
+def refusal(answer: httpx2.Response) -> tuple[int, str]:
     assert set(answer.json()) == {"error", "message"}, answer.text
     return answer.status_code, answer.json()["error"]
 

@@ -7,7 +7,7 @@ import hashlib
 import os
 import re
 
-import httpx
+import httpx2
 import pytest
 
 from actors.admin import Caller, Refused
@@ -224,7 +224,7 @@ def test_the_cookie_is_secure_behind_https():
 
 def test_without_the_store_a_known_token_reads_but_does_not_act(monkeypatch):
     async def test(node):
-        http: httpx.AsyncClient = client(node, await token(node, role="operator"))
+        http: httpx2.AsyncClient = client(node, await token(node, role="operator"))
         await http.get("/session")
 
         async def away(*_):

@@ -7,7 +7,7 @@ import contextlib
 import json
 import socket
 
-import httpx
+import httpx2
 import pytest
 from starlette.websockets import WebSocket
 from websockets.asyncio.client import connect
@@ -42,7 +42,7 @@ def test_a_socket_needs_a_login_and_ends_with_it(monkeypatch, caplog):
 
     async def test(node):
         url, _, code = (await node.one("dashboard"))["url"].partition("/#code=")
-        async with httpx.AsyncClient(trust_env=False, timeout=None) as http:
+        async with httpx2.AsyncClient(trust_env=False, timeout=None) as http:
             answer = await http.post(f"{url}/session", json={"code": code})
         cookie = {"cookie": answer.headers["set-cookie"].partition(";")[0]}
         secret = await token(node)

@@ -10,7 +10,7 @@ import sys
 import tempfile
 from contextlib import contextmanager
 
-import httpx
+import httpx2
 import pytest
 from websockets.asyncio.client import connect
 
@@ -51,7 +51,7 @@ def test_schemathesis_finds_no_answer_that_breaks_the_document(tmp_path):
 def test_the_link_of_the_greeting_logs_in_and_the_session_survives_a_restart():
     with (
         tempfile.TemporaryDirectory(prefix="cr-", dir="/tmp") as folder,
-        httpx.Client(trust_env=False) as http,
+        httpx2.Client(trust_env=False) as http,
     ):
         with greeted(folder) as (url, code):
             assert http.post(f"{url}/session", json={"code": code}).json()["role"] == "operator"

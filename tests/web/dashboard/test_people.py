@@ -1,6 +1,6 @@
 """The People page, as an admin, an operator and a viewer use it."""
 
-import httpx
+import httpx2
 import pytest
 
 from tests.web.dashboard import site
@@ -51,7 +51,7 @@ def test_an_admin_adds_invites_and_disables_a_person(browser, axe):
         kim.page.get_by_role("button", name="Create").click()
         secret = kim.page.get_by_role("textbox", name="Token").input_value()
         login = {"headers": {"authorization": f"Bearer {secret}"}, "trust_env": False}
-        assert httpx.get(f"{tab.base}session", **login).json()["person"] == "kim"
+        assert httpx2.get(f"{tab.base}session", **login).json()["person"] == "kim"
 
         main.get_by_role("button", name="Edit kim").click()
         dialog.get_by_label("May log in").uncheck()

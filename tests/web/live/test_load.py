@@ -7,7 +7,7 @@ import time
 from datetime import datetime
 from urllib.parse import urlsplit
 
-import httpx
+import httpx2
 import msgspec
 import psutil
 import pytest
@@ -104,7 +104,7 @@ def test_nine_tabs_get_every_delta_beside_one_that_never_reads():
 
     with loaded_site() as site:
         base, code = site.link().split("/#code=")
-        session = httpx.post(
+        session = httpx2.post(
             f"{base}/session", json={"code": code}, headers={"origin": base}, trust_env=False
         )
         headers = {"origin": base, "cookie": session.headers["set-cookie"].split(";")[0]}

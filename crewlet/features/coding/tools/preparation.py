@@ -145,7 +145,7 @@ def _problem(ended: Ended) -> str:
 
 
 def _fix_for(turn: Turn, ended: Ended) -> str:
-    from crewlet.agents.gateway.turn_gateway import fix_of_last_refusal  # it imports httpx
+    from crewlet.agents.gateway.turn_gateway import fix_of_last_refusal  # it imports httpx2
 
     if ended.code == NOT_FOUND:
         return "install that program; if it works in your shell, add its folder to `workspace.read`"

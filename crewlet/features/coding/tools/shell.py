@@ -130,7 +130,7 @@ class Shell:
 
     def _explained(self, ended: Ended, hidden: list[Path]) -> Ended:
         """Add the keys that would open the hosts and paths that the command has missed."""
-        from crewlet.agents.gateway.closed_doors import explained  # it imports httpx
+        from crewlet.agents.gateway.closed_doors import explained  # it imports httpx2
 
         output = (ended.stdout + ended.tail).decode("utf-8", "replace")
         if not (lines := explained(self._job, output, hidden)):

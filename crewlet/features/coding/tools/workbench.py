@@ -180,7 +180,7 @@ class Workbench:
     async def _push(self, push: offer.Push, spec: WorkspaceSpec) -> str:
         branch = self._workspace.branch
         if not await allows_push(self._turn, spec, HEADS + branch):
-            from crewlet.agents.gateway.turn_gateway import refusals_of  # it imports httpx
+            from crewlet.agents.gateway.turn_gateway import refusals_of  # it imports httpx2
 
             raise Refusal(refusals_of(self._turn).ref(branch))
         base = self._workspace.base

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final
 
-import httpx
+import httpx2
 import msgspec
 from msgspec import Struct
 
@@ -105,11 +105,11 @@ class EndpointEmbedder:
         try:
             async with asyncio.timeout(REQUEST_S):
                 response = await self._connections.client(headers).post(self._url, json=request)
-        except (httpx.ConnectError, httpx.ConnectTimeout) as error:
+        except (httpx2.ConnectError, httpx2.ConnectTimeout) as error:
             raise _NotBilled(f"the endpoint cannot be reached: {network.describe(error)}") from None
         except Failed as failed:
             raise _NotBilled(_in_words(failed.error)) from None
-        except (httpx.HTTPError, TimeoutError) as error:
+        except (httpx2.HTTPError, TimeoutError) as error:
             raise NotEmbedded(redacted(f"the endpoint gave no answer: {error!r}")) from None
         if response.status_code == 200:
             return response.content

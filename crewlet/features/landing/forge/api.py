@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import Any, Final, NamedTuple
 from weakref import WeakValueDictionary
 
-import httpx
+import httpx2
 
 from actors.ports import Clock
 from crewlet.agents.workspaces.credentials import with_token_advice
@@ -80,7 +80,7 @@ class ForgeApi(VendorApi):
     """Its methods raise PostFailed. During a rate limit they do so without a request."""
 
     def __init__(
-        self, address: Address, token: str, http: httpx.AsyncClient, clock: Clock, memory: Memory
+        self, address: Address, token: str, http: httpx2.AsyncClient, clock: Clock, memory: Memory
     ) -> None:
         super().__init__(address.vendor, address.api, f"Bearer {token}", http, clock)
         self.address = address
@@ -106,7 +106,7 @@ class ForgeApi(VendorApi):
         """Return '' if the forge does not give the log. GitHub's is on another server."""
         request = self._http.build_request("GET", self.url + path)
         response, data = await self._exchange(request, writes=False)
-        if response.status_code == httpx.codes.FOUND:
+        if response.status_code == httpx2.codes.FOUND:
             data = await _end_of(response.headers.get("location", ""))
         elif not response.is_success or len(data) > MAX_BYTES:
             return ""
@@ -119,7 +119,9 @@ class ForgeApi(VendorApi):
         fix = f"correct `workspace.repo`, `workspace.forge` or `api_urls.{self.vendor}`"
         return PostFailed("setup", f"{self.url} {what}", fix=fix)
 
-    async def _exchange(self, request: httpx.Request, writes: bool) -> tuple[httpx.Response, bytes]:
+    async def _exchange(
+        self, request: httpx2.Request, writes: bool
+    ) -> tuple[httpx2.Response, bytes]:
         """Reads of one URL take turns, or each pull request would pay for a move of the base."""
         if writes or self.vendor != "github":
             return await self._conditional(request, writes)
@@ -127,8 +129,8 @@ class ForgeApi(VendorApi):
             return await self._conditional(request, writes)
 
     async def _conditional(
-        self, request: httpx.Request, writes: bool
-    ) -> tuple[httpx.Response, bytes]:
+        self, request: httpx2.Request, writes: bool
+    ) -> tuple[httpx2.Response, bytes]:
         """GitHub does not count a 304 against the rate limit."""
         if (until := self.memory.limited_until) and self.now() < until:
             raise self._limited(until)
@@ -143,24 +145,24 @@ class ForgeApi(VendorApi):
             request.headers["X-GitHub-Api-Version"] = GITHUB_VERSION
         response, data = await super()._exchange(request, writes)
         link = response.headers.get("link", "")
-        if known.etag and response.status_code == httpx.codes.NOT_MODIFIED:
+        if known.etag and response.status_code == httpx2.codes.NOT_MODIFIED:
             self.memory.keep(url, known)
             headers = {"link": link or known.link}
-            return httpx.Response(200, headers=headers, request=request), known.body
+            return httpx2.Response(200, headers=headers, request=request), known.body
         if response.is_success and is_cached and "etag" in response.headers:
             self.memory.keep(url, Read(response.headers["etag"], data, link))
         return response, data or (b"{}" if writes else b"")  # Gitea answers a merge without a body
 
-    def _limit_s(self, request: httpx.Request) -> float:
+    def _limit_s(self, request: httpx2.Request) -> float:
         return MERGE_S if request.url.path.endswith("/merge") else super()._limit_s(request)
 
-    def _failure(self, response: httpx.Response, detail: str, writes: bool) -> PostFailed:
+    def _failure(self, response: httpx2.Response, detail: str, writes: bool) -> PostFailed:
         path = response.request.url.path
         has_moved = response.headers.get("location", "").startswith(f"{self.url}/repositories/")
         if has_moved and not re.search(r"/issues/\d", path):  # an issue can move by itself
             why = f"{self.address.name} was renamed or moved"
             return PostFailed("setup", why, fix="correct `workspace.repo`")
-        if response.status_code == httpx.codes.CONFLICT and path.endswith("/merge"):
+        if response.status_code == httpx2.codes.CONFLICT and path.endswith("/merge"):
             detail = detail or CONFLICT
         failure = super()._failure(response, detail, writes)
         if failure.retry_after_s and not failure.unknown:
@@ -199,6 +201,6 @@ async def _end_of(url: str) -> bytes:
         ):
             async for chunk in response.raise_for_status().aiter_bytes():
                 end = (end + chunk)[-LOG_END_BYTES:]
-    except httpx.HTTPError, httpx.InvalidURL, TimeoutError:
+    except httpx2.HTTPError, httpx2.InvalidURL, TimeoutError:
         return b""
     return end

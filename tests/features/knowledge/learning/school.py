@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 
-import httpx
+import httpx2
 import pytest
 
 from actors.system import run_virtual
@@ -126,7 +126,7 @@ def attend(test, company=REVIEWED, before=None):
 
     async def main():
         school = School(company)
-        transport = httpx.MockTransport(school.respond)
+        transport = httpx2.MockTransport(school.respond)
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(Connections, "_pool", lambda *_: transport)
             patch.setattr(Toolbox, "tools", tools)

@@ -16,7 +16,7 @@ from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
 from itertools import count
 
-import httpx
+import httpx2
 
 from tests.features.landing.forge import graphql
 from tests.features.landing.forge.actions import Actions
@@ -38,7 +38,7 @@ ROUTES = []
 
 class Refusal(Exception):
     def __init__(self, status, message):
-        self.response = httpx.Response(status, json={"message": message})
+        self.response = httpx2.Response(status, json={"message": message})
 
 
 def route(method, path, permission="Metadata"):
@@ -110,7 +110,7 @@ class GitHub:
         path = request.url.path.removeprefix("/api/v3")
         if path in self.logs:
             is_signed_twice = "authorization" in request.headers
-            return httpx.Response(400 if is_signed_twice else 200, text=self.logs[path])
+            return httpx2.Response(400 if is_signed_twice else 200, text=self.logs[path])
         token = request.headers.get("authorization", "").rpartition(" ")[2]
         by = next((login for login in TOKENS if TOKENS[login] == token), "")
         try:
@@ -133,11 +133,11 @@ class GitHub:
                 raise Refusal(403, "Resource not accessible by personal access token")
             names = [int(one) if one.isdigit() and len(one) < 40 else one for one in found.groups()]
             response = handler(self, call := Call(request, by, self.largest_page), *names)
-            if not isinstance(response, httpx.Response):
-                response = httpx.Response(201 if method == "POST" else 200, json=response)
+            if not isinstance(response, httpx2.Response):
+                response = httpx2.Response(201 if method == "POST" else 200, json=response)
             etag = response.headers["etag"] = f'W/"{hashlib.sha256(response.content).hexdigest()}"'
             if method == "GET" and request.headers.get("if-none-match") == etag:
-                return httpx.Response(304)
+                return httpx2.Response(304)
             if call.next:
                 response.headers["link"] = f'<{call.next}>; rel="next"'
             self.exchanges.append((described, request, response))
@@ -390,7 +390,7 @@ class GitHub:
             line["position"] = min(one["line"], 5)  # it counts the lines of the diff
             self.lines[number].append(line | {"pull_request_review_id": review["id"]})
             self.open_threads.add(number)
-        return httpx.Response(200, json=review)
+        return httpx2.Response(200, json=review)
 
     @route("PUT", "pulls/{pull_number}/reviews/{review_id}", "Pull requests")
     def edit_review(self, call, number, id):
@@ -527,7 +527,7 @@ class GitHub:
         self.queue.append((number, call.body["sha"]))
         if not self.queue_failure:
             self._event(call.by, number, "added_to_merge_queue")
-        return httpx.Response(202, json={"status": "pending", "details": {"uuid": "1"}})
+        return httpx2.Response(202, json={"status": "pending", "details": {"uuid": "1"}})
 
     @route("GET", "pulls/{pull_number}/merge-async/{uuid}", "Contents")
     def enqueued(self, call, number, uuid):
@@ -566,7 +566,7 @@ class GitHub:
 
     @route("GET", "actions/jobs/{job_id}/logs", "Actions")
     def log(self, call, job):
-        return httpx.Response(302, headers={"location": f"{self.url}/logs/{job}"})
+        return httpx2.Response(302, headers={"location": f"{self.url}/logs/{job}"})
 
     def run_workflow(self, commit, conclusion, log=""):
         """Add a run of the workflow CI, whose job is `test`. Without a conclusion it still runs."""

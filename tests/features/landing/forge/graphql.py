@@ -4,7 +4,7 @@ It knows each operation by its text, so a changed one must be compared with the 
 GitHub, a refusal has the status 200 and `errors`.
 """
 
-import httpx
+import httpx2
 
 OF_NUMBER = (
     "query($owner: String!, $name: String!, $number: Int!) "
@@ -20,10 +20,10 @@ def answer(server, by, body):
     try:
         if (operation := OPERATIONS.get(body["query"])) is None:
             raise Refused("", "The double does not know this operation")
-        return httpx.Response(200, json={"data": operation(server, by, **body["variables"])})
+        return httpx2.Response(200, json={"data": operation(server, by, **body["variables"])})
     except Refused as refused:
         kind, message = refused.args
-        return httpx.Response(200, json={"errors": [{"type": kind, "message": message}]})
+        return httpx2.Response(200, json={"errors": [{"type": kind, "message": message}]})
 
 
 def need(server, permission):

@@ -2,7 +2,7 @@
 
 import threading
 
-import httpx
+import httpx2
 
 from tests.features.landing.checks.shop import PUSH, call, claim, run, work
 
@@ -81,11 +81,11 @@ def merged_during_a_turn(team, *, turn_ends):
     has_pushed = threading.Event()
 
     def hide_the_merge(request, send):
-        return httpx.Response(502) if "/api/" in request.url.path else send(request)
+        return httpx2.Response(502) if "/api/" in request.url.path else send(request)
 
     def delay_the_reply(request, send):
         is_reply = request.method == "POST" and b"Added." in request.content
-        return httpx.Response(502) if is_reply else send(request)
+        return httpx2.Response(502) if is_reply else send(request)
 
     def merge_first(key):
         forge.fault = hide_the_merge

@@ -19,7 +19,7 @@ from collections import Counter
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-import httpx
+import httpx2
 
 from tests.end_to_end.harness import until
 from tests.features.landing.forge.github import PERMISSIONS, REPO, TOKENS, GitHub
@@ -53,7 +53,7 @@ class Relay(BaseHTTPRequestHandler):
     def relay(self):
         headers = {k: v for k, v in self.headers.items() if k.lower() not in OF_ONE_HOP}
         url = f"http://127.0.0.1:{self.server.server_port}{self.path}"
-        request = httpx.Request(self.command, url, headers=headers, content=self._body())
+        request = httpx2.Request(self.command, url, headers=headers, content=self._body())
         if (response := self.server.answer(request)) is None:
             return
         self.send_response_only(response.status_code)
@@ -122,7 +122,7 @@ class Rig:
     def api(self, by, method, path, body=None):
         url = f"{self.url}{self.prefix}/repos/{REPO}/{path}".rstrip("/")
         headers = {"Authorization": f"token {self.tokens[by]}"}
-        response = self.send(httpx.Request(method, url, json=body, headers=headers))
+        response = self.send(httpx2.Request(method, url, json=body, headers=headers))
         assert response.is_success, (method, path, response.status_code, response.text)
         return response.json() if response.content else None
 
@@ -222,7 +222,7 @@ class GiteaRig(Rig):
         return super()._pass_on(request)
 
     def send(self, request):
-        request.url = request.url.copy_with(port=httpx.URL(self.server.url).port)
+        request.url = request.url.copy_with(port=httpx2.URL(self.server.url).port)
         return self._http.send(request)
 
     def protect(self, approvals=0, statuses=(), strict=False):
@@ -305,7 +305,7 @@ class BareRepository:
     def answer(self, request):
         login = b64decode(request.headers.get("authorization", "").removeprefix("Basic ")).decode()
         if not (by := next((name for name in TOKENS if TOKENS[name] in login), "")):
-            return httpx.Response(401, headers={"www-authenticate": 'Basic realm="GitHub"'})
+            return httpx2.Response(401, headers={"www-authenticate": 'Basic realm="GitHub"'})
         variables = {
             "GIT_PROJECT_ROOT": str(self.path.parents[1]),
             "GIT_HTTP_EXPORT_ALL": "1",
@@ -323,7 +323,7 @@ class BareRepository:
         )
         head, _, body = done.stdout.partition(b"\r\n\r\n")
         headers = dict(line.split(": ", 1) for line in head.decode().splitlines())
-        return httpx.Response(int(headers.pop("Status", "200")[:3]), headers=headers, content=body)
+        return httpx2.Response(int(headers.pop("Status", "200")[:3]), headers=headers, content=body)
 
 
 class GitHubRig(Rig):
@@ -370,6 +370,6 @@ def on_github(folder):
 @contextlib.contextmanager
 def on_gitea(folder, gitea, page=0):
     """With `page`, the relay gives each list in pages of that size, as later versions do."""
-    http = httpx.Client(trust_env=False, timeout=60)
+    http = httpx2.Client(trust_env=False, timeout=60)
     with http, GiteaRig(folder, gitea, http, page).relayed() as rig:
         yield rig

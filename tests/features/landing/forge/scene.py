@@ -4,7 +4,7 @@ import asyncio
 import hashlib
 from collections import Counter
 
-import httpx
+import httpx2
 
 from actors.system import LoopClock, run_virtual
 from crewlet.agents.models.scripted import standing_in
@@ -62,7 +62,7 @@ class VirtualRig(Rig):
         self.fault, self.writes, self.reads = None, [], Counter()
         self.server = GitHub(Branches(), self.url, LoopClock(asyncio.get_running_loop()).now)
         self.send = self.server.answer
-        self.transport = httpx.MockTransport(self._answer)
+        self.transport = httpx2.MockTransport(self._answer)
 
     def protect(self, **rules):
         self.server.protection = rules

@@ -2,7 +2,7 @@
 
 from asyncio import gather, get_running_loop, sleep
 
-import httpx
+import httpx2
 import pytest
 
 from actors.system import LoopClock, run_virtual
@@ -148,7 +148,7 @@ def test_twenty_reads_of_the_base_at_once_count_as_one():
 def test_a_slow_merge_is_waited_for():
     async def slowly(request):
         await sleep(120 if request.method == "POST" else 0)
-        return httpx.Response(200, json={})
+        return httpx2.Response(200, json={})
 
     async def act(rig, client):
         rig.transport.handler = slowly

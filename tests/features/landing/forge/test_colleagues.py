@@ -2,7 +2,7 @@
 
 from asyncio import sleep
 
-import httpx
+import httpx2
 import pytest
 from msgspec.structs import replace
 
@@ -64,7 +64,7 @@ def test_the_operator_is_told_once_if_no_reviewer_can_be_asked(account, tries, m
         if not request.url.path.endswith("/requested_reviewers"):
             return send(request)
         refused.append(request)
-        return httpx.Response(422, json={"message": "Not a collaborator"})
+        return httpx2.Response(422, json={"message": "Not a collaborator"})
 
     async def story(scene, forge):
         forge.fault = refuse
@@ -149,7 +149,7 @@ def test_courtesy_costs_no_turn_and_is_told_the_step():
 def test_an_approval_ends_when_a_person_with_a_role_may_not_push(is_told, approved_by, monkeypatch):
     def keep_secret(request, send):
         if request.url.path.endswith("/permission"):
-            return httpx.Response(403, json={"message": "Must have admin rights"})
+            return httpx2.Response(403, json={"message": "Must have admin rights"})
         return send(request)
 
     async def story(scene, forge):

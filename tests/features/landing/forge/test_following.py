@@ -2,7 +2,7 @@
 
 from asyncio import sleep
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.features.landing.checks.keeper import Keepers
@@ -70,7 +70,7 @@ def test_a_rate_limit_is_shown_and_waited_out():
 
     def limit(request, send):
         sent.append(request)
-        return httpx.Response(429, headers={"retry-after": "300"})
+        return httpx2.Response(429, headers={"retry-after": "300"})
 
     async def story(scene, forge):
         forge.fault = limit
@@ -91,7 +91,7 @@ def losing_one_opening(forge, lost, *, arrives):
             return send(request)
         forge.fault = None
         lost.append(send(request) if arrives else request)
-        raise httpx.ReadError("lost")
+        raise httpx2.ReadError("lost")
 
     return lose
 

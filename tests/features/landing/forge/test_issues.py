@@ -2,7 +2,7 @@
 
 from asyncio import sleep
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.features.landing.forge import connection, markup  # noqa: F401 - imported before a test patches
@@ -93,7 +93,7 @@ def test_one_account_is_enough_and_a_lost_response_doubles_no_answer():
     def lose_answers(request, send):
         response = send(request)
         if request.method == "POST":
-            raise httpx.ReadError("lost")
+            raise httpx2.ReadError("lost")
         return response
 
     async def story(scene, forge):
@@ -139,13 +139,13 @@ def test_a_poll_of_the_same_repository_starts_no_second_turn(monkeypatch):
         def answer(request):
             """acme/web has the same issues."""
             if forge is None:
-                return httpx.Response(503)
+                return httpx2.Response(503)
             if request.url.path.endswith("/acme/web"):
-                return httpx.Response(200, json={"full_name": "acme/web"})
-            request.url = httpx.URL(str(request.url).replace("acme/web", "acme/app"))
+                return httpx2.Response(200, json={"full_name": "acme/web"})
+            request.url = httpx2.URL(str(request.url).replace("acme/web", "acme/app"))
             return forge.send(request)
 
-        return lambda url: httpx.AsyncClient(transport=httpx.MockTransport(answer))
+        return lambda url: httpx2.AsyncClient(transport=httpx2.MockTransport(answer))
 
     monkeypatch.setattr("crewlet.features.outbound.api.open_client", client_of(None))
     polled = 'integrations: {github: {poll: [acme/app, acme/web], token: "${T}"}}'

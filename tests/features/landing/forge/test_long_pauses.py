@@ -3,7 +3,7 @@
 from asyncio import gather, sleep
 from unittest.mock import AsyncMock
 
-import httpx
+import httpx2
 import pytest
 from structlog.testing import capture_logs
 
@@ -121,7 +121,7 @@ def test_a_closed_item_hides_no_unread_comment_of_a_later_one_without_a_cursor()
 
 def failing(*paths):
     def answer(request, send):
-        return httpx.Response(503) if request.url.path.endswith(paths) else send(request)
+        return httpx2.Response(503) if request.url.path.endswith(paths) else send(request)
 
     return answer
 
@@ -207,7 +207,7 @@ def test_a_writer_who_has_got_a_role_is_not_copied_again():
 
 
 def expired(request, send):
-    return httpx.Response(401, json={"message": "Bad credentials"})
+    return httpx2.Response(401, json={"message": "Bad credentials"})
 
 
 @pytest.mark.slow
@@ -361,7 +361,7 @@ def cut_after_the_next_write(monkeypatch, forge, fault=None):
 
     def fail_once(request, send):
         forge.fault = None
-        return httpx.Response(503)
+        return httpx2.Response(503)
 
     def cutting(write):
         async def call(*arguments):

@@ -2,7 +2,7 @@
 
 from asyncio import sleep
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.features.landing.checks.machine.snapshot import head_of
@@ -74,9 +74,9 @@ def test_it_stays_without_a_word_and_returns_after_a_new_yes():
 def test_the_person_is_told_once_if_that_fails_and_the_node_tries_again(trouble):
     def fail(request, send):
         if trouble == "outage":
-            return httpx.Response(503)
+            return httpx2.Response(503)
         if b"dequeuePullRequest" in request.content:
-            return httpx.Response(200, json={"errors": [{"message": "Not accessible"}]})
+            return httpx2.Response(200, json={"errors": [{"message": "Not accessible"}]})
         return send(request)
 
     async def story(scene, forge):
@@ -107,7 +107,7 @@ def test_an_earlier_removal_is_not_taken_for_the_nodes_own():
 @pytest.mark.parametrize("trouble", ["timeline", "request"])
 def test_it_is_taken_out_whatever_its_history_says(trouble):
     def fail(request, send):
-        return httpx.Response(502) if request.url.path.endswith("/timeline") else send(request)
+        return httpx2.Response(502) if request.url.path.endswith("/timeline") else send(request)
 
     async def story(scene, forge):
         await queued(scene, forge)
@@ -125,7 +125,7 @@ def test_it_is_taken_out_whatever_its_history_says(trouble):
 def test_a_request_that_has_left_no_trace_is_repeated_after_a_new_yes():
     def forget(request, send):
         is_result = "/merge-async/" in request.url.path
-        return httpx.Response(404, json={"message": "Not Found"}) if is_result else send(request)
+        return httpx2.Response(404, json={"message": "Not Found"}) if is_result else send(request)
 
     async def story(scene, forge):
         forge.fault = forget

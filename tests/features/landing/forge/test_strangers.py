@@ -2,7 +2,7 @@
 
 from asyncio import sleep
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.features.landing.polling.deliveries import seconds
@@ -76,7 +76,7 @@ def test_a_list_that_is_older_than_the_hand_over_gives_no_text():
         response = send(request)
         if not request.url.path.endswith("/issues") or response.status_code != 200:
             return response
-        return httpx.Response(200, json=[one | {"body": "In blue"} for one in response.json()])
+        return httpx2.Response(200, json=[one | {"body": "In blue"} for one in response.json()])
 
     async def story(scene, forge):
         forge.fault = outdated
@@ -90,7 +90,7 @@ def test_a_list_that_is_older_than_the_hand_over_gives_no_text():
 def test_without_graphql_each_later_change_counts_as_an_edit(is_changed, items):
     def refuse(request, send):
         if request.url.path.endswith("/graphql"):
-            return httpx.Response(200, json={"errors": [{"message": "Not accessible"}]})
+            return httpx2.Response(200, json={"errors": [{"message": "Not accessible"}]})
         return send(request)
 
     async def story(scene, forge):
@@ -141,9 +141,9 @@ def test_a_poll_of_the_same_repository_does_not_bring_the_edit(monkeypatch):
 
     def client(url):
         def answer(request):
-            return rigs[0].send(request) if rigs else httpx.Response(503)
+            return rigs[0].send(request) if rigs else httpx2.Response(503)
 
-        return httpx.AsyncClient(transport=httpx.MockTransport(answer))
+        return httpx2.AsyncClient(transport=httpx2.MockTransport(answer))
 
     async def story(scene, forge):
         rigs.append(forge)

@@ -5,7 +5,7 @@ The double's merge queue shows what the node would merge."""
 from asyncio import sleep
 from unittest.mock import AsyncMock
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.features.landing.forge import posts
@@ -37,7 +37,7 @@ def merged(forge):
 def answering(path, status, body):
     def answer(request, send):
         is_hit = request.url.path.endswith(path)
-        return httpx.Response(status, json=body) if is_hit else send(request)
+        return httpx2.Response(status, json=body) if is_hit else send(request)
 
     return answer
 
@@ -177,7 +177,7 @@ def test_an_entry_that_is_no_object_is_left_out():
         answer = send(request)
         if request.method != "GET" or answer.content[:1] != b"[":
             return answer
-        return httpx.Response(200, json=[None, *answer.json()])
+        return httpx2.Response(200, json=[None, *answer.json()])
 
     async def story(scene, forge):
         forge.fault = with_null

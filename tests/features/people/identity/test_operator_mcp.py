@@ -6,7 +6,6 @@ import asyncio
 import json
 from contextlib import AsyncExitStack, asynccontextmanager
 
-import httpx
 import httpx2
 import pytest
 from mcp import Client
@@ -100,7 +99,7 @@ def test_it_takes_only_a_token_and_a_body_within_the_limit():
         url, secret = f"{node.node.api.url}/operator/mcp", await token(node)
         session = await with_session(node, "ada")
         assert (await session.post("/operator/mcp", json=LIST)).status_code == 401
-        async with httpx.AsyncClient(headers=bearer(secret), trust_env=False) as http:
+        async with httpx2.AsyncClient(headers=bearer(secret), trust_env=False) as http:
             assert "tools" in (await http.post(url, json=LIST)).json()["result"]
             assert (await http.get(url)).status_code == 405
             for body, status in (("[" * 5000, 400), ("[]", 400), (" " * (4 << 20) + "1", 413)):

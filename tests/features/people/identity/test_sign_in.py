@@ -7,7 +7,6 @@ import base64
 import hashlib
 from urllib.parse import parse_qsl
 
-import httpx
 import httpx2
 import pytest
 from joserfc import jwt
@@ -72,7 +71,7 @@ class Provider:
 
     async def begin(self, node, http, claims, **query):
         """Return the callback's address, after the person has logged in at the provider."""
-        asked = httpx.URL((await http.get("/auth/login", params=query)).headers["location"]).params
+        asked = httpx2.URL((await http.get("/auth/login", params=query)).headers["location"]).params
         now = int(node.node.parts.clock.now().timestamp())
         usual = {"iss": ISSUER, "aud": "crewlet", "iat": now, "exp": now + 3600}
         self.codes[asked["state"]] = (asked, {**usual, "nonce": asked["nonce"], **claims})

@@ -5,7 +5,7 @@ import hmac
 import json
 from unittest.mock import patch
 
-import httpx
+import httpx2
 
 from actors.system import LoopClock, SystemClock, run_virtual
 from crewlet import Node, topics
@@ -68,7 +68,7 @@ class Model(ScriptedModel):
         for choice in answer.get("choices", ()):
             if choice["message"]["content"] == FILTERED:
                 choice["finish_reason"] = "content_filter"
-        return httpx.Response(200, json=answer)
+        return httpx2.Response(200, json=answer)
 
 
 def following(*steps):
@@ -117,7 +117,7 @@ class Desk:
 
     def notified(self, request):
         self.notices.append(json.loads(request.content))
-        return httpx.Response(200)
+        return httpx2.Response(200)
 
     async def rows(self, **args):
         """Without the item that a script has filed for Ada."""
@@ -152,8 +152,8 @@ class Desk:
         body = b'{"build": 7, "status": "failed"}'
         signature = hmac.new(SECRET.encode(), body, "sha256").hexdigest()
         headers = {"content-type": "application/json", "x-signature": signature}
-        transport = httpx.ASGITransport(app=make_app(self.node.edge))
-        async with httpx.AsyncClient(transport=transport, base_url="http://node") as client:
+        transport = httpx2.ASGITransport(app=make_app(self.node.edge))
+        async with httpx2.AsyncClient(transport=transport, base_url="http://node") as client:
             sent = await client.post("/webhooks/generic/ci", content=body, headers=headers)
         assert sent.status_code == 202
 
@@ -187,9 +187,9 @@ def play(test, script, *, dev=None, top=None, folder=None, prepare=()):
 
     async def main():
         desk = Desk(script, company_with(dev, top or {}), folder, prepare)
-        transport = httpx.MockTransport(desk.notified)
+        transport = httpx2.MockTransport(desk.notified)
         client = patch.object(
-            hook, "open_client", lambda *_: httpx.AsyncClient(transport=transport)
+            hook, "open_client", lambda *_: httpx2.AsyncClient(transport=transport)
         )
         with client, standing_in(desk.model):
             await desk.start()

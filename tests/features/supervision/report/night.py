@@ -4,7 +4,7 @@ import asyncio
 import json
 from unittest.mock import patch
 
-import httpx
+import httpx2
 
 from actors.system import run_virtual
 from crewlet.agents.models.scripted import ScriptedModel, standing_in
@@ -46,7 +46,7 @@ class Night(Scene):
     def receive(self, request):
         if self.status == 200:
             self.notices.append(json.loads(request.content))
-        return httpx.Response(self.status)
+        return httpx2.Response(self.status)
 
     def texts(self, kind):
         return [one["text"] for one in self.notices if one["kind"] == kind]
@@ -75,9 +75,9 @@ def idle(request):
 def play(test, *steps, company=COMPANY, more="", nodes=("n1",)):
     async def main():
         night = Night(company + more, ScriptedModel(*steps or [idle]))
-        transport = httpx.MockTransport(night.receive)
+        transport = httpx2.MockTransport(night.receive)
         client = patch.object(
-            hook, "open_client", lambda *_: httpx.AsyncClient(transport=transport)
+            hook, "open_client", lambda *_: httpx2.AsyncClient(transport=transport)
         )
         with client, standing_in(night.model):
             async with night.stack:

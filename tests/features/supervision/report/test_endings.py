@@ -4,7 +4,7 @@ import asyncio
 import re
 from typing import NamedTuple, get_args
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents.models.scripted import Step
@@ -149,7 +149,7 @@ def test_a_bad_ending_reaches_a_person(ending, way, expected, tmp_path_factory):
 
     async def test(desk):
         if ending == "not_posted":
-            archived = httpx.Response(200, json={"ok": False, "error": "is_archived"})
+            archived = httpx2.Response(200, json={"ok": False, "error": "is_archived"})
             desk.vendors.refuse["postMessage"] = archived
         await getattr(desk, way)()
         if has_repository(ending):

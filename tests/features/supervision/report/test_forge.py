@@ -3,7 +3,7 @@
 from asyncio import get_running_loop, sleep
 from datetime import timedelta
 
-import httpx
+import httpx2
 import msgspec
 import pytest
 
@@ -103,8 +103,8 @@ def test_a_failed_run_is_an_insiders_only_if_no_outsider_can_push(tools):
 @pytest.mark.parametrize("gap", ["restart", "sleep", "restart while GitHub is down"])
 def test_a_missed_webhook_is_fetched_and_a_received_one_is_not(monkeypatch, gap):
     github = github_issues.GitHub(lambda: LoopClock(get_running_loop()).now())
-    transport = httpx.MockTransport(github.answer)
-    monkeypatch.setattr(api, "open_client", lambda *_: httpx.AsyncClient(transport=transport))
+    transport = httpx2.MockTransport(github.answer)
+    monkeypatch.setattr(api, "open_client", lambda *_: httpx2.AsyncClient(transport=transport))
     monkeypatch.setattr(github_issues, "TOKEN", SECRET)
 
     async def test(night):
@@ -121,7 +121,7 @@ def test_a_missed_webhook_is_fetched_and_a_received_one_is_not(monkeypatch, gap)
             now = LoopClock.now
             monkeypatch.setattr(LoopClock, "now", lambda clock: now(clock) + timedelta(hours=1))
         else:
-            github.instead = httpx.Response(503) if "down" in gap else None
+            github.instead = httpx2.Response(503) if "down" in gap else None
             await night.replace_node("n1")
         await sleep(400)
         github.instead = None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from datetime import timedelta
 
-import httpx
+import httpx2
 import pytest
 
 from crewlet.agents.insiders import from_insiders
@@ -133,8 +133,8 @@ def test_a_webhook_cannot_pose_as_a_change() -> None:
         await scene.new(assignee="dev")
         node = scene.first.node
         assert from_insiders(scene.turns.pop().events, node.company)
-        transport = httpx.ASGITransport(app=make_app(node.edge))
-        async with httpx.AsyncClient(transport=transport, base_url="http://node") as client:
+        transport = httpx2.ASGITransport(app=make_app(node.edge))
+        async with httpx2.AsyncClient(transport=transport, base_url="http://node") as client:
             for source in ("tracker", "pages"):
                 assert (await client.post(f"/webhooks/{source}", json=claimed)).status_code == 404
         found = Notification(

@@ -3,7 +3,7 @@
 import asyncio
 import re
 
-import httpx
+import httpx2
 import pytest
 
 from actors.admin import Refused
@@ -34,7 +34,7 @@ roles:
 REQUEST_S = 60
 
 
-class SlowModel(httpx.AsyncBaseTransport):
+class SlowModel(httpx2.AsyncBaseTransport):
     """Each answer costs a dollar. A `status` replaces the answers."""
 
     def __init__(self):
@@ -44,7 +44,7 @@ class SlowModel(httpx.AsyncBaseTransport):
     async def handle_async_request(self, request):
         if self.status:
             await asyncio.sleep(0.1)
-            return httpx.Response(self.status, json={"error": {"message": "overloaded"}})
+            return httpx2.Response(self.status, json={"error": {"message": "overloaded"}})
         await asyncio.sleep(REQUEST_S)
         return await self.vendor.transport.handle_async_request(request)
 

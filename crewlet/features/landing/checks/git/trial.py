@@ -220,7 +220,7 @@ class Trials:
         async with AsyncExitStack() as stack:
             gateway = None
             if self._spec.is_closed:
-                from crewlet.agents.gateway.turn_gateway import new_gateway  # it imports httpx
+                from crewlet.agents.gateway.turn_gateway import new_gateway  # it imports httpx2
 
                 gateway = await stack.enter_async_context(new_gateway(self._job, self._spec))
             job = structs.replace(self._job, agents=agents, workspace=workspace, gateway=gateway)
