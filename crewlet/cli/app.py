@@ -12,26 +12,26 @@ from typing import Final
 
 import click
 
-from crewlet.cli.backup import backup, restore
-from crewlet.cli.check import check
 from crewlet.cli.commands import OPERATING
+from crewlet.cli.common.exits import USAGE, Failed
+from crewlet.cli.common.groups import SETTINGS, OrderedGroup, find, unknown
+from crewlet.cli.common.options import examples
+from crewlet.cli.common.runner import run_in
 from crewlet.cli.completion_scripts import VARIABLE, complete_names, completion
-from crewlet.cli.demo import demo
-from crewlet.cli.doctor import doctor
 from crewlet.cli.evaluation.command import evaluate
-from crewlet.cli.exits import USAGE, Failed
-from crewlet.cli.groups import SETTINGS, OrderedGroup, find, unknown
-from crewlet.cli.init import init
-from crewlet.cli.mcp import mcp
-from crewlet.cli.options import examples
-from crewlet.cli.runner import run_in
-from crewlet.cli.schema import schema
-from crewlet.cli.secret import secret
-from crewlet.cli.service import service
+from crewlet.cli.fleet.backup import backup, restore
+from crewlet.cli.fleet.version import version
+from crewlet.cli.running.demo import demo
+from crewlet.cli.running.service import service
+from crewlet.cli.running.up import up
+from crewlet.cli.seats.mcp import mcp
+from crewlet.cli.setup.check import check
+from crewlet.cli.setup.doctor import doctor
+from crewlet.cli.setup.init import init
+from crewlet.cli.setup.schema import schema
+from crewlet.cli.setup.secret import secret
 from crewlet.cli.shell import shell
-from crewlet.cli.simulate import simulate
-from crewlet.cli.up import up
-from crewlet.cli.version import version
+from crewlet.cli.simulation.command import simulate
 from crewlet.common.version import __version__
 
 EPILOG: Final = """\b

@@ -7,47 +7,47 @@ from typing import Any, Final
 
 import click
 
-from crewlet.cli import groups
-from crewlet.cli.alarms import alarms
-from crewlet.cli.apply import apply
-from crewlet.cli.artifact import artifact
-from crewlet.cli.budget import budget
-from crewlet.cli.channel import ask, channel
-from crewlet.cli.conversation import history
-from crewlet.cli.dashboard import dashboard, invite
-from crewlet.cli.data import data
+from crewlet.cli.common import groups
+from crewlet.cli.common.exits import OK, USAGE
+from crewlet.cli.common.groups import SETTINGS, OrderedGroup, below, unknown
+from crewlet.cli.common.runner import run_in, say
+from crewlet.cli.common.shell_words import split_words
 from crewlet.cli.decisions.review import review
-from crewlet.cli.dlq import dlq
-from crewlet.cli.events import event, events
-from crewlet.cli.exits import OK, USAGE
-from crewlet.cli.fleet import drain, lease, node, status
-from crewlet.cli.groups import SETTINGS, OrderedGroup, below, unknown
-from crewlet.cli.iam import iam
-from crewlet.cli.inspection import consumer, inbox, plain, trace
-from crewlet.cli.integrations import integrations
-from crewlet.cli.lesson import lesson
-from crewlet.cli.page import page
-from crewlet.cli.report import report
-from crewlet.cli.retention import retention
-from crewlet.cli.revision import revision
-from crewlet.cli.run import run
-from crewlet.cli.runner import run_in, say
-from crewlet.cli.schedule import schedule
-from crewlet.cli.seat import seat, seats
-from crewlet.cli.send import chat, send
-from crewlet.cli.shell_words import split_words
-from crewlet.cli.skill import skill
-from crewlet.cli.spend import spend
-from crewlet.cli.task import task
-from crewlet.cli.todo import answer, approve, automerge_item, refuse, todo
-from crewlet.cli.token import token
-from crewlet.cli.tools import tools
-from crewlet.cli.top import top
-from crewlet.cli.turn import turn
-from crewlet.cli.usage import usage
-from crewlet.cli.webhook import webhook
-from crewlet.cli.work import work
-from crewlet.cli.workspace import workspace
+from crewlet.cli.decisions.todo import answer, approve, automerge_item, refuse, todo
+from crewlet.cli.fleet.alarms import alarms
+from crewlet.cli.fleet.apply import apply
+from crewlet.cli.fleet.inspection import consumer, inbox, plain, trace
+from crewlet.cli.fleet.nodes import drain, lease, node, status
+from crewlet.cli.fleet.retention import retention
+from crewlet.cli.fleet.revision import revision
+from crewlet.cli.fleet.top import top
+from crewlet.cli.knowledge.artifact import artifact
+from crewlet.cli.knowledge.data import data
+from crewlet.cli.knowledge.lesson import lesson
+from crewlet.cli.knowledge.page import page
+from crewlet.cli.knowledge.skill import skill
+from crewlet.cli.people.dashboard import dashboard, invite
+from crewlet.cli.people.iam import iam
+from crewlet.cli.people.token import token
+from crewlet.cli.records.budget import budget
+from crewlet.cli.records.events import event, events
+from crewlet.cli.records.integrations import integrations
+from crewlet.cli.records.report import report
+from crewlet.cli.records.spend import spend
+from crewlet.cli.records.turn import turn
+from crewlet.cli.records.usage import usage
+from crewlet.cli.records.webhook import webhook
+from crewlet.cli.seats.seat import seat, seats
+from crewlet.cli.seats.tools import tools
+from crewlet.cli.seats.workspace import workspace
+from crewlet.cli.tasks.channel import ask, channel
+from crewlet.cli.tasks.conversation import history
+from crewlet.cli.tasks.dlq import dlq
+from crewlet.cli.tasks.run import run
+from crewlet.cli.tasks.schedule import schedule
+from crewlet.cli.tasks.send import chat, send
+from crewlet.cli.tasks.task import task
+from crewlet.cli.work.reads import work
 
 OPERATING: Final = (
     send,

@@ -9,8 +9,8 @@ from typing import Final
 import click
 from click.shell_completion import CompletionItem, get_completion_class
 
-from crewlet.cli import stdout as sink
-from crewlet.cli.options import DEFAULT_DATA
+from crewlet.cli.common import stdout as sink
+from crewlet.cli.common.options import DEFAULT_DATA
 
 VARIABLE: Final = "_CREWLET_COMPLETE"
 """Set by the completion scripts when they call crewlet for candidates."""

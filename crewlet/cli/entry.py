@@ -11,7 +11,7 @@ import sys
 from typing import NoReturn
 
 from crewlet.agents.mcp_server.address import VARIABLE as MCP_SOCKET
-from crewlet.cli.early_signals import obey_early, stop_was_asked
+from crewlet.cli.common.early_signals import obey_early, stop_was_asked
 
 LINUX_ONLY = "crewlet: only Linux and macOS are supported; on Windows use a container or WSL 2"
 
@@ -28,7 +28,7 @@ def main() -> NoReturn:
     # Imports make many objects that stay. At the default of 700, each is scanned three times.
     gc.set_threshold(200_000)
     if sys.argv[1:] == ["mcp"] and (path := os.environ.get(MCP_SOCKET)):
-        from crewlet.cli.mcp_pipe import pipe
+        from crewlet.cli.seats.mcp_pipe import pipe
 
         sys.exit(pipe(path))
     try:

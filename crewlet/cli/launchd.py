@@ -9,7 +9,7 @@ if __name__ == "__main__":
     try:
         main()
     except SystemExit as ended:
-        from crewlet.cli.exits import REFUSED, USAGE
+        from crewlet.cli.common.exits import REFUSED, USAGE
 
         if ended.code not in (USAGE, REFUSED):
             raise

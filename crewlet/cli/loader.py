@@ -7,23 +7,52 @@ from functools import partial
 from importlib import import_module
 from typing import Final
 
-from crewlet.cli.groups import SETTINGS, OrderedGroup
-from crewlet.cli.runner import run_in
+from crewlet.cli.common.groups import SETTINGS, OrderedGroup
+from crewlet.cli.common.runner import run_in
 
-_NAMED_AS_THEIR_MODULE: Final = (
-    "alarms apply artifact budget channel dashboard data dlq events iam integrations lesson page "
-    "report retention revision run schedule seat send skill spend todo token tools turn usage "
-    "webhook work workspace"
-)
 MODULE_OF: Final = {
-    **{name: name for name in _NAMED_AS_THEIR_MODULE.split()},
-    **dict.fromkeys(("answer", "approve", "refuse"), "todo"),
-    **dict.fromkeys(("drain", "lease", "node", "status"), "fleet"),
-    "ask": "channel",
-    "chat": "send",
-    "event": "events",
+    "alarms": "fleet.alarms",
+    "answer": "decisions.todo",
+    "apply": "fleet.apply",
+    "approve": "decisions.todo",
+    "artifact": "knowledge.artifact",
+    "ask": "tasks.channel",
+    "budget": "records.budget",
+    "channel": "tasks.channel",
+    "chat": "tasks.send",
+    "dashboard": "people.dashboard",
+    "data": "knowledge.data",
+    "dlq": "tasks.dlq",
+    "drain": "fleet.nodes",
+    "event": "records.events",
+    "events": "records.events",
+    "iam": "people.iam",
+    "integrations": "records.integrations",
+    "lease": "fleet.nodes",
+    "lesson": "knowledge.lesson",
+    "node": "fleet.nodes",
+    "page": "knowledge.page",
+    "refuse": "decisions.todo",
+    "report": "records.report",
+    "retention": "fleet.retention",
     "review": "decisions.review",
-    "seats": "seat",
+    "revision": "fleet.revision",
+    "run": "tasks.run",
+    "schedule": "tasks.schedule",
+    "seat": "seats.seat",
+    "seats": "seats.seat",
+    "send": "tasks.send",
+    "skill": "knowledge.skill",
+    "spend": "records.spend",
+    "status": "fleet.nodes",
+    "todo": "decisions.todo",
+    "token": "people.token",
+    "tools": "seats.tools",
+    "turn": "records.turn",
+    "usage": "records.usage",
+    "webhook": "records.webhook",
+    "work": "work.reads",
+    "workspace": "seats.workspace",
 }
 """Any other first word loads all commands."""
 

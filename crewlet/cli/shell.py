@@ -19,10 +19,10 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from crewlet.cli.commands import run_line
-from crewlet.cli.exits import OK
-from crewlet.cli.node_client import ask
-from crewlet.cli.options import ON, remote_options
-from crewlet.cli.output import Output
+from crewlet.cli.common.exits import OK
+from crewlet.cli.common.node_client import ask
+from crewlet.cli.common.options import ON, remote_options
+from crewlet.cli.common.output import Output
 from crewlet.common.wording import counted
 
 if TYPE_CHECKING:

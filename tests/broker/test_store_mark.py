@@ -6,7 +6,7 @@ from structlog.testing import capture_logs
 from crewlet.broker.server import store_mark
 from crewlet.broker.server.store_mark import MARK, Mark
 from crewlet.broker.settings import ClusterMember, ClusterSettings
-from crewlet.cli.node_client import not_running
+from crewlet.cli.common.node_client import not_running
 from crewlet.common import last_start
 from crewlet.errors import BrokerRefused
 

@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from actors.admin import Caller, Refused, Verb
 from actors.admin.protocol import AnyVerb
-from crewlet.cli.events import NO_HEAD
+from crewlet.cli.records.events import NO_HEAD
 from tests.actors.admin.served import Served, served
 from tests.cli.operated import Running
 from tests.cli.operated import operated as running_node

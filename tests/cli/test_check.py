@@ -13,8 +13,8 @@ import pytest
 
 from crewlet import Node, NodeSettings
 from crewlet.broker import StreamSettings
-from crewlet.cli import init as init_module
 from crewlet.cli.app import run
+from crewlet.cli.setup import init as init_module
 from crewlet.company import load_company
 from crewlet.errors import ConfigError
 from crewlet.node.start_files import check_code, company_file

@@ -11,7 +11,7 @@ import pytest
 from crewlet.cli import entry
 from crewlet.cli.app import app, run
 from crewlet.cli.commands import run_line
-from crewlet.cli.groups import find
+from crewlet.cli.common.groups import find
 from crewlet.common.version import __version__
 from tests.cli.conftest import Send
 

@@ -7,10 +7,10 @@ import sys
 import pytest
 
 from crewlet.agents.workspaces.sandbox import why_unavailable
+from crewlet.cli.common.exits import Failed
 from crewlet.cli.evaluation.company import Candidate
 from crewlet.cli.evaluation.result import verdict
 from crewlet.cli.evaluation.tasks import FILES, ITEMS, PAGE, TASKS, Found
-from crewlet.cli.exits import Failed
 from crewlet.company import load_company, parse_company
 from tests.doubles import Vendor
 from tests.doubles.common import Answer, Failure

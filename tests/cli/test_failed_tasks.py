@@ -6,10 +6,10 @@ from datetime import UTC, datetime
 import pytest
 from click.testing import CliRunner
 
-from crewlet.cli import dlq, task
-from crewlet.cli.backup import schedules_due
-from crewlet.cli.exits import Failed
-from crewlet.cli.output import encode
+from crewlet.cli.common.exits import Failed
+from crewlet.cli.common.output import encode
+from crewlet.cli.fleet.backup import schedules_due
+from crewlet.cli.tasks import dlq, task
 from crewlet.common.task_status import Piece, TaskStatus
 from crewlet.node.task_stream import _end
 from crewlet.storage.statelog.retention.backup import BackedUpSchedule, Manifest

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from crewlet.cli import init, notices
+from crewlet.cli.setup import init, notices
 from tests.cli.test_check import crewlet  # noqa: F401 - a fixture
 from tests.cli.test_start import KEY, company, plain_machine  # noqa: F401 - a fixture
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from crewlet import Rejected
-from crewlet.cli import page_edit
 from crewlet.cli.commands import run_line
+from crewlet.cli.knowledge import page_edit
 from tests.cli.operated import operated
 
 pytestmark = pytest.mark.real

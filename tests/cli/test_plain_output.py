@@ -1,8 +1,8 @@
 """Tables for people leave out what is as usual, and show it once it matters."""
 
-from crewlet.cli.budget import BUDGETS
-from crewlet.cli.output import Output, encode
-from crewlet.cli.transcript import without_bookkeeping
+from crewlet.cli.common.output import Output, encode
+from crewlet.cli.common.transcript import without_bookkeeping
+from crewlet.cli.records.budget import BUDGETS
 
 
 def test_a_budget_shows_a_lapsed_amount_only_if_there_is_one(capfd):

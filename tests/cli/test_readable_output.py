@@ -13,11 +13,13 @@ import pytest
 from rich.console import Console
 
 from actors.admin import Stopped, Verb
-from crewlet.cli import node_client, seat, top
 from crewlet.cli.app import app
-from crewlet.cli.event_text import describe
-from crewlet.cli.runner import run_in
-from crewlet.cli.table import rich_table
+from crewlet.cli.common import node_client
+from crewlet.cli.common.runner import run_in
+from crewlet.cli.common.table import rich_table
+from crewlet.cli.fleet import top
+from crewlet.cli.records.event_text import describe
+from crewlet.cli.seats import seat
 from crewlet.events import Event, Trace, types
 from crewlet.node.data_folder import DataFolder
 from tests.actors.admin.served import served

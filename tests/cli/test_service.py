@@ -14,7 +14,7 @@ from types import SimpleNamespace
 import pytest
 
 from actors import syscalls
-from crewlet.cli import service
+from crewlet.cli.running import service
 from crewlet.node import awake
 from crewlet.turns.outage import Outage
 from crewlet.turns.running import SeatTally

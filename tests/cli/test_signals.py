@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from crewlet.cli import early_signals as early
+from crewlet.cli.common import early_signals as early
 from tests.cli.conftest import COMMAND, FakeNode, Shell
 
 pytestmark = pytest.mark.field("C44")

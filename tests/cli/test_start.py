@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from crewlet.cli import init as init_module
-from crewlet.cli import init_team
+from crewlet.cli.setup import init as init_module
+from crewlet.cli.setup import init_team
 from crewlet.company import env_file, load_company, parse_company
 from crewlet.features.people.team.changes import Change, changed
 from crewlet.features.people.team.rules import violations

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from actors.admin.protocol import End
-from crewlet.cli import node_client
 from crewlet.cli.commands import run_line
+from crewlet.cli.common import node_client
 from tests.cli.operated import operated
 
 pytestmark = pytest.mark.certifies(1927)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from crewlet.cli import app
-from crewlet.cli import early_signals as early
+from crewlet.cli.common import early_signals as early
 from crewlet.errors import ConfigError, CrewletError, NodeRefused, StoreUnavailable
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet.cli.terminal import width
+from crewlet.cli.common.terminal import width
 
 
 @pytest.mark.parametrize(("text", "columns"), [("abc", 3), ("日本", 4), ("สวัสดี", 4), ("👩‍💻", 2)])

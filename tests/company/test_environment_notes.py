@@ -3,7 +3,7 @@
 import pytest
 from click.testing import CliRunner
 
-from crewlet.cli.check import check
+from crewlet.cli.setup.check import check
 
 MODEL = "models: {m: {openai: gpt-5.4, key: '${SHARED}'}}\n"
 REPO = "workspace: {repo: 'https://github.com/a/b', token: '${SHARED}'}\n"

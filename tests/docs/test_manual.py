@@ -8,7 +8,7 @@ import pytest
 
 from crewlet.agents.workspaces.sandbox import why_unavailable
 from crewlet.cli.app import app
-from crewlet.cli.groups import find
+from crewlet.cli.common.groups import find
 from tests.docs.tutorial import CHAPTERS, Reader, missing
 from tests.doubles import Answer, Vendor
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from crewlet.cli import exits
+from crewlet.cli.common import exits
 from crewlet.company import NodeSettings, load_node_settings
 
 ROOT = Path(__file__).parents[2]

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 import yaml
 
-from crewlet.cli.up import up
+from crewlet.cli.running.up import up
 from crewlet.company import load_company
 from crewlet.company.node_file import NodeSettings, load_node_settings
 from crewlet.web.server import make_app

@@ -16,8 +16,8 @@ import pytest
 
 from crewlet.agents.gateway import closed_sandbox, ports
 from crewlet.agents.workspaces import sandbox, seatbelt
-from crewlet.cli import doctor_sandbox
-from crewlet.cli.doctor_turns import try_turns
+from crewlet.cli.setup import doctor_sandbox
+from crewlet.cli.setup.doctor_turns import try_turns
 from crewlet.company import parse_company
 from tests.agents.workspaces.conftest import origin  # noqa: F401 - a fixture
 from tests.agents.workspaces.test_model_seat import Seat

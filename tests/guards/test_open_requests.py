@@ -6,9 +6,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from crewlet.cli import open_requests
-from crewlet.cli.exits import Failed
-from crewlet.cli.open_requests import SHOWN, OpenRequests, lines_of
+from crewlet.cli.common import open_requests
+from crewlet.cli.common.exits import Failed
+from crewlet.cli.common.open_requests import SHOWN, OpenRequests, lines_of
 from crewlet.features.delegation.a2a import awaited
 from crewlet.turns.runs.state_machine import RunState
 from tests.guards.virtual import virtual

@@ -11,7 +11,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from crewlet.agents.handlers.reflect import ReflectFunction
-from crewlet.cli.seat import in_words
+from crewlet.cli.seats.seat import in_words
 from crewlet.turn import Turn
 from tests.guards.virtual import now, virtual
 from tests.inbound.inbound_bench import event

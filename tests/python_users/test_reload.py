@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from crewlet.cli import reload
-from crewlet.cli.exits import Failed
+from crewlet.cli.common.exits import Failed
+from crewlet.cli.running import reload
 
 CREWLET = [sys.executable, "-m", "crewlet"]
 

@@ -7,8 +7,8 @@ import httpx2
 import pytest
 import yaml
 
-from crewlet.cli import init as init_module
-from crewlet.cli import init_team
+from crewlet.cli.setup import init as init_module
+from crewlet.cli.setup import init_team
 from crewlet.company import env_file
 from tests.cli.test_start import KEY, company, crewlet, plain_machine  # noqa: F401 - fixtures
 from tests.doubles import Vendor

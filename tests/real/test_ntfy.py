@@ -8,7 +8,7 @@ from contextlib import suppress
 import httpx2
 import pytest
 
-from crewlet.cli.notices import NTFY_QUERY, send_test
+from crewlet.cli.setup.notices import NTFY_QUERY, send_test
 from crewlet.company.secret import Secret
 from crewlet.features.outbound.hook import post_notice
 from tests.end_to_end.harness import until

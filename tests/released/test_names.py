@@ -13,7 +13,7 @@ import pytest
 from click.testing import CliRunner
 
 from crewlet.cli.app import app, run
-from crewlet.cli.check import check
+from crewlet.cli.setup.check import check
 from tests.released.checkout import LAST_RELEASE, ROOT, WITH_ALL_NAMES, archive
 
 COMMAND = re.compile(r"^## ([a-z -]+)\n(.*?)(?=^## |\Z)", re.M | re.S)

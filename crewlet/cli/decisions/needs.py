@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, TypeAlias
 
-from crewlet.cli.exits import REFUSED, Failed
-from crewlet.cli.node_client import ask
-from crewlet.cli.output import note
-from crewlet.cli.terminal import visible
-from crewlet.cli.todo_items import item_rows
+from crewlet.cli.common.exits import REFUSED, Failed
+from crewlet.cli.common.node_client import ask
+from crewlet.cli.common.output import note
+from crewlet.cli.common.terminal import visible
+from crewlet.cli.decisions.todo_items import item_rows
 
 Row: TypeAlias = Mapping[str, Any]
 

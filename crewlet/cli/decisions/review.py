@@ -14,17 +14,17 @@ from typing import Final
 import click
 from msgspec import Struct
 
-from crewlet.cli import stdout as sink
+from crewlet.cli.common import stdout as sink
+from crewlet.cli.common.exits import Failed
+from crewlet.cli.common.node_client import NoNode, NoReply, ask, command_for
+from crewlet.cli.common.options import examples, remote_options
+from crewlet.cli.common.output import Output, encode, note
+from crewlet.cli.common.state import StateCall
+from crewlet.cli.common.terminal import visible
 from crewlet.cli.decisions import keys, text
 from crewlet.cli.decisions.needs import Row, needs, reviews
 from crewlet.cli.decisions.settle import accept, decide_merge, say_no, settle
-from crewlet.cli.exits import Failed
-from crewlet.cli.node_client import NoNode, NoReply, ask, command_for
-from crewlet.cli.options import examples, remote_options
-from crewlet.cli.output import Output, encode, note
-from crewlet.cli.state import StateCall
-from crewlet.cli.terminal import visible
-from crewlet.cli.work_code import for_terminal, read_diff, what_is_cut
+from crewlet.cli.work.code import for_terminal, read_diff, what_is_cut
 from crewlet.turns.runs.publication import MERGE, PUSH
 
 YES: Final = "y"

@@ -11,15 +11,15 @@ from typing import Final
 
 import click
 
+from crewlet.cli.common.exits import REFUSED, USAGE, Failed
+from crewlet.cli.common.node_client import ask
+from crewlet.cli.common.options import ITEM_KEY
+from crewlet.cli.common.output import note
+from crewlet.cli.common.state import StateCall
+from crewlet.cli.common.terminal import visible
 from crewlet.cli.decisions.needs import Row, needs, reviews
 from crewlet.cli.decisions.text import words_lines
-from crewlet.cli.exits import REFUSED, USAGE, Failed
-from crewlet.cli.node_client import ask
-from crewlet.cli.options import ITEM_KEY
-from crewlet.cli.output import note
-from crewlet.cli.state import StateCall
-from crewlet.cli.terminal import visible
-from crewlet.cli.work_code import branches_of
+from crewlet.cli.work.code import branches_of
 from crewlet.common.wording import argument
 
 _DECIDED: Final = ("approval", "loop", "lesson", "review", "question", "asked")

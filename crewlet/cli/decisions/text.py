@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime
 from typing import Final, TypeAlias
 
+from crewlet.cli.common.terminal import visible
 from crewlet.cli.decisions.needs import Row
-from crewlet.cli.terminal import visible
-from crewlet.cli.work_code import file_lines, quoted_lines
+from crewlet.cli.work.code import file_lines, quoted_lines
 from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.publication import publication_of
 

@@ -10,14 +10,14 @@ from typing import Final
 
 import click
 
-from crewlet.cli import stdout as sink
+from crewlet.cli.common import stdout as sink
+from crewlet.cli.common.exits import FAILED, OK, PARTIAL, Failed
+from crewlet.cli.common.options import company_argument, examples, output_option
+from crewlet.cli.common.output import Output, encode, note
+from crewlet.cli.common.table import Column
+from crewlet.cli.common.terminal import visible
 from crewlet.cli.evaluation.result import FALSE_SUCCESS, Result, summary, table_row
 from crewlet.cli.evaluation.tasks import TASKS, Task
-from crewlet.cli.exits import FAILED, OK, PARTIAL, Failed
-from crewlet.cli.options import company_argument, examples, output_option
-from crewlet.cli.output import Output, encode, note
-from crewlet.cli.table import Column
-from crewlet.cli.terminal import visible
 
 COLUMNS: Final = tuple(
     Column(name, name.replace("_", " "))

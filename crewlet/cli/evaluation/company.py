@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from crewlet.agents.secrets import use_env_file
-from crewlet.cli.exits import USAGE, Failed
+from crewlet.cli.common.exits import USAGE, Failed
 from crewlet.company import Company, Seat, env_file, load_company
 from crewlet.company.problems import Report
 from crewlet.company.yaml import Items, Node, Table, Text, read_yaml

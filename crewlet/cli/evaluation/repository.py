@@ -7,8 +7,8 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
+from crewlet.cli.common.exits import Failed
 from crewlet.cli.evaluation.tasks import Files
-from crewlet.cli.exits import Failed
 
 MAX_FILES: Final = 100
 MAX_FILE_BYTES: Final = 100_000

@@ -12,15 +12,15 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from crewlet.cli.common.exits import PARTIAL, Failed
+from crewlet.cli.common.node_client import ask
+from crewlet.cli.common.options import COMPANY_FILE, DEFAULT_DATA
+from crewlet.cli.common.state import Json, StateCall
+from crewlet.cli.common.transcript import steps_of
 from crewlet.cli.evaluation import repository
 from crewlet.cli.evaluation.company import HANDLE, Candidate
 from crewlet.cli.evaluation.result import Result, ToolError, verdict
 from crewlet.cli.evaluation.tasks import ITEMS, OWN_ITEM, PAGE_TITLE, Found, Task
-from crewlet.cli.exits import PARTIAL, Failed
-from crewlet.cli.node_client import ask
-from crewlet.cli.options import COMPANY_FILE, DEFAULT_DATA
-from crewlet.cli.state import Json, StateCall
-from crewlet.cli.transcript import steps_of
 
 POLL_S: Final = 1.0
 START_S: Final = 300.0

@@ -67,7 +67,7 @@ def test_in_a_turn_it_loads_no_other_command_and_reaches_a_long_path(tmp_path):
 
     imports, code = asyncio.run(main())
     loaded = {line.rpartition("|")[2].strip() for line in imports.splitlines()}
-    assert code == 0 and "crewlet.cli.mcp_pipe" in loaded
+    assert code == 0 and "crewlet.cli.seats.mcp_pipe" in loaded
     assert not loaded & {"click", "asyncio", "msgspec", "mcp", "structlog"}
 
 

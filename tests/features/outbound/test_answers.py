@@ -9,7 +9,7 @@ import pytest
 import structlog.testing
 from httpx2 import Response
 
-from crewlet.cli.output import Output, encode
+from crewlet.cli.common.output import Output, encode
 from crewlet.errors import AskRefused
 from crewlet.features.outbound.text import LIMITS, MAX_POSTS
 from crewlet.turn import Suspend

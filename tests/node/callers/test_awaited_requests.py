@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from actors.admin import Refused
-from crewlet.cli.open_requests import lines_of, only_question
+from crewlet.cli.common.open_requests import lines_of, only_question
 from crewlet.testing import Step
 from crewlet.turns.runs.publication import MERGE
 from tests.node.callers.office import Office, ask

@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 from structlog.testing import capture_logs
 
-from crewlet.cli.check import check
+from crewlet.cli.setup.check import check
 from tests.node.pace.desk import company, jobs, play, why
 from tests.node.tasks.fleet import BROKERS
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import msgspec
 
-from crewlet.cli import table
+from crewlet.cli.common import table
 from crewlet.cli.evaluation.command import COLUMNS
 from crewlet.cli.evaluation.result import FALSE_SUCCESS, Result, summary, table_row
 from crewlet.cli.evaluation.tasks import TASKS

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from crewlet.cli import events as events_command
 from crewlet.cli.commands import run_line
+from crewlet.cli.records import events as events_command
 from crewlet.events import types
 from crewlet.storage.history.arguments import ById
 from crewlet.storage.history.scatter import Scatter

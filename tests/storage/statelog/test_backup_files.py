@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from crewlet.broker import snapshots
-from crewlet.cli.backup import restore
+from crewlet.cli.fleet.backup import restore
 from crewlet.errors import NodeRefused
 from crewlet.storage.statelog import store
 from crewlet.storage.statelog.retention import backup, files

@@ -6,8 +6,9 @@ import re
 import click
 import pytest
 
-from crewlet.cli import page_edit, work_write
-from crewlet.cli.exits import Failed
+from crewlet.cli.common.exits import Failed
+from crewlet.cli.knowledge import page_edit
+from crewlet.cli.work import writes as work_write
 from crewlet.features.knowledge.pages import diff
 from crewlet.features.knowledge.pages.edits import difference, merged
 from crewlet.web.api import sockets

@@ -16,7 +16,7 @@ import pytest
 
 from crewlet import Suspend
 from crewlet.cli.app import app
-from crewlet.cli.runner import run_in
+from crewlet.cli.common.runner import run_in
 from crewlet.features.landing.checks import lander
 from crewlet.features.landing.checks.store import LandingStore
 from tests.agents.programs.company import STAND_IN

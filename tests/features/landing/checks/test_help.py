@@ -3,7 +3,7 @@
 # ruff: noqa: F811 - a fixture of another file
 import pytest
 
-from crewlet.cli.work_code import branch_facts, branches_of
+from crewlet.cli.work.code import branch_facts, branches_of
 from crewlet.turns.runs.publication import MERGE
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.relay import (

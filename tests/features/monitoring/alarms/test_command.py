@@ -7,7 +7,7 @@ import json
 import pytest
 
 from crewlet.cli.commands import run_line
-from crewlet.cli.exits import Failed
+from crewlet.cli.common.exits import Failed
 
 ROW = {
     "code": "dead_letters",
@@ -28,7 +28,7 @@ def answers(monkeypatch):
                 raise one
             yield json.dumps(one).encode()
 
-    monkeypatch.setattr("crewlet.cli.alarms.ask", ask)
+    monkeypatch.setattr("crewlet.cli.fleet.alarms.ask", ask)
     return given
 
 

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.agents.models.scripted import Step
-from crewlet.cli.work_text import item_text
+from crewlet.cli.work.text import item_text
 from crewlet.features.work.tracker.answers import NODE
 from crewlet.features.work.tracker.arguments import ListEdit
 from tests.features.supervision.board.team import COMPANY, in_team, writes

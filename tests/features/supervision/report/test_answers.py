@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from crewlet.agents.models.scripted import Step
-from crewlet.cli.history import parse_moment
+from crewlet.cli.common.history import parse_moment
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.machine.verdict import Finding

@@ -7,9 +7,9 @@ from typing import get_args
 
 import pytest
 
-from crewlet.cli import work_write
 from crewlet.cli.commands import run_line
 from crewlet.cli.completion import Names, Verbs
+from crewlet.cli.work import writes as work_write
 from crewlet.features.work.tracker import arguments, items
 from tests.cli.operated import operated
 

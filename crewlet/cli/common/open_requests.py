@@ -1,0 +1,83 @@
+"""Shows the requests to people that a chat or a task waits on, each with its command."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+
+import click
+
+from crewlet.cli.common.exits import Failed
+from crewlet.cli.common.node_client import ask, command_for
+from crewlet.cli.common.terminal import visible, visible_lines
+from crewlet.common.wording import argument
+
+Request: TypeAlias = Mapping[str, Any]
+
+SHOWN: Final = 3000
+"""Characters of a question, or of a call's arguments."""
+
+
+class OpenRequests:
+    """`of` has the arguments of the verb `seat.requests`."""
+
+    def __init__(self, data: Path, **of: str) -> None:
+        self._data = data
+        self._of = of
+        self._shown = set[tuple[str, ...]]()
+        self.rows: list[Request] = []
+
+    def read(self) -> None:
+        """Keep the last rows if the node is down or older. The wait for the answer reports that."""
+        with suppress(Failed):
+            self.rows = list(map(json.loads, ask(self._data, "seat.requests", self._of)))
+
+    def new(self) -> list[Request]:
+        return [row for row in self.rows if identity(row) not in self._shown]
+
+    def show(self) -> None:
+        for row in self.new():
+            click.echo("\n".join(lines_of(row, self._data)), err=True)
+        self._shown = set(map(identity, self.rows))
+
+
+def identity(row: Request) -> tuple[str, ...]:
+    """A question that is asked again has the same id."""
+    return row["handle"], row["id"], row["since"]
+
+
+def only_question(rows: Sequence[Request]) -> Request | None:
+    """A request to merge does not count, because its turn has ended and no line can answer it."""
+    from crewlet.turns.runs.publication import MERGE  # `send` starts without it
+
+    rows = [row for row in rows if row.get("tool") != MERGE]
+    return rows[0] if [row["kind"] for row in rows] == ["question"] else None
+
+
+def lines_of(row: Request, data: Path) -> Iterator[str]:
+    from crewlet.turns.runs.actions import action_of  # `send` starts without it
+
+    text = f"asks: {row['text']}"
+    if row["kind"] == "approval":
+        call = f"call {row['tool']} {row['arguments']}"
+        text = f"asks for approval to {action_of(row['tool'], row['arguments']) or call}"
+    # The indent keeps an agent's lines apart from the command's own.
+    yield visible_lines(f"{row['handle']} {text[:SHOWN]}").replace("\n", "\n  ")
+    if len(text) > SHOWN:
+        show = _command(row, data, "run", "show", row["handle"])
+        yield f"crewlet: this is cut; {show} shows all"
+    yield how_to_answer(row, data)
+
+
+def how_to_answer(row: Request, data: Path) -> str:
+    how = f"{_command(row, data, 'approve')} or {_command(row, data, 'refuse')}"
+    if row["kind"] == "question":
+        how = _command(row, data, "answer", rest=" TEXT")
+    return f"crewlet: to answer from another terminal, run {how}"
+
+
+def _command(row: Request, data: Path, *words: str, rest: str = "") -> str:
+    return visible(f"`{command_for(data, *words)} {argument(row['id'])}{rest}`")

@@ -1,0 +1,172 @@
+"""`crewlet todo`, `answer`, `approve` and `refuse`: what waits for a person, and the answers."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import click
+
+from crewlet.cli.common import stdout as sink
+from crewlet.cli.common.exits import OK, Failed, of_acts
+from crewlet.cli.common.node_client import NoNode, NoReply, NotServed, ask
+from crewlet.cli.common.options import automerge_option, examples, remote_options
+from crewlet.cli.common.output import Output, encode, note
+from crewlet.cli.common.table import Column
+from crewlet.cli.common.terminal import visible
+from crewlet.cli.decisions.needs import Row, needs, reviews
+from crewlet.cli.decisions.settle import row_of, say_no, say_yes, set_automerge, settle
+from crewlet.cli.work.code import quoted_lines
+from crewlet.common.wording import argument
+from crewlet.turns.runs.actions import action_of, briefly
+from crewlet.turns.runs.publication import MERGE, publication_of
+
+EXAMPLE: Final = "approval-3f9c2a71d0"
+
+LONG_CALL_CHARS: Final = 100
+CALL_BYTES: Final = 400
+
+_SETTLED: Final = (Column("target"), Column("changed", usual=("yes",)), Column("note"))
+
+
+def _with_subject(row: Row) -> Row:
+    if action := action_of(row["tool"], row.get("arguments", "")):
+        return {**row, "about": action}
+    if row["kind"] == "review" and row.get("fix"):
+        return {**row, "about": f"{row['fix']} ({row['text']})"}
+    call = row["tool"] and f"{row['tool']} {row['arguments']}"
+    about = call or row.get("question") or row["text"]
+    options = " | ".join(row.get("options") or ())
+    return {**row, "about": f"{about} ({options})" if options else about}
+
+
+_COLUMNS: Final = (
+    *(Column("id"), Column("kind"), Column("handle", "seat")),
+    *(Column("conversation", spare=1), Column("about", free=True)),
+)
+
+
+@click.command(epilog=examples("todo", "todo --person ada -o json"))
+@click.option("--person", metavar="HANDLE", help="Whose items; default: yours, or else all.")
+@remote_options
+def todo(person: str | None, data: Path, out: Output) -> None:
+    """List all that waits for a person, as the inbox does.
+
+    `answer ID TEXT` answers a row, and `approve` and `refuse` are short for yes and no.
+    `review` goes through the rows. `why` explains a held seat, `alarms` has the way out of
+    an alarm, and `work show` prints an item. `report` names the command for each row.
+    """
+    rows = needs(data, person)
+    out.rows(map(encode, map(_with_subject, rows) if out.format == "table" else rows), _COLUMNS)
+    quotes = _quotes(data) if any(row["tool"] == MERGE for row in rows) else {}
+    # Below the table, which would cut them.
+    for row in rows if out.format == "table" else ():
+        if row.get("tasks"):
+            sink.write_text(f"\n{visible(row['command'])}\n  {visible(row['text'])}\n")
+        if asked := publication_of(row["tool"], row.get("arguments", "")):
+            facts = [*_title_and_words(data, row), *asked.lines(), *quotes.get(row["id"], ())]
+            lines = [f"crewlet work diff {row['id']}", *(f"  {one}" for one in facts)]
+            sink.write_text("\n".join(["", *map(visible, lines), ""]))
+        elif len(row.get("arguments", "")) > LONG_CALL_CHARS:
+            command = f"crewlet run show {argument(row['handle'])} {row['id']}"
+            sink.write_text(f"\n{command}\n  {visible(briefly(row['arguments'], CALL_BYTES))}\n")
+
+
+def _quotes(data: Path) -> dict[str, list[str]]:
+    """Return the changed lines of protected files, by request."""
+    with suppress(Failed):  # a turn may not read them
+        return {one["request"]: quoted_lines(one["quotes"]) for one in reviews(data)}
+    return {}
+
+
+def _title_and_words(data: Path, row: Row) -> Iterator[str]:
+    if item := row.get("item"):
+        yield f"{item['key']}: {item['title']}"
+    with suppress(Failed):  # it has just ended
+        of = {"handle": row["handle"], "run_id": row["id"]}
+        (run,) = map(json.loads, ask(data, "run.show", of))
+        if said := run.get("agent_said"):
+            yield f"{row['handle']} says:"
+            yield from (f"> {line}" for line in said.splitlines())
+
+
+@click.command(epilog=examples(f"approve {EXAMPLE}", "approve ENG-7 ENG-8"))
+@click.argument("ids", metavar="ID...", nargs=-1, required=True)
+@remote_options
+def approve(ids: Sequence[str], data: Path, out: Output) -> int:
+    """Say yes to a merge, a call, a lesson or an item in review.
+
+    An item's key stands for its request to merge, unless another person has written about the
+    work. With several ids, each gets a row, and the exit code is 4 if only some are approved."""
+    if len(ids) == 1:
+        out.rows(map(encode, say_yes(ids[0], data)), _SETTLED)
+        return OK
+    tried = [_approved(id, data) for id in dict.fromkeys(ids)]
+    out.rows((encode(row) for rows in tried for row in rows), (Column("id"), *_SETTLED[1:]))
+    return of_acts(sum("error" not in rows[0] for rows in tried), len(tried))
+
+
+def _approved(id: str, data: Path) -> list[Row]:
+    """A failure is a row with an `error`. It is also printed whole, which a table would not do."""
+    try:
+        return [{"id": id, **row} for row in say_yes(id, data)]
+    except NoNode, NotServed:
+        raise
+    except click.Abort:
+        failed = Failed("not answered")
+    except Failed as error:
+        failed = error
+    note(f"{visible(id[:64])}: {failed}")
+    outcome = "no reply" if isinstance(failed, NoReply) else "not approved"
+    return [{"id": id, "changed": False, "note": outcome, "error": str(failed)}]
+
+
+@click.command(epilog=examples(f"refuse {EXAMPLE}", f'refuse {EXAMPLE} "Ask Kim first"'))
+@click.argument("id")
+@click.argument("reason", required=False)
+@automerge_option
+@remote_options
+def refuse(id: str, reason: str | None, automerge: bool, data: Path, out: Output) -> None:
+    """Say no, or send work back with a reason.
+
+    With a reason, a merge or an item in review goes back to its agent. A no on an item counts also
+    before it has work, and for its parts."""
+    out.rows(map(encode, say_no(id, reason or "", data, automerge=automerge)), _SETTLED)
+
+
+@click.command("automerge", epilog=examples("automerge ENG-7", "automerge ENG-7 --off"))
+@click.argument("key")
+@click.option("--off", is_flag=True, help="Take it back.")
+@remote_options
+def automerge_item(key: str, off: bool, data: Path, out: Output) -> None:
+    """Let an item's work merge when it passes.
+
+    What you have written so far is instruction, and no longer makes the node ask. It covers the
+    item's parts too. A finding, another person's words, and your later words still ask."""
+    out.rows(map(encode, set_automerge(key, data, off=off)), _SETTLED)
+
+
+@click.command(epilog=examples('answer ENG-9 "Apache-2.0"', f"answer {EXAMPLE} yes"))
+@click.argument("id")
+@click.argument("text")
+@automerge_option
+@remote_options
+def answer(id: str, text: str, automerge: bool, data: Path, out: Output) -> None:
+    """Answer a question, or anything else that needs you.
+
+    \b
+    question, asked          your answer, or one of the options
+    approval, loop, lesson   yes, or no with a reason
+    review                   yes, or what must change
+    failed                   yes tries it again, no drops it
+    unassigned               the handle of its assignee
+    assigned, stalled        a comment
+    held, alarm              yes resumes a paused seat; others print their remedy
+    """
+    if not text.strip():
+        raise click.UsageError("the answer is empty")
+    rows = settle(row_of(id, data), text.strip(), data, automerge=automerge)
+    out.rows(map(encode, rows), _SETTLED)

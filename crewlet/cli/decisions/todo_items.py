@@ -1,0 +1,64 @@
+"""The tracker's rows of `crewlet todo`, from a node that is too old to serve the report."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Final
+
+from crewlet.cli.common.exits import USAGE, Failed
+from crewlet.cli.common.node_client import ask
+from crewlet.cli.common.output import note
+from crewlet.cli.common.state import Json, StateCall
+from crewlet.cli.common.terminal import visible
+
+MOST: Final = 100
+"""Rows of each kind."""
+
+
+def item_rows(data: Path, person: str | None) -> list[Json]:
+    """Return the questions to the person, the items in review, and the person's own. Each once."""
+    (status,) = map(json.loads, ask(data, "status"))
+    if "tracker" not in status.get("domains", ()):
+        return []
+    humans = [
+        row["handle"] for row in map(json.loads, ask(data, "seats")) if row["kind"] == "human"
+    ]
+    if person is not None and person not in humans:
+        known = ", ".join(humans[:20]) or "none"
+        raise Failed(visible(f"{person[:64]!r} is no human seat; there are: {known}"), USAGE)
+    me = person or (humans[0] if len(humans) == 1 else "me")
+    filters = {
+        "asked": {"asked_of": me},
+        "review": {"state": "review"},
+        "assigned": {"assignee": me},
+    }
+    rows: dict[str, Json] = {}
+    for kind, wanted in filters.items():
+        try:
+            found = StateCall(data, False, {}).read(
+                "work.ls", {**wanted, "limit": MOST, "read_level": "stale"}
+            )
+        except Failed as error:
+            if "me" not in wanted.values():
+                note(f"the tracker's rows are missing: {error}")
+                break
+            if humans and kind == "asked":
+                note("to see your own items too, give --person HANDLE")
+            continue
+        for item in found["items"]:
+            rows.setdefault(item["key"], _row(kind, item))
+        if found["next"] is not None:
+            note(f"only {MOST} rows of the kind `{kind}` are listed; `crewlet work ls` has all")
+    return list(rows.values())
+
+
+def _row(kind: str, item: Json) -> Json:
+    return {
+        "kind": kind,
+        "id": item["key"],
+        "handle": item["assignee"] or "",
+        "conversation": f"tracker:{item['key']}",
+        "text": item["title"],
+        "tool": "",
+    }

@@ -1,0 +1,4 @@
+"""Commands for people and their logins.
+
+Of `cli`, it may import `common`.
+"""

@@ -1,0 +1,4 @@
+"""Commands that start a node or keep it running: `up`, `service` and `demo`.
+
+Of `cli`, it may import `common`.
+"""

@@ -1,0 +1,363 @@
+"""Has each seat go through a turn's own preparation, on a node that is thrown away.
+
+A script stands in for models, programs and the user's code, so nothing is paid for or pushed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shlex
+import shutil
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from contextlib import aclosing, asynccontextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.agents.job import job_of
+from crewlet.agents.models.scripted import ScriptedModel, standing_in
+from crewlet.agents.tools.folders import wants_checkout
+from crewlet.agents.turn_workspace import open_workspace, spec_of
+from crewlet.agents.workspaces.bases import copy_bases
+from crewlet.agents.workspaces.toolchains import search_path
+from crewlet.broker.memory import MemoryBroker
+from crewlet.cli.common.output import note
+from crewlet.cli.setup.data_place import how_to_move, temporary_data, unusual_names
+from crewlet.cli.setup.doctor_programs import try_budgets
+from crewlet.cli.setup.doctor_sandbox import try_sandbox
+from crewlet.cli.setup.init_workspace import unlisted_mirrors
+from crewlet.cli.setup.local_repository import CommittedFiles
+from crewlet.company import Company
+from crewlet.company.proposals import Proposal, propose
+from crewlet.company.secret import Secret
+from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.company.starter import scalar
+from crewlet.errors import SeatBlocked
+from crewlet.events import Event
+from crewlet.events.bodies import AccessRefused
+from crewlet.features.coding.tools.preparation import prepared
+from crewlet.features.coding.tools.shell import Shell, last_words, output_of
+from crewlet.features.landing.checks.git.trial import Ran, Trials, named, workspaces_of
+from crewlet.features.landing.checks.turn.claims import has_checkout
+from crewlet.features.landing.polling import feature as polling
+from crewlet.features.landing.tool_trials.scope import operator_scope
+from crewlet.features.outbound import Poster
+from crewlet.framework.feature import Feature, Host, Parts
+from crewlet.node import Node
+from crewlet.node.doctor import WAIT_S, Finding
+from crewlet.node.doctor_connections import tool_servers
+from crewlet.node.verbs.answer import Awaited, progress_of
+from crewlet.testing.offline import offline as cut_off
+from crewlet.turns.attempt import Stopped
+from crewlet.turns.contract.turn import Misconfigured, Outcome, Turn, state_of
+from crewlet.turns.contract.workspace import Workspace
+from crewlet.turns.hooks import Call, TurnHooks
+
+TURN_S: Final = 7200.0
+"""Beyond the limits of the fetch, `setup` and the check, which give the better message."""
+SHOWN_CHARS: Final = 300
+SHOWN_LINES: Final = 10
+
+_TURN: Final = "turn of {}"
+_CHECK: Final = "check of {}"
+
+# For a service's user, whose shell refuses every command, agent programs choose another.
+_IN_USERS_SHELL: Final = 'case $SHELL in */nologin | */false) SHELL=;; esac; "${SHELL:-sh}" -c "$1"'
+_COMMIT: Final = "git commit-tree $(git write-tree) <<END\nTest\nEND"
+"""Models write messages as here-documents, for which a shell needs a temporary file."""
+
+
+async def try_turns(
+    company: Company,
+    folder: Path,
+    add: Callable[[Finding], None],
+    *,
+    offline: bool,
+    node_data: Path | None = None,
+) -> None:
+    """Call `add` with each finding. With `offline`, neither `setup` nor `check` runs."""
+    workspaces = dict(_workspaces(company, offline))
+    tried = _scripted(company, workspaces, offline)
+    names = unusual_names(node_data) if node_data else []
+    depends_on_path = dict(_running_scripts(workspaces)) if names else {}
+    doubted: list[Finding] = []
+
+    def add_unless_doubted(found: Finding) -> None:
+        is_doubted = found.state == "failed" and found.check in depends_on_path
+        (doubted.append if is_doubted else add)(found)
+
+    probe = _Probe(company, add_unless_doubted)
+    async with _node(tried, folder, node_data, names, probe.setup) as node:
+        for name in tried.posting.apps:
+            add(await _app(node, name))
+        for seat in company.agents():
+            handler = company.handler_of(seat)
+            if handler is not None and (handler.agent or seat.handle in workspaces):
+                spec = workspaces.get(seat.handle)
+                add_unless_doubted(await _turn(node, probe, seat.handle, spec))
+
+    async def passes(check: str, in_path: list[str]) -> bool:
+        handle = depends_on_path[check]
+        again: list[Finding] = []
+        probe = _Probe(company, again.append)
+        async with _node(tried, folder, node_data, in_path, probe.setup) as node:
+            again.append(await _turn(node, probe, handle, workspaces[handle]))
+        return any((one.state, one.check) == ("ok", check) for one in again)
+
+    for found in doubted:
+        note(f"the {found.check} has failed; trying whether the data folder's path is the cause")
+        # In this order, a test that fails every second time does not seem to follow the path.
+        if node_data is None or not await passes(found.check, []):
+            add(found)
+        elif await passes(found.check, []) and not await passes(found.check, names):
+            add(_blaming_the_path(found, node_data, folder))
+        else:
+            add(_unstable(found))
+    if not offline:
+        async for found in try_budgets(company, folder):
+            add(found)
+
+
+async def try_tool_servers(
+    company: Company, folder: Path, node_data: Path, *, offline: bool
+) -> list[Finding]:
+    """Try them while no node runs. A temporary one makes the checkouts that they need."""
+    seats = [
+        seat
+        for seat in company.agents()
+        if has_checkout(company, seat.handle) and any(map(wants_checkout, seat.tools))
+    ]
+    if offline or not seats:
+        return [Finding(*line) for line in await tool_servers(company, folder, offline=offline)]
+    specs = {one.handle: replace(company.workspaces[one.handle], tools="all") for one in seats}
+    tried = _scripted(company, specs, offline)
+    async with _node(tried, folder, node_data, unusual_names(node_data)) as node:
+        scopes = {seat.handle: await operator_scope(node.parts.agents, seat) for seat in seats}
+        lines = await tool_servers(company, folder, offline=False, scopes=scopes)
+    return [Finding(*line) for line in lines]
+
+
+def _scripted(company: Company, workspaces: Mapping[str, WorkspaceSpec], offline: bool) -> Company:
+    tried = cut_off(company, lambda spec: spec.agent is None)
+    apps = {} if offline else company.posting.apps
+    return replace(tried, workspaces=workspaces, posting=replace(tried.posting, apps=apps))
+
+
+def _running_scripts(workspaces: Mapping[str, WorkspaceSpec]) -> Iterator[tuple[str, str]]:
+    """Yield the name of each finding that `setup` or `check` can fail, and its seat."""
+    for handle, spec in workspaces.items():
+        yield _CHECK.format(handle), handle
+        if spec.setup:
+            yield _TURN.format(handle), handle
+
+
+def _unstable(found: Finding) -> Finding:
+    why = "it is unstable: it has both failed and passed, with the same names in its path"
+    fix = "mend the test or the download that fails at times, because it will also fail good work"
+    return replace(found, detail=f"{why}\n{found.detail}", fix=fix)
+
+
+def _blaming_the_path(found: Finding, data: Path, folder: Path) -> Finding:
+    names = " and ".join(f"`{name}`" for name in unusual_names(data))
+    why = f"it fails with {names} in the checkout's path, as on the node, and passes without"
+    return replace(found, detail=f"{why}\n{found.detail}", fix=how_to_move(data, folder))
+
+
+@asynccontextmanager
+async def _node(
+    tried: Company, folder: Path, node_data: Path | None, names: list[str], *added: Feature
+) -> AsyncIterator[Node]:
+    """It has the bases of `node_data`, and the folders `names` in the path of its own data."""
+    with temporary_data(names) as data, standing_in(ScriptedModel(lambda request: "OK")):
+        if node_data is not None:
+            copy_bases(node_data, data)
+        broker = MemoryBroker().client("doctor")
+        node = Node(tried, folder=folder, broker=broker, data=data, web=False)
+        node.features.remove(polling.setup)
+        node.features.extend(added)
+        async with node:
+            try:
+                yield node
+            finally:
+                await node.drain(0.0)
+
+
+async def _app(node: Node, name: str) -> Finding:
+    poster = node.parts.features.get(Poster)
+    try:
+        await poster.reveal(Secret(f"${{github_apps.{name}}}"))
+    except SeatBlocked as error:
+        return Finding("failed", f"GitHub App {name}", str(error), error.fix)
+    return Finding("ok", f"GitHub App {name}", "it gets a token")
+
+
+def _workspaces(company: Company, offline: bool) -> Iterator[tuple[str, WorkspaceSpec]]:
+    """Of seats with equal keys, only the first is tried with them."""
+    seen: list[WorkspaceSpec] = []
+    for handle, spec in company.workspaces.items():
+        if spec in seen or not (spec.repo and has_checkout(company, handle)):
+            continue
+        seen.append(spec)
+        if not offline:
+            yield handle, replace(spec, tools="all")
+        elif spec.is_local:
+            yield handle, replace(spec, tools="all", setup="", check="", merge="off")
+
+
+async def _turn(node: Node, probe: _Probe, handle: str, spec: WorkspaceSpec | None) -> Finding:
+    if spec is not None and (spec.setup or spec.check or not spec.is_local):
+        note(f"preparing a fresh checkout for {handle}, which may take minutes")
+    sent = await node.send(handle, "This only tests the set-up.")
+    async with aclosing(progress_of(node.parts, Awaited(sent.event.id, TURN_S))) as rows:
+        end = await anext(rows)
+    check = _TURN.format(handle)
+    if end.outcome != "ack":
+        held = probe.holds.get(handle) or Misconfigured(end.reason or end.outcome)
+        return Finding("failed", check, held.reason, held.fix)
+    place = "" if spec is None else " in a fresh checkout"
+    after = f", after {named(spec.setup)}" if spec is not None and spec.setup else ""
+    return Finding("ok", check, f"it starts{place}{after}")
+
+
+class _Probe:
+    """The last feature of the node, so that it looks at a turn that is fully prepared."""
+
+    def __init__(self, company: Company, add: Callable[[Finding], None]) -> None:
+        self._company = company
+        self._add = add
+        self._tried: set[str] = set()
+        self._refused: list[Finding] = []
+        self.holds: dict[str, Misconfigured] = {}
+
+    async def setup(self, host: Host) -> Parts:
+        hooks = TurnHooks(wrap=(self._once,), enter=(self._inside,))
+        return Parts(hooks=hooks, listeners=(self._on_event,))
+
+    async def _once(self, call: Call, turn: Turn) -> Outcome | Stopped:
+        """A held seat would try again while the next one is tested."""
+        handle = turn.seat.handle
+        outcome = self.holds.get(handle) or await call(turn)
+        if isinstance(outcome, Misconfigured):
+            self.holds[handle] = outcome
+        return outcome
+
+    def _on_event(self, topic: str, event: Event) -> None:
+        if event.type == AccessRefused.TYPE:
+            refused = event.read(AccessRefused)
+            check = f"network of {refused.agent_role}"
+            found = Finding("warning", check, f"{refused.target} was refused", refused.fix)
+            if found not in self._refused:  # the turn and its check each have a gateway
+                self._refused.append(found)
+                self._add(found)
+
+    @asynccontextmanager
+    async def _inside(self, turn: Turn) -> AsyncIterator[None]:
+        workspace = open_workspace(turn)
+        spec = spec_of(turn)
+        if workspace and spec and turn.seat.handle not in self._tried:
+            self._tried.add(turn.seat.handle)
+            handle = turn.seat.handle
+            clone = workspaces_of(turn).checkout_of(workspace).clone.path
+            proposal = await asyncio.to_thread(_proposal_for, clone, workspace.base)
+            for one in _advice(handle, self._company.workspaces[handle], proposal):
+                self._add(one)
+            with TemporaryDirectory(prefix="crewlet-turn-", ignore_cleanup_errors=True) as home:
+                shell = Shell(turn, workspace.path, Path(home), workspace.cache)
+                await self._try(turn, spec, workspace, shell, proposal.tools)
+        yield
+
+    async def _try(
+        self,
+        turn: Turn,
+        spec: WorkspaceSpec,
+        workspace: Workspace,
+        shell: Shell,
+        tools: Iterable[str],
+    ) -> None:
+        """The check runs `setup`. So the turn does too only if something fails without that."""
+        handle = turn.seat.handle
+        state_of(turn).before_setup = None  # this node's caches are thrown away
+        trials = Trials(job_of(turn), spec)
+        ran = await trials.run_on_base(await trials.fetch(workspace.branch)) if spec.check else None
+        if ran is None or ran.in_setup or ran.timed_out:
+            await prepared(turn, shell)
+        ended = await shell.run(_IN_USERS_SHELL, _COMMIT, timeout_s=WAIT_S)
+        if ended.code != 0:
+            said = last_words(output_of(ended), SHOWN_CHARS)
+            why = f"a shell cannot commit in the sandbox: {said}"
+            fix = "add the folder that it misses to `workspace.read`, or set SHELL to bash"
+            self._add(Finding("warning", f"git of {handle}", why, fix))
+        async for found in try_sandbox(shell, handle, self._company.workspaces[handle]):
+            self._add(found)
+        for tool in tools:
+            found = await _tool(shell, tool, f"{tool} of {handle}")
+            if found.state != "ok" and spec.setup:  # which may install the tool
+                await prepared(turn, shell)
+                found = await _tool(shell, tool, f"{tool} of {handle}")
+            self._add(found)
+        if ran is not None:
+            self._add(_check(turn, spec, workspace, ran))
+
+
+def _proposal_for(clone: Path, base: str) -> Proposal:
+    return propose(CommittedFiles(clone, base))
+
+
+def _advice(handle: str, spec: WorkspaceSpec, proposal: Proposal) -> Iterator[Finding]:
+    """Compare the keys with those that `init` would write."""
+    add = "add to `workspace`:"
+    if proposal.setup and not spec.setup:
+        why = "nothing installs the repository's packages"
+        fix = f"{add} setup: {scalar(proposal.setup)}"
+        yield Finding("warning", f"setup of {handle}", why, fix)
+    if not spec.check and spec.per != "seat":
+        why = "there is none, so no work is tested or merged"
+        command = scalar(proposal.check or "THE COMMAND THAT RUNS YOUR TESTS")
+        yield Finding("warning", _CHECK.format(handle), why, f"{add} check: {command}")
+    if spec.merge == "auto" and spec.tests is None:
+        why = "each change of a test waits for a person"
+        fix = f"{add} tests: {json.dumps(proposal.tests)}"
+        yield Finding("warning", f"tests of {handle}", why, fix)
+    for mirror in unlisted_mirrors(proposal, spec.hosts) if spec.is_closed else ():
+        why = f"{mirror.file} names a package mirror that the sandbox cannot reach"
+        fix = f'add "{mirror.entry}" to `workspace.network`'
+        yield Finding("warning", f"network of {handle}", why, fix)
+    if spec.check == proposal.check:
+        yield from (Finding("warning", f"left out for {handle}", one) for one in proposal.left_out)
+
+
+async def _tool(shell: Shell, tool: str, check: str) -> Finding:
+    option = {"go": "version", "java": "-version"}.get(tool, "--version")
+    ended = await shell.run(shlex.join([tool, option]), timeout_s=WAIT_S)
+    lines = output_of(ended).split("\n")
+    if ended.code == 0:
+        return Finding("ok", check, "".join(lines[:1])[:SHOWN_CHARS])
+    fix = f"install {tool}, outside crewlet's own environment"
+    if path := shutil.which(tool, path=search_path()):
+        fix = f"if {path} works in your shell, add the folder that it misses to `workspace.read`"
+    said = last_words(" ".join(lines), SHOWN_CHARS)
+    return Finding("warning", check, f"in the sandbox: {said}", fix)
+
+
+def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace, ran: Ran) -> Finding:
+    check = _CHECK.format(turn.seat.handle)
+    lines = [line.rstrip()[:SHOWN_CHARS] for line in ran.output.split("\n") if line.strip()]
+    output = "\n".join(lines[-SHOWN_LINES:]) or "no output"
+    if lacking := " ".join(workspaces_of(turn).checkout_of(workspace).unfilled.values()):
+        result = ran.failure or f"{named(spec.check)} passes"
+        detail = f"{result} on {workspace.base} without a submodule. {lacking}\n{output}"
+        fix = "fill it in your checkout, or fetch it in `setup` and list its host in `network`"
+        return Finding("failed" if ran.failure else "warning", check, detail, fix)
+    if ran.skipped:
+        detail = f"{named(spec.check)} tests nothing on {workspace.base}: {ran.skipped}"
+        return Finding("warning", check, detail, 'until it runs your tests, work is "not checked"')
+    if not ran.failure:
+        return Finding("ok", check, f"{named(spec.check)} passes on {workspace.base}\n{output}")
+    detail = f"{workspace.base} is red already: {ran.failure}\n{output}"
+    fix = f"mend {workspace.base}, or correct `workspace.check`"
+    if spec.is_closed:
+        fix += "; if it passes in your shell, a test needs what `network` or `read` closes"
+    return Finding("failed", check, detail, fix)

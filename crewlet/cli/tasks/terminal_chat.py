@@ -1,0 +1,159 @@
+"""A chat in a terminal. It shows its prompt whenever the next step is the person's."""
+
+from __future__ import annotations
+
+import json
+import select
+import sys
+from collections import deque
+from pathlib import Path
+from typing import Final
+
+import click
+
+from crewlet.cli.common.exits import Failed
+from crewlet.cli.common.node_client import ask
+from crewlet.cli.common.open_requests import (
+    OpenRequests,
+    Request,
+    how_to_answer,
+    identity,
+    only_question,
+)
+from crewlet.cli.common.output import Output
+from crewlet.cli.tasks.task_wait import LOOK_S, Row, TaskWait
+
+CHAT: Final = "chat:"
+END: Final = b""
+"""What Ctrl-D reads as."""
+
+
+class TerminalChat:
+    def __init__(self, handle: str, name: str, data: Path, out: Output) -> None:
+        self._handle = handle
+        self._name = name
+        self._data = data
+        self._out = out
+        key = CHAT + name.removeprefix(CHAT)
+        self._requests = OpenRequests(data, handle=handle, conversation=key)
+        self._tasks: dict[str, TaskWait] = {}
+        """The messages whose answer has not been printed."""
+        self._answered = set[str]()
+        self._last_result: Row = {}
+        self._question: Request | None = None
+        """What the next line answers."""
+        self._ahead = deque[bytes]()
+        """Lines that were entered before their prompt. They wait for the pending answers."""
+        self._is_at_prompt = False
+
+    def run(self) -> None:
+        """Return at Ctrl-D. Raises Failed if a message cannot be sent."""
+        while True:
+            self._look()
+            if task := next(filter(self._goes_on, self._tasks.values()), None):
+                self._follow(task)
+            elif self._ahead and (not self._tasks or END in self._ahead):
+                if (line := self._ahead.popleft()) == END:
+                    return
+                self._send(line)
+            elif (typed := self._read_at_prompt()) == END:
+                self._leave_prompt()
+                self._ahead.append(END)
+            elif typed and _text_of(typed):
+                self._take(typed)
+
+    def _look(self) -> None:
+        requests = self._requests
+        requests.read()
+        question = only_question(requests.rows)
+        is_same = (question and identity(question)) == (self._question and identity(self._question))
+        if requests.new() or not is_same:
+            self._leave_prompt()
+            while END not in self._ahead and (line := _read_line(0)) is not None:
+                self._ahead.append(line)
+        requests.show()
+        self._question = question
+        for row in requests.rows:  # a reopened chat learns here what it waits for
+            ids = [id for id in row["tasks"] if id not in self._answered]
+            if ids and self._tasks.keys().isdisjoint(ids):
+                self._add({"event_id": ids[0], "handle": self._handle})
+            for id in self._tasks.keys() & ids:
+                self._tasks[id].is_pause_known = True
+
+    def _add(self, sent: Row) -> TaskWait:
+        task = self._tasks[sent["event_id"]] = TaskWait(self._handle, sent, self._data)
+        return task
+
+    def _goes_on(self, task: TaskWait) -> bool:
+        return not any(task.event_id in row["tasks"] for row in self._requests.rows)
+
+    def _follow(self, task: TaskWait) -> None:
+        """Wait until the task has ended, or needs a person."""
+        self._leave_prompt()
+        try:
+            for result in task.follow(self._out):
+                if result is not None:
+                    self._print(task, result)
+                    break
+                self._look()
+                if not self._goes_on(task):
+                    return
+        except Failed as failure:
+            click.echo(f"crewlet: {failure}", err=True)
+        del self._tasks[task.event_id]
+
+    def _print(self, task: TaskWait, result: Row) -> None:
+        if result["outcome"] == "ack":
+            self._answered.add(task.event_id)
+            if result == self._last_result:  # one turn has answered several messages
+                return
+        self._last_result = result
+        task.print(result, self._out)
+
+    def _take(self, line: bytes) -> None:
+        if self._question is not None:
+            self._answer(self._question, _text_of(line))
+            return
+        while self._ahead:  # messages keep their order
+            self._send(self._ahead.popleft())
+        self._send(line)
+
+    def _send(self, line: bytes) -> None:
+        if not (text := _text_of(line)):
+            return
+        message = {"handle": self._handle, "text": text, "conversation": self._name}
+        (sent,) = map(json.loads, ask(self._data, "send", {**message, "for_chat": True}))
+        if rows := self._requests.rows:
+            click.echo("crewlet: sent as a message; each request still needs its answer", err=True)
+            click.echo("\n".join(how_to_answer(row, self._data) for row in rows), err=True)
+        self._add(sent).say_what_is_ahead()
+
+    def _answer(self, question: Request, text: str) -> None:
+        said = {"handle": question["handle"], "run_id": question["id"], "text": text}
+        try:
+            list(ask(self._data, "run.answer", said))
+        except Failed as failure:
+            click.echo(f"crewlet: your answer failed: {failure}", err=True)
+
+    def _read_at_prompt(self) -> bytes | None:
+        if not self._is_at_prompt:
+            to = f"your answer to {self._question['handle']}" if self._question else ""
+            click.echo(f"{to}> ", nl=False, err=True)
+        line = _read_line(LOOK_S)
+        self._is_at_prompt = not line
+        return line
+
+    def _leave_prompt(self) -> None:
+        if self._is_at_prompt:
+            click.echo(err=True)
+        self._is_at_prompt = False
+
+
+def _text_of(line: bytes) -> str:
+    return line.decode("utf-8", "replace").strip()
+
+
+def _read_line(within_s: float) -> bytes | None:
+    """A terminal gives one line for each read, so none hides from `select` in the buffer."""
+    is_ready = select.select([sys.stdin], [], [], within_s)[0]
+    return sys.stdin.buffer.readline() if is_ready else None
