@@ -27,7 +27,7 @@ from crewlet import topics
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.queue.decode import read
-from crewlet.node.mailboxes import ensure_mailboxes
+from crewlet.node.seats.mailboxes import ensure_mailboxes
 
 AT_ONCE: Final = 64
 SETTLED_S: Final = 120.0

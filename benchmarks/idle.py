@@ -23,7 +23,7 @@ from benchmarks.mailboxes import boxes_of
 from benchmarks.place import open_place
 from benchmarks.report import Report
 from crewlet.broker.queue.decode import read
-from crewlet.node.mailboxes import ensure_mailboxes
+from crewlet.node.seats.mailboxes import ensure_mailboxes
 
 
 @dataclass(frozen=True)

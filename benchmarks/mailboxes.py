@@ -18,7 +18,7 @@ from benchmarks.report import Report
 from crewlet import topics
 from crewlet.broker.jetstream.batch_write import EXPECT
 from crewlet.company import Company, parse_company
-from crewlet.node.mailboxes import CONCURRENCY, ensure_mailboxes
+from crewlet.node.seats.mailboxes import CONCURRENCY, ensure_mailboxes
 
 ANSWER_S: Final = 30.0
 SECRET: Final = "BENCHMARK_SECRET"

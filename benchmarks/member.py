@@ -28,8 +28,8 @@ from crewlet.broker.settings import StreamSettings
 from crewlet.company import NodeSettings
 from crewlet.company.node_file import ApiSettings, NodeIdentity
 from crewlet.node import fleet_spec, parts
-from crewlet.node.event_loop import new_event_loop
 from crewlet.node.garbage import collected_seldom
+from crewlet.node.process.event_loop import new_event_loop
 from crewlet.topics import is_handle
 
 COMMAND: Final = (sys.executable, "-m", "benchmarks.member")

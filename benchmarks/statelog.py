@@ -14,7 +14,7 @@ from typing import Final
 from benchmarks import statelog_rates, statelog_wake
 from benchmarks.report import Report
 from benchmarks.statelog_rates import Rounds
-from crewlet.node.event_loop import new_event_loop
+from crewlet.node.process.event_loop import new_event_loop
 
 
 @dataclass(frozen=True)

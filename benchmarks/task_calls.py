@@ -26,7 +26,7 @@ from crewlet import AsyncClient, Node, NodeSettings, Turn
 from crewlet.company import parse_company
 from crewlet.company.node_file import DashboardSettings
 from crewlet.events.ids import named_id
-from crewlet.node.pauses import PAUSED
+from crewlet.node.seats.pauses import PAUSED
 from crewlet.turn import Nak
 
 SEATS: Final = "{name: dev}, {name: failing, retry: {attempts: 1}}"

@@ -28,7 +28,7 @@ from benchmarks.report import Report
 from benchmarks.rounds import compare, in_turns
 from crewlet import Node, Turn
 from crewlet.company import parse_company
-from crewlet.node.pauses import PAUSED
+from crewlet.node.seats.pauses import PAUSED
 
 ROOT: Final = Path(__file__).parents[1]
 COMPANY: Final = "{name: Bench, roles: [{name: dev}]}"

@@ -27,7 +27,7 @@ from starlette.routing import Route
 from benchmarks.hooks import PATH, Connection, Webhooks
 from benchmarks.load import Call
 from benchmarks.peers.servers import HOST
-from crewlet.node.event_loop import new_event_loop
+from crewlet.node.process.event_loop import new_event_loop
 
 
 @asynccontextmanager

@@ -23,7 +23,7 @@ from crewlet.company.reader import is_filter
 from crewlet.errors import NodeRefused
 from crewlet.node.core import NodeCore
 from crewlet.node.current_company import BEHIND, REVISION
-from crewlet.node.ingress import WebhookEdge
+from crewlet.node.webhooks.ingress import WebhookEdge
 
 KNOWN: Final = 20
 """Maximum number of nodes that a note lists."""

@@ -20,9 +20,9 @@ from crewlet.company.node_file import NODE_ROLES
 from crewlet.framework.domains.register import StateLog
 from crewlet.framework.feature import Companion, Singleton
 from crewlet.node.core import NodeCore
-from crewlet.node.pauses import PauseWatch
-from crewlet.node.router_takeover import RouterTakeover
-from crewlet.node.seat_factory import SeatFactory
+from crewlet.node.seats.factory import SeatFactory
+from crewlet.node.seats.pauses import PauseWatch
+from crewlet.node.webhooks.router_takeover import RouterTakeover
 
 ANY_WORKER: Final = Demand(role=WORKERS)
 

@@ -12,8 +12,8 @@ from crewlet.common.wording import counted
 from crewlet.company import Company
 from crewlet.errors import StoreUnavailable
 from crewlet.node.parts import NodeParts
-from crewlet.node.removed_seats import NAMED
-from crewlet.node.unseated import unseated
+from crewlet.node.seats.removed_seats import NAMED
+from crewlet.node.seats.unseated import unseated
 from crewlet.turns.runs.state_machine import RunState
 
 WAIT_S: Final = 2.0

@@ -27,7 +27,7 @@ from crewlet.events.ids import named_id
 from crewlet.features.work.wakes.singleton import WakeSingleton
 from crewlet.framework.feature import Parts
 from crewlet.node import Node
-from crewlet.node.seats import why_codes
+from crewlet.node.seats.listing import why_codes
 from crewlet.node.verbs import operations_of
 from crewlet.testing.offline import FunctionTools, loaded, node_of, offline
 from crewlet.turns.contract.domain_client import AsyncReply, Reply

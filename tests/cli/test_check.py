@@ -17,7 +17,7 @@ from crewlet.cli.app import run
 from crewlet.cli.setup import init as init_module
 from crewlet.company import load_company
 from crewlet.errors import ConfigError
-from crewlet.node.start_files import check_code, company_file
+from crewlet.node.console.start_files import check_code, company_file
 
 DEV = "name: Acme\nroles:\n  - name: Dev\n"
 GOOD = "def answer(turn):\n    return 'done'\n"

@@ -11,7 +11,7 @@ from crewlet.cli.common.output import encode
 from crewlet.cli.fleet.backup import schedules_due
 from crewlet.cli.tasks import dlq, task
 from crewlet.common.task_status import Piece, TaskStatus
-from crewlet.node.task_stream import _end
+from crewlet.node.calls.stream import _end
 from crewlet.storage.statelog.retention.backup import BackedUpSchedule, Manifest
 
 DRAFTS = [Piece("replace", "First try"), Piece("replace", "Second try")]

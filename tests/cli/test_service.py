@@ -15,7 +15,7 @@ import pytest
 
 from actors import syscalls
 from crewlet.cli.running import service
-from crewlet.node import awake
+from crewlet.node.process import awake
 from crewlet.turns.outage import Outage
 from crewlet.turns.running import SeatTally
 from tests.cli.test_check import crewlet  # noqa: F401 - a fixture

@@ -491,7 +491,7 @@ def test_the_lines_of_the_guide_run(here: Running, capsys: pytest.CaptureFixture
 
 
 def test_the_guide_has_every_reason_of_why():
-    import crewlet.node.verbs.why_rules as module
+    import crewlet.node.verbs.seats.why_rules as module
 
     codes = set(re.findall(r'Reason\(\s*"(\w+)"', Path(module.__file__).read_text()))
     codes |= {health.STORAGE_FULL, health.SERVER_DOWN, *module._REQUESTS.values()}

@@ -100,7 +100,7 @@ def test_a_wrong_seat_or_id_is_named(run, turns):
 
 @pytest.mark.real
 def test_a_task_that_shares_its_turn_is_not_cancelled(run, turns, monkeypatch):
-    monkeypatch.setattr("crewlet.node.seat_factory.read_tasks_apart", read)  # as for a model
+    monkeypatch.setattr("crewlet.node.seats.factory.read_tasks_apart", read)  # as for a model
     run("seat pause dev")
     for id in "ab":
         run(f"send dev slow --id {id} --conversation c")

@@ -11,7 +11,7 @@ from crewlet.common.remedies import remedies_in
 from crewlet.events import types
 from crewlet.features.monitoring.alarms.alarm import CODES
 from crewlet.features.supervision.report import branches, endings
-from crewlet.node.seats import outage_condition
+from crewlet.node.seats.listing import outage_condition
 from crewlet.turns import attempt
 from crewlet.turns.condition import Condition
 from crewlet.turns.contract.outcomes import outcome_of

@@ -15,8 +15,9 @@ from crewlet.company import ApiSettings, NodeSettings, load_company
 from crewlet.demo import agent, coding, relay
 from crewlet.demo.board import Board, Refused
 from crewlet.demo.board_server import call
-from crewlet.node import Node, foreground
-from crewlet.node.console import Console, Progress
+from crewlet.node import Node
+from crewlet.node.console import foreground
+from crewlet.node.console.printer import Console, Progress
 from tests.doubles import strictly
 from tests.end_to_end.harness import until
 from tests.node.operated import Operated

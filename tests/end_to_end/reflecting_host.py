@@ -16,7 +16,7 @@ from pathlib import Path
 from actors import failpoints
 from crewlet import Node
 from crewlet.company import load_node_settings
-from crewlet.node import reflections
+from crewlet.node.seats import reflections
 from crewlet.turn import Turn
 
 FOLDER, DATA, FORM, _, NODE_FILE = sys.argv[1:]

@@ -10,7 +10,7 @@ from crewlet import topics
 from crewlet.broker.coordination.store import LEDGER, TASKS
 from crewlet.events import encode
 from crewlet.events.ids import named_id
-from crewlet.node.task_rows import TaskRows
+from crewlet.node.tasks.rows import TaskRows
 from crewlet.node.tasks.upgrade.ages import REMOVE_AGES
 from crewlet.turns.cancelled import CANCELLED, has_cancelled
 from crewlet.turns.ledger import Result, ledger_key

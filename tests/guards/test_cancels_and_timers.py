@@ -20,10 +20,10 @@ from crewlet.events import Event, Trace, encode, types
 from crewlet.events.ids import derived_id, named_id, tasks_among
 from crewlet.events.lazy import LazyEvent
 from crewlet.node import timer_rows
-from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.cancels import CANCELS, Cancel, SeatCancels, forget_seat
 from crewlet.node.tasks.ending import open_runs
 from crewlet.node.tasks.owner import TaskOwner
+from crewlet.node.tasks.rows import TaskRow, TaskRows
 from crewlet.node.tasks.state import Activity, Facts, status_of
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, TimerRows, key_of

@@ -3,7 +3,7 @@
 import pytest
 
 from crewlet.events import Event, Trace
-from crewlet.node.progress import TaskTracker
+from crewlet.node.tasks.progress import TaskTracker
 from crewlet.turns import inquiry as rules
 from crewlet.turns.inquiry import Inquiry, Question, TurnEnd
 from crewlet.turns.ledger import Result

@@ -12,7 +12,7 @@ from actors.system import run_virtual
 from crewlet import topics
 from crewlet.events.bodies import TurnCompleted
 from crewlet.events.phases import Spend
-from crewlet.node.reflections import Reflections
+from crewlet.node.seats.reflections import Reflections
 from crewlet.turns.contract.turn import state_of
 from crewlet.turns.reflect_outbox import UNSENT
 from tests.guards.virtual import virtual

@@ -9,9 +9,9 @@ from actors.delivery import Dead, Mailbox, Nak
 from crewlet import topics
 from crewlet.broker.letter_reads import count_letters
 from crewlet.events import encode
-from crewlet.node import dead_letters
-from crewlet.node.dead_letters import replay
-from crewlet.node.task_rows import TaskRows
+from crewlet.node.tasks import dead_letters
+from crewlet.node.tasks.dead_letters import replay
+from crewlet.node.tasks.rows import TaskRows
 from crewlet.turns.ledger import message_key
 from tests.guards.virtual import virtual
 from tests.inbound.inbound_bench import START, Bench, event

@@ -14,9 +14,9 @@ from crewlet.company import parse_company
 from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable, TaskTimeout
 from crewlet.events import encode
 from crewlet.events.ids import named_id
-from crewlet.node.send import new_task
-from crewlet.node.task_ids import TaskIds
-from crewlet.node.task_rows import TaskRows
+from crewlet.node.tasks.ids import TaskIds
+from crewlet.node.tasks.rows import TaskRows
+from crewlet.node.tasks.send import new_task
 from tests.client.test_call import (
     BUSY,
     DOWN,

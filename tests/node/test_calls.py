@@ -11,7 +11,7 @@ from crewlet.broker.coordination.store import LEDGER, TASKS
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable, TaskFailed
-from crewlet.node.task_rows import TaskRows
+from crewlet.node.tasks.rows import TaskRows
 from crewlet.turns.ledger import Ledger, Result
 from crewlet.turns.ledger_keys import LIST_AFTER
 from crewlet.turns.runner import TurnRunner

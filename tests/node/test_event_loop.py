@@ -12,7 +12,7 @@ from crewlet import Node
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.errors import ConfigError
-from crewlet.node.event_loop import VARIABLE, new_event_loop
+from crewlet.node.process.event_loop import VARIABLE, new_event_loop
 
 
 def run(main, loop_factory=new_event_loop):

@@ -18,7 +18,7 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.broker.port import DeadLetter
 from crewlet.company import parse_company
 from crewlet.node import Node
-from crewlet.node.dead_letters import replay
+from crewlet.node.tasks.dead_letters import replay
 from crewlet.turn import Turn
 
 COMPANY = """

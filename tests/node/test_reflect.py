@@ -96,7 +96,7 @@ def test_a_drain_waits_a_minute_for_all_seats_together(how):
 
 @pytest.mark.certifies(2163, 2165)
 def test_an_operator_sees_a_long_reflection_and_its_backlog(monkeypatch):
-    monkeypatch.setattr("crewlet.node.reflections.TURN_TIMEOUT_S", 40.0)
+    monkeypatch.setattr("crewlet.node.seats.reflections.TURN_TIMEOUT_S", 40.0)
     audit = Audit()
 
     async def test(node):
@@ -140,7 +140,7 @@ def test_each_failure_is_logged_and_shown_and_holds_no_other_turn_back():
 
 @pytest.mark.certifies(2163)
 def test_a_call_that_cannot_be_stopped_raises_an_alarm_and_is_the_only_one(monkeypatch):
-    monkeypatch.setattr("crewlet.node.reflections.TURN_TIMEOUT_S", 20.0)
+    monkeypatch.setattr("crewlet.node.seats.reflections.TURN_TIMEOUT_S", 20.0)
     calls = []
 
     async def stubborn(event):

@@ -16,8 +16,8 @@ from actors.machines.signals import Hold, Lift
 from crewlet.broker.port import DeadLetter
 from crewlet.errors import StoreUnavailable
 from crewlet.events import decode
-from crewlet.node import dead_letter_alarm
-from crewlet.node.dead_letters import ReplayRow, replay
+from crewlet.node.tasks import dead_letter_alarm
+from crewlet.node.tasks.dead_letters import ReplayRow, replay
 from crewlet.turn import Abandon, Answered, Turn
 from crewlet.turns.ledger import ledger_key, message_key
 from tests.node.conversing import Talk, talking

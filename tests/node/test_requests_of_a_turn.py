@@ -23,7 +23,7 @@ from crewlet.broker.settings import StreamSettings
 from crewlet.company import NodeSettings, parse_company
 from crewlet.events import Event, Trace, types
 from crewlet.inbound import direct
-from crewlet.node import answers
+from crewlet.node.tasks import answers
 from crewlet.turn import Turn
 from crewlet.turns.ledger_keys import LIST_AFTER
 from tests.broker.real import until

@@ -6,7 +6,7 @@ import pytest
 
 from crewlet import topics
 from crewlet.events import types
-from crewlet.node.answers import REREAD_S, Answers
+from crewlet.node.tasks.answers import REREAD_S, Answers
 from tests.node.operated import on_nodes
 
 SETTLED_S = 2 * REREAD_S + 5

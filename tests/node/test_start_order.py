@@ -37,7 +37,7 @@ def test_the_watchdog_is_armed_before_the_seats_start(monkeypatch) -> None:
 
 @pytest.mark.field("D4")
 def test_new_mail_does_not_wait_for_the_retries_of_a_failing_conversation(monkeypatch) -> None:
-    monkeypatch.setattr("crewlet.node.seat_factory.read_tasks_apart", read)  # so they form batches
+    monkeypatch.setattr("crewlet.node.seats.factory.read_tasks_apart", read)  # so they form batches
     turns = []
 
     async def turn(turn):

@@ -7,7 +7,7 @@ import structlog
 
 from crewlet import logs
 from crewlet.agents.handlers import command
-from crewlet.node.start_files import check_code, company_file
+from crewlet.node.console.start_files import check_code, company_file
 
 
 @pytest.fixture

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from crewlet.node import foreground
-from crewlet.node.safe_output import safe_output
+from crewlet.node.console import foreground
+from crewlet.node.process.safe_output import safe_output
 
 
 @pytest.mark.parametrize("drained", [False, True])

@@ -17,7 +17,7 @@ from crewlet.company import check_text, parse_company
 from crewlet.errors import ConfigError
 from crewlet.events import types
 from crewlet.node import Node
-from crewlet.node.verbs.why_rules import Facts, reasons
+from crewlet.node.verbs.seats.why_rules import Facts, reasons
 from crewlet.turn import Abandon, Turn
 from tests.node.operated import COMPANY, Operated, on_nodes
 from tests.node.test_retirement import DAY_S, WITHOUT, boxes, left_behind, over_days

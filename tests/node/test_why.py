@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-import crewlet.node.verbs.why_rules as module
+import crewlet.node.verbs.seats.why_rules as module
 from actors.consumer.actor import UNCONFIRMED
 from actors.messages import BoxState
 from actors.ports import MailboxState
@@ -17,8 +17,8 @@ from crewlet import topics
 from crewlet.broker.letter_reads import head_of
 from crewlet.broker.port import DeadLetter, Waiting
 from crewlet.framework.todo import Todo
-from crewlet.node.pauses import PAUSED, Pause
-from crewlet.node.verbs.why_rules import Facts, Reflecting, reasons
+from crewlet.node.seats.pauses import PAUSED, Pause
+from crewlet.node.verbs.seats.why_rules import Facts, Reflecting, reasons
 from crewlet.turns.context import OpenQuestion
 from crewlet.turns.outage import Outage
 from crewlet.turns.provider_health import PROVIDER

@@ -21,9 +21,9 @@ from crewlet.events import Event, Trace, encode, types
 from crewlet.events.bodies import TaskAssigned
 from crewlet.events.bodies.tasks import EXPIRES_AT, TASK_ID
 from crewlet.events.ids import named_id
-from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.cancels import CANCELS
 from crewlet.node.tasks.owner import EXPIRED
+from crewlet.node.tasks.rows import TaskRow, TaskRows
 from crewlet.node.tasks.upgrade import evidence
 from crewlet.node.tasks.upgrade import timers as repair
 from crewlet.node.tasks.upgrade.scheduler import scheduler_ran_until

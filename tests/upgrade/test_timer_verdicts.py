@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from crewlet.node.task_rows import TaskRow
+from crewlet.node.tasks.rows import TaskRow
 from crewlet.node.tasks.upgrade.returned import Evidence, Verdict, verdict_of
 from crewlet.node.tasks.upgrade.scheduler import Tenure, awake_until, ran_until
 

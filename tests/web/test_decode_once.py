@@ -11,7 +11,7 @@ import pytest
 
 from crewlet.company import parse_company
 from crewlet.events.bodies import RawWebhook
-from crewlet.node.ingress import WebhookEdge
+from crewlet.node.webhooks.ingress import WebhookEdge
 from crewlet.sources import body as bodies
 from crewlet.web import make_app
 from tests.clocks import run_on_idle_time

@@ -15,7 +15,7 @@ from crewlet import sources
 from crewlet.company import parse_company
 from crewlet.company.sections.integrations import VENDORS
 from crewlet.events.bodies import RawWebhook
-from crewlet.node.ingress import WebhookEdge
+from crewlet.node.webhooks.ingress import WebhookEdge
 from crewlet.web import make_app
 from tests.clocks import run_on_idle_time
 

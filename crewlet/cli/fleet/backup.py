@@ -156,7 +156,7 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
     """
     from crewlet.broker.jetstream.rewind import STREAM as OWNERSHIP
     from crewlet.node.data_folder import DataFolder
-    from crewlet.node.state_logs import FOLDER
+    from crewlet.node.stores.state_logs import FOLDER
     from crewlet.storage.statelog.retention import backup as backups
 
     domains = _domains()

@@ -20,7 +20,7 @@ from crewlet.cli.common.terminal import visible
 from crewlet.common.wording import argument
 
 if TYPE_CHECKING:
-    from crewlet.node.doctor import Finding
+    from crewlet.node.doctor.findings import Finding
 
 
 @click.command(
@@ -49,7 +49,7 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
     from crewlet.cli.setup.doctor_warnings import warnings_about
     from crewlet.cli.setup.notices import send_test
     from crewlet.company import load_company
-    from crewlet.node.doctor import Finding, findings
+    from crewlet.node.doctor.findings import Finding, findings
 
     found: list[Finding] = []
     folder = company.absolute().parent
@@ -106,7 +106,7 @@ def _without_node(file: Path, data: Path, offline: bool) -> list[Finding]:
 def _tool_servers(file: Path, data: Path) -> Iterator[Finding]:
     from crewlet.agents.tools.folders import Folders
     from crewlet.company import load_company
-    from crewlet.node.doctor import Finding
+    from crewlet.node.doctor.findings import Finding
 
     folders = Folders(file.absolute().parent, data)
     for seat in (seat for seat in load_company(file).agents() if seat.tools):

@@ -26,7 +26,7 @@ from crewlet.features.landing.forge.missing_roles import (
 from crewlet.features.landing.forge.people import People
 from crewlet.features.landing.forge.workflows import may_stay_silent
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.node.doctor_connections import Line
+from crewlet.node.doctor.connections import Line
 
 MAX_PEOPLE: Final = 20
 """The most roles that are tried, and the most members without one that are named."""

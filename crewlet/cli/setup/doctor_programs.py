@@ -26,7 +26,7 @@ from crewlet.company.sections.confinement import OWN_BRANCHES
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.polling import feature as polling
 from crewlet.node import Node
-from crewlet.node.doctor import WAIT_S, Finding
+from crewlet.node.doctor.findings import WAIT_S, Finding
 from crewlet.node.verbs.answer import Awaited, progress_of
 from crewlet.testing.offline import offline as cut_off
 

@@ -13,7 +13,7 @@ from crewlet.agents.turn_workspace import has_sandbox
 from crewlet.company.hosts import LOOPBACK
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.coding.tools.shell import Shell, output_of
-from crewlet.node.doctor import WAIT_S, Finding
+from crewlet.node.doctor.findings import WAIT_S, Finding
 
 _SERVE: Final = """\
 import socket

@@ -47,8 +47,8 @@ from crewlet.features.landing.tool_trials.scope import operator_scope
 from crewlet.features.outbound import Poster
 from crewlet.framework.feature import Feature, Host, Parts
 from crewlet.node import Node
-from crewlet.node.doctor import WAIT_S, Finding
-from crewlet.node.doctor_connections import tool_servers
+from crewlet.node.doctor.connections import tool_servers
+from crewlet.node.doctor.findings import WAIT_S, Finding
 from crewlet.node.verbs.answer import Awaited, progress_of
 from crewlet.testing.offline import offline as cut_off
 from crewlet.turns.attempt import Stopped

@@ -19,8 +19,8 @@ from crewlet.company import Company, env_file
 from crewlet.company.node_file import read_node_settings
 from crewlet.company.problems import Report
 from crewlet.framework.people import Person
-from crewlet.node.doctor import Finding
-from crewlet.node.unseated import unseated
+from crewlet.node.doctor.findings import Finding
+from crewlet.node.seats.unseated import unseated
 
 
 def warnings_about(company: Company, folder: Path, data: Path) -> Iterator[Finding]:

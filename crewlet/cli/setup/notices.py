@@ -14,7 +14,7 @@ import click
 from crewlet.company import cron, load_company
 
 if TYPE_CHECKING:
-    from crewlet.node.doctor import Finding
+    from crewlet.node.doctor.findings import Finding
 
 NTFY_QUERY: Final = urlencode({"tpl": "yes", "m": "{{trunc 4000 .text}}"})
 """Has ntfy show a notice's text instead of its JSON. It refuses more than 4,096 bytes."""
@@ -62,7 +62,7 @@ def local_zone() -> str:
 def send_test(file: Path) -> Finding:
     from crewlet.company.templates import NOTIFY_LINE, NOTIFY_URL
     from crewlet.features.approvals.notify import NotifyHook
-    from crewlet.node.doctor import Finding
+    from crewlet.node.doctor.findings import Finding
 
     company = load_company(file)
     text = f"This is a test. The questions, alarms and reports of {company.name} will arrive here."

@@ -14,8 +14,8 @@ from actors.delivery import Fence, Nak
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import TaskEnded
 from crewlet.events.ids import derived_id, is_named
-from crewlet.node.task_rows import TaskRows
 from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.rows import TaskRows
 from crewlet.node.timer_rows import key_of
 from crewlet.turns.attempt import STOPPED
 from crewlet.turns.inquiry import Inquiry, TurnEnd, after_turn

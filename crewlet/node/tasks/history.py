@@ -25,10 +25,10 @@ from crewlet.events import Event, decode, types
 from crewlet.events.bodies.tasks import TaskRef, task_id_of
 from crewlet.events.ids import derived_id, tasks_among
 from crewlet.node.core import NodeCore
-from crewlet.node.task_ids import KEPT
-from crewlet.node.task_rows import TaskRows
 from crewlet.node.tasks.exchanges import Exchanges, Mark
+from crewlet.node.tasks.ids import KEPT
 from crewlet.node.tasks.listing import AT_ONCE
+from crewlet.node.tasks.rows import TaskRows
 from crewlet.node.tasks.service import Tasks
 from crewlet.node.tasks.steps import is_row_of
 from crewlet.storage.event_store.rows import Key, micros, moment

@@ -13,7 +13,7 @@ from crewlet.broker.coordination.store import Store
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.queue import Publisher
 from crewlet.company import Company
-from crewlet.node.open_work import OpenIds
+from crewlet.node.tasks.open_work import OpenIds
 from crewlet.node.timer_rows import TimerRows
 from crewlet.turns.ledger import Ledger
 from crewlet.turns.running import TurnRegistry

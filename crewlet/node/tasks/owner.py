@@ -22,12 +22,12 @@ from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.events import types
 from crewlet.events.bodies.tasks import expiry_of, task_id_of
 from crewlet.events.ids import is_derived, is_named, tasks_among
-from crewlet.node.letter_marks import LetterMarks
-from crewlet.node.task_rows import TaskRows
 from crewlet.node.tasks.cancels import KEPT, Cancel, SeatCancels
 from crewlet.node.tasks.ending import HOST, TaskEnder, messages_of, open_runs
 from crewlet.node.tasks.expiry import Expiry, has_begun, is_expired
 from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.letter_marks import LetterMarks
+from crewlet.node.tasks.rows import TaskRows
 from crewlet.node.tasks.state import Activity
 from crewlet.turns.attempt import STOPPED
 from crewlet.turns.cancelled import note_cancelled

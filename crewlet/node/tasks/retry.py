@@ -8,9 +8,9 @@ from crewlet import topics
 from crewlet.broker.letter_reads import event_of, letter_heads
 from crewlet.broker.port import DeadLetter
 from crewlet.common.task_status import TaskStatus
-from crewlet.node.dead_letters import replay
-from crewlet.node.task_rows import TaskRow, TaskRows
+from crewlet.node.tasks.dead_letters import replay
 from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.rows import TaskRow, TaskRows
 from crewlet.node.tasks.state import NO_SUCH_TASK
 
 DEAD: Final = "dead_letter"

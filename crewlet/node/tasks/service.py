@@ -23,19 +23,19 @@ from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.events import Event
 from crewlet.events.ids import named_id
 from crewlet.node import timer_rows
-from crewlet.node.dead_letters import summary_of
-from crewlet.node.letter_marks import take
-from crewlet.node.open_work import messages_in
 from crewlet.node.revisions.roster import Roster
-from crewlet.node.send import check_seat
-from crewlet.node.task_ids import TaskIds
-from crewlet.node.task_rows import TaskRow, TaskRows
 from crewlet.node.tasks.cancels import Cancel, SeatCancels
+from crewlet.node.tasks.dead_letters import summary_of
 from crewlet.node.tasks.ending import SEAT_REMOVED, TaskEnder
 from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.ids import TaskIds
+from crewlet.node.tasks.letter_marks import take
 from crewlet.node.tasks.listing import AT_ONCE, SeatView, TaskList
+from crewlet.node.tasks.open_work import messages_in
 from crewlet.node.tasks.owner import OUTAGES, TaskOwner
 from crewlet.node.tasks.retry import retry
+from crewlet.node.tasks.rows import TaskRow, TaskRows
+from crewlet.node.tasks.send import check_seat
 from crewlet.node.tasks.state import (
     IS_SHARED,
     NO_SUCH_TASK,

@@ -7,8 +7,8 @@ from typing import Final
 from msgspec import Struct, structs
 
 from crewlet.common.task_status import CHECK_FAILED, TaskStatus
-from crewlet.node.progress import final_row
-from crewlet.node.task_rows import TaskRow
+from crewlet.node.tasks.progress import final_row
+from crewlet.node.tasks.rows import TaskRow
 from crewlet.turns.attempt import FINISHED
 from crewlet.turns.ledger import Worked
 

@@ -12,8 +12,8 @@ from crewlet.broker.coordination.table import Row
 from crewlet.common.task_status import StepStatus
 from crewlet.events.bodies.tasks import TaskRef
 from crewlet.events.ids import is_named
-from crewlet.node.task_ids import KEPT
-from crewlet.node.task_rows import TaskRow, TaskRows
+from crewlet.node.tasks.ids import KEPT
+from crewlet.node.tasks.rows import TaskRow, TaskRows
 from crewlet.turns.durable.rows import SAME_TASK, STEPS, StepRow, TaskSteps, task_of, task_prefix
 
 

@@ -1,7 +1,7 @@
 """Erases what is stored about work that has ended (docs/internals/adr/0041).
 
 A task's row goes after its result. A row that a crash leaves behind counts as forgotten
-(`crewlet.node.task_ids`), whereas a result without a row would answer a new task.
+(`crewlet.node.tasks.ids`), whereas a result without a row would answer a new task.
 """
 
 from __future__ import annotations
@@ -27,13 +27,14 @@ from crewlet.broker.coordination.sweep import (
 from crewlet.broker.coordination.table import Row
 from crewlet.common.chores import Chore
 from crewlet.events.ids import is_named
-from crewlet.node import task_rows, timer_rows
-from crewlet.node.open_work import OpenWork, open_work
-from crewlet.node.task_ids import KEPT
-from crewlet.node.task_rows import TaskRow, TaskRows
+from crewlet.node import timer_rows
+from crewlet.node.tasks import rows as task_rows
 from crewlet.node.tasks.cancels import CANCELS
 from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.ids import KEPT
+from crewlet.node.tasks.open_work import OpenWork, open_work
 from crewlet.node.tasks.owner import OUTAGES
+from crewlet.node.tasks.rows import TaskRow, TaskRows
 from crewlet.node.tasks.steps import EndedSteps
 from crewlet.node.timer_rows import TIMERS
 from crewlet.turns.cancelled import erase_cancelled

@@ -12,7 +12,7 @@ from msgspec import Struct
 from actors.admin import Caller
 from crewlet.framework.peers import ask_peer
 from crewlet.node.core import NodeCore
-from crewlet.node.seats import SeatRow
+from crewlet.node.seats.listing import SeatRow
 
 
 class Handles(Struct, frozen=True, forbid_unknown_fields=True):

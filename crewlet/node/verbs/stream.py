@@ -13,10 +13,10 @@ from crewlet.common.task_arguments import checked_cursor
 from crewlet.common.task_status import Piece
 from crewlet.errors import NodeRefused, TaskTimeout
 from crewlet.framework.operation import Rows, Verbs, agent_of
-from crewlet.node.draft_readers import TooManyReaders
+from crewlet.node.calls.stream import NodeStopped, task_stream
 from crewlet.node.parts import NodeParts
-from crewlet.node.progress import Progress
-from crewlet.node.task_stream import NodeStopped, task_stream
+from crewlet.node.tasks.draft_readers import TooManyReaders
+from crewlet.node.tasks.progress import Progress
 from crewlet.node.verbs.answer import Awaited, progress_of
 
 # A draft precedes each check of the answer, so neither a viewer nor a turn gets it.

@@ -35,9 +35,9 @@ from crewlet.common.task_status import TaskStatus
 from crewlet.company import parse_company
 from crewlet.events import Event
 from crewlet.node.core import SENDS_AT_ONCE, NodeCore
-from crewlet.node.reflections import Reflections
-from crewlet.node.send import new_task, store_task
+from crewlet.node.seats.reflections import Reflections
 from crewlet.node.tasks.host import TaskHost
+from crewlet.node.tasks.send import new_task, store_task
 from crewlet.node.tasks.service import Tasks
 from crewlet.node.timer_rows import TimerRows
 from crewlet.testing.simulated.callers import CALL_S, Job
@@ -63,7 +63,7 @@ def wall_s(at: datetime) -> float:
 
 
 class _Core:
-    """What `crewlet.node.send` uses of a `NodeCore`."""
+    """What `crewlet.node.tasks.send` uses of a `NodeCore`."""
 
     def __init__(self, host: Host, broker: PeerBroker) -> None:
         self.node_id = host.name

@@ -10,7 +10,7 @@ import pytest
 from crewlet.agents.models.reply import Call
 from crewlet.agents.session import agent_session
 from crewlet.broker.memory import MemoryBroker
-from crewlet.node.doctor import Finding
+from crewlet.node.doctor.findings import Finding
 from crewlet.node.verbs import dispatcher
 from crewlet.turns.contract.tool import ToolsUnavailable
 from tests.agents.handlers.model_server import Models, calls, text

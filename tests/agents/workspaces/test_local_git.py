@@ -8,7 +8,7 @@ import pytest
 from crewlet.agents.gateway.local_git import LocalGitRoute
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.gateway.server import Gateway
-from crewlet.node.event_loop import new_event_loop
+from crewlet.node.process.event_loop import new_event_loop
 from tests.agents.workspaces.test_gateway_rules import packet
 
 pytestmark = pytest.mark.real

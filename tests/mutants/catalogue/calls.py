@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from crewlet.node import send
+from crewlet.node.tasks import send
 from crewlet.turns import ledger
 from tests.mutants.catalogue.cases import node
 from tests.mutants.mutant import Patches, Tier

@@ -11,7 +11,7 @@ from actors.machines.handoff import Handoff, State
 from actors.machines.lease_cache import LeaseCache
 from actors.machines.lease_renewal import SessionMachine
 from actors.machines.pacing import DrainPacer
-from crewlet.node.pauses import PauseWatch
+from crewlet.node.seats.pauses import PauseWatch
 from tests.mutants.catalogue.cases import default, node
 from tests.mutants.mutant import Patches, Tier
 

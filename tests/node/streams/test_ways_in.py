@@ -15,7 +15,7 @@ import pytest
 
 from crewlet import AsyncClient, Client
 from crewlet.errors import NodeRefused, TaskTimeout
-from crewlet.node.draft_readers import MAX_READERS
+from crewlet.node.tasks.draft_readers import MAX_READERS
 from tests.broker.ports import free_ports
 from tests.end_to_end.harness import Company, until
 from tests.end_to_end.test_examples import ROOT

@@ -7,7 +7,7 @@ import pytest
 
 from crewlet.errors import NodeRefused, TaskFailed
 from crewlet.node import timer_rows
-from crewlet.node.seat_factory import SeatFactory
+from crewlet.node.seats.factory import SeatFactory
 from crewlet.node.tasks.state import HAS_ENDED, IS_SHARED, NO_SUCH_TASK
 from tests.node.tasks.fleet import BROKERS, play
 

@@ -7,8 +7,8 @@ import pytest
 from actors.consumer.leased_mailbox import LeasedMailboxes
 from actors.delivery import Requeue
 from crewlet.errors import StoreUnavailable
-from crewlet.node import dead_letter_alarm as alarm
-from crewlet.node.dead_letter_alarm import DeadLetterAlarm
+from crewlet.node.tasks import dead_letter_alarm as alarm
+from crewlet.node.tasks.dead_letter_alarm import DeadLetterAlarm
 from crewlet.node.tasks.listing import TaskList
 from tests.node.tasks.fleet import BROKERS, play
 from tests.node.tasks.test_lists import dead, ids, send

@@ -9,7 +9,7 @@ from crewlet import Node
 from crewlet.broker.coordination.store import LEDGER, TASKS
 from crewlet.company import parse_company
 from crewlet.errors import NodeRefused, StoreUnavailable, TaskFailed
-from crewlet.node.seat_factory import SeatFactory
+from crewlet.node.seats.factory import SeatFactory
 from crewlet.node.tasks.cancels import CANCELS, SeatCancels
 from crewlet.node.tasks.ending import TaskEnder
 from crewlet.node.timer_rows import TIMERS, TimerRows

@@ -7,8 +7,8 @@ import pytest
 
 from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.events.ids import named_id
-from crewlet.node.task_rows import TaskRows
 from crewlet.node.tasks.retry import NO_LETTER, NOT_FAILED
+from crewlet.node.tasks.rows import TaskRows
 from crewlet.node.tasks.state import NO_SUCH_TASK, NOT_DELAYED
 from tests.node.tasks.fleet import BROKERS, play
 

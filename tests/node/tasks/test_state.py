@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from crewlet.errors import NodeRefused
-from crewlet.node.task_rows import TaskRow
 from crewlet.node.tasks import state
+from crewlet.node.tasks.rows import TaskRow
 from crewlet.node.tasks.state import Activity, Facts, status_of, why_not_cancelled
 from crewlet.turns.ledger import Result, Worked
 from tests.node.tasks.fleet import play

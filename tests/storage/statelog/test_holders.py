@@ -12,7 +12,7 @@ import pytest
 from actors.system.clock import LoopClock
 from crewlet import topics
 from crewlet.broker.memory import MemoryBroker
-from crewlet.node.holders import HolderLink
+from crewlet.node.stores.holders import HolderLink
 from crewlet.storage.statelog import holder_wire as wire
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Rejected

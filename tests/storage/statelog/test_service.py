@@ -22,7 +22,7 @@ from crewlet.framework.domains.tools import AssistantTools, SeatTools
 from crewlet.node import Node
 from crewlet.node.features import logs_of
 from crewlet.node.revisions.difference import difference
-from crewlet.node.state_logs import check_state_logs, log_trouble
+from crewlet.node.stores.state_logs import check_state_logs, log_trouble
 from crewlet.storage.statelog.replica import Replica
 from crewlet.storage.statelog.supervisor import MAX_BUGS
 from tests.agents.sessions import call, calling, on_seat

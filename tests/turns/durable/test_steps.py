@@ -15,7 +15,7 @@ from crewlet import Nak, Suspend, testing, topics
 from crewlet.broker.coordination.store import LEASES
 from crewlet.errors import StepFailed, StoreUnavailable, TaskFailed
 from crewlet.events import Event, Trace, types
-from crewlet.node.send import new_task
+from crewlet.node.tasks.send import new_task
 from crewlet.turns.durable import attempt
 from crewlet.turns.durable.rows import STEPS
 from tests.node.tasks.fleet import BROKERS

@@ -16,9 +16,9 @@ from websockets.exceptions import InvalidStatus
 from crewlet.company import DashboardSettings, check_node_settings, load_node_settings
 from crewlet.company.node_file import NodeSettings, checked_settings
 from crewlet.errors import ConfigError, NodeRefused
-from crewlet.node.dashboard_lines import dashboard_lines
-from crewlet.node.foreground import _settings
-from crewlet.node.http_ports import DashboardPort
+from crewlet.node.console.dashboard_lines import dashboard_lines
+from crewlet.node.console.foreground import _settings
+from crewlet.node.webhooks.http_ports import DashboardPort
 from crewlet.web import WebServer
 from tests.clocks import run_on_idle_time
 from tests.web.api.served import bearer, close_code, listening, on_a_port, token
@@ -102,7 +102,7 @@ def test_the_head_timer_does_not_cut_a_websocket(monkeypatch):
 @pytest.mark.real
 def test_a_taken_default_port_is_replaced_and_a_chosen_one_is_refused(monkeypatch):
     async def main(port):
-        monkeypatch.setattr("crewlet.node.http_ports.DASHBOARD_PORT", port)
+        monkeypatch.setattr("crewlet.node.webhooks.http_ports.DASHBOARD_PORT", port)
         async with listening(DashboardSettings()) as node:
             assert node.node.api.url.startswith("http://127.0.0.1:")
             assert not node.node.api.url.endswith(f":{port}")
@@ -129,7 +129,9 @@ def test_a_port_that_the_node_has_chosen_is_taken_again(monkeypatch, tmp_path):
             await port.close()
 
     with socket.create_server(("127.0.0.1", 0)) as taken:
-        monkeypatch.setattr("crewlet.node.http_ports.DASHBOARD_PORT", taken.getsockname()[1])
+        monkeypatch.setattr(
+            "crewlet.node.webhooks.http_ports.DASHBOARD_PORT", taken.getsockname()[1]
+        )
         first = asyncio.run(url())
         assert asyncio.run(url()) == first
     assert asyncio.run(url()) == first

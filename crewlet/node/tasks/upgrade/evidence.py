@@ -19,9 +19,9 @@ from crewlet.broker.port import CompanyBroker, Waiting
 from crewlet.errors import CorruptEvent
 from crewlet.events import decode
 from crewlet.events.bodies.tasks import expiry_of
-from crewlet.node.task_rows import TaskRow
 from crewlet.node.tasks.cancels import CANCELS
 from crewlet.node.tasks.owner import EXPIRED
+from crewlet.node.tasks.rows import TaskRow
 from crewlet.node.tasks.upgrade.returned import MARGIN, Evidence
 from crewlet.node.timer_rows import Timer
 from crewlet.turns.cancelled import CANCELLED

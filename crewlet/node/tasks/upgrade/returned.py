@@ -15,7 +15,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.node.task_rows import TaskRow
+from crewlet.node.tasks.rows import TaskRow
 from crewlet.node.timer_rows import Kind
 
 ROW_LASTS: Final = timedelta(days=7)

@@ -16,9 +16,10 @@ from crewlet.broker.coordination.store import TASKS, Entry
 from crewlet.broker.coordination.table import Row
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.broker.upgrade import Step, Upgrade
-from crewlet.node import task_rows, timer_rows
-from crewlet.node.task_rows import TaskRow
+from crewlet.node import timer_rows
+from crewlet.node.tasks import rows as task_rows
 from crewlet.node.tasks.cancels import CANCELS
+from crewlet.node.tasks.rows import TaskRow
 from crewlet.node.tasks.upgrade.evidence import EvidenceReader
 from crewlet.node.tasks.upgrade.returned import Evidence, Verdict, verdict_of
 from crewlet.node.tasks.upgrade.scheduler import scheduler_ran_until

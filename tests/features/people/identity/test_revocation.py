@@ -18,7 +18,7 @@ COMPANY = f"{people.COMPANY}first_admin: ada\n"
 
 @pytest.fixture(autouse=True)
 def with_a_dashboard(monkeypatch):
-    monkeypatch.setattr("crewlet.node.http_ports.DashboardPort.url", BASE)
+    monkeypatch.setattr("crewlet.node.webhooks.http_ports.DashboardPort.url", BASE)
 
 
 async def made(node, http, name, **more):

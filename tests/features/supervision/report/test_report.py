@@ -25,7 +25,7 @@ from crewlet.features.supervision.report import text, troubles
 from crewlet.features.supervision.report.feature import VERBS
 from crewlet.features.supervision.report.reader import Reader
 from crewlet.features.supervision.report.results import CompanyReport
-from crewlet.node.console import Console, Progress
+from crewlet.node.console.printer import Console, Progress
 from crewlet.storage.statelog.retention.rows import LastBackup, now_us
 from tests.features.supervision.report.night import COMPANY, NOTIFY, idle, play
 from tests.features.supervision.report.test_chase import slow

@@ -14,7 +14,7 @@ from crewlet.features.approvals.notify import Notifier
 from crewlet.features.knowledge.pages import operations as pages
 from crewlet.features.knowledge.pages.arguments import CreatePage
 from crewlet.features.work.tracker.arguments import ListEdit
-from crewlet.node.start_files import company_file
+from crewlet.node.console.start_files import company_file
 from crewlet.sources import Notification
 from crewlet.sources.generic import Generic
 from crewlet.storage.statelog.envelope import OPERATOR, Author

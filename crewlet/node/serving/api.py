@@ -10,12 +10,12 @@ import structlog
 
 from crewlet.company import Company
 from crewlet.errors import NodeRefused
-from crewlet.node.http_ports import LINK_S, DashboardPort
-from crewlet.node.live import LiveStream
 from crewlet.node.parts import NodeParts
+from crewlet.node.serving.live import LiveStream
 from crewlet.node.verbs.dispatcher import VerbDispatcher
 from crewlet.node.verbs.operator_tools import assistant_tools
 from crewlet.node.verbs.server import operations_of
+from crewlet.node.webhooks.http_ports import LINK_S, DashboardPort
 from crewlet.web.api.authenticator import Authenticator
 from crewlet.web.api.origins import Origins
 from crewlet.web.api.tokens import Role
@@ -140,6 +140,6 @@ class NodeApi:
         )
 
     async def _feed(self, tabs: Sequence[Tab]) -> None:
-        from crewlet.node.live_feed import LiveFeed
+        from crewlet.node.serving.live_feed import LiveFeed
 
         await LiveFeed(self._parts(), tabs, partial(self.runner.local, "alarms", {})).run()

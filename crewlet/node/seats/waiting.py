@@ -21,8 +21,8 @@ from crewlet.broker.port import CompanyBroker
 from crewlet.broker.queue.decode import event_of
 from crewlet.company import Company, Seat
 from crewlet.errors import CorruptEvent, CrewletError
-from crewlet.node.seat_factory import SeatFactory
-from crewlet.node.seats import active_holds
+from crewlet.node.seats.factory import SeatFactory
+from crewlet.node.seats.listing import active_holds
 from crewlet.turns.constituent import whatever_of
 from crewlet.turns.running import TurnRegistry
 

@@ -10,7 +10,7 @@ from crewlet import topics
 from crewlet.broker.ask_node import ask_node
 from crewlet.node.core import NodeCore
 from crewlet.node.data_folder import DataFolder
-from crewlet.node.record import has_handed_over
+from crewlet.node.stores.record import has_handed_over
 from crewlet.storage.event_store.rows import micros
 from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.history.coverage import Member

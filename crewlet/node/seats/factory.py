@@ -33,8 +33,8 @@ from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.events import Event
 from crewlet.framework.feature import Reflector
 from crewlet.node.current_company import CurrentCompany
-from crewlet.node.pauses import Pauses
-from crewlet.node.reflections import Reflections
+from crewlet.node.seats.pauses import Pauses
+from crewlet.node.seats.reflections import Reflections
 from crewlet.turns.failed_messages import FailedMessages
 from crewlet.turns.pace import Pace
 from crewlet.turns.pending import SeatHandler

@@ -9,8 +9,8 @@ from crewlet.common.wording import where_task_waits
 from crewlet.errors import NodeRefused, TaskFailed
 from crewlet.events import Event
 from crewlet.node.parts import NodeParts
-from crewlet.node.progress import Progress
-from crewlet.node.send import store_task
+from crewlet.node.tasks.progress import Progress
+from crewlet.node.tasks.send import store_task
 
 
 async def request_answer(

@@ -28,9 +28,9 @@ from crewlet.company import Company
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import DeadLetterStored, TaskAssigned
 from crewlet.events.ids import derived_id, new_span
-from crewlet.node.dead_letters import finish_cut_replays, row_of, summary_of
-from crewlet.node.letter_marks import ANNOUNCED, LetterMarks
-from crewlet.node.task_rows import TaskRows
+from crewlet.node.tasks.dead_letters import finish_cut_replays, row_of, summary_of
+from crewlet.node.tasks.letter_marks import ANNOUNCED, LetterMarks
+from crewlet.node.tasks.rows import TaskRows
 from crewlet.turns.build import turn_event
 from crewlet.turns.constituent import whatever_of
 from crewlet.turns.ledger import Ledger

@@ -21,9 +21,9 @@ from crewlet.events.bodies import TaskAssigned
 from crewlet.events.bodies.tasks import DUE_AT, EXPIRES_AT, SENT_AT, TASK_ID, Giver, task_id_of
 from crewlet.events.ids import is_named, named_id, new_id
 from crewlet.node.core import NodeCore
-from crewlet.node.ingress import check_storage
-from crewlet.node.task_ids import TaskIds
-from crewlet.node.task_rows import TaskRow, TaskRows
+from crewlet.node.tasks.ids import TaskIds
+from crewlet.node.tasks.rows import TaskRow, TaskRows
+from crewlet.node.webhooks.ingress import check_storage
 
 RETRY_S: Final = 0.5
 

@@ -22,8 +22,8 @@ from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import Event, decode
 from crewlet.events.ids import is_named
 from crewlet.node.core import NodeCore
-from crewlet.node.progress import WATCHED, Progress, TaskTracker, final_row, ids_in
-from crewlet.node.task_rows import TaskRow, TaskRows
+from crewlet.node.tasks.progress import WATCHED, Progress, TaskTracker, final_row, ids_in
+from crewlet.node.tasks.rows import TaskRow, TaskRows
 from crewlet.turns.cancelled import SAME_TASK
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.ledger import Ledger, Worked

@@ -18,8 +18,8 @@ from crewlet.broker.port import CompanyBroker, DeadLetter
 from crewlet.common.wording import counted
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event
-from crewlet.node.open_work import messages_in
-from crewlet.node.task_rows import TaskRows
+from crewlet.node.tasks.open_work import messages_in
+from crewlet.node.tasks.rows import TaskRows
 from crewlet.turns.constituent import whatever_of
 from crewlet.turns.ledger import Ledger, Worked, ledger_key, message_key
 

@@ -10,7 +10,7 @@ from msgspec import UNSET, Struct, UnsetType, structs
 from crewlet.events import Event, types
 from crewlet.events.bodies import RunStarted
 from crewlet.events.bodies.turns import InquiryState
-from crewlet.node.task_rows import TaskRow
+from crewlet.node.tasks.rows import TaskRow
 from crewlet.turns.ledger import Worked
 
 WATCHED: Final = (

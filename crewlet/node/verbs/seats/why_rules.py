@@ -17,10 +17,10 @@ from crewlet.common.wording import argument, counted
 from crewlet.company.sections.handler import TURN_TIMEOUT_S
 from crewlet.framework.removed_seat import RemovedSeat, way_out
 from crewlet.framework.todo import Todo, command_of
-from crewlet.node.pauses import PAUSED, Pause
-from crewlet.node.reflections import DRAIN_S
 from crewlet.node.revisions.retirement import SeatRecord, due_at
-from crewlet.node.seats import outage_text
+from crewlet.node.seats.listing import outage_text
+from crewlet.node.seats.pauses import PAUSED, Pause
+from crewlet.node.seats.reflections import DRAIN_S
 from crewlet.turns.context import OpenQuestion
 from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
 from crewlet.turns.running import RunningTurn, Waker

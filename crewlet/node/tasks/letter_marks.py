@@ -19,8 +19,8 @@ from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.broker.letter_reads import Place, event_of, last_letter, letters_after, place_of
 from crewlet.broker.port import CompanyBroker, DeadLetter
 from crewlet.errors import StoreUnavailable
-from crewlet.node.dead_letters import AT_ONCE, summary_of
-from crewlet.node.task_rows import TaskRows
+from crewlet.node.tasks.dead_letters import AT_ONCE, summary_of
+from crewlet.node.tasks.rows import TaskRows
 
 ANNOUNCED: Final = StoreTable(
     CONFIG, "dead_letters.announced", Place, until="it is replaced", erasure="no_text"

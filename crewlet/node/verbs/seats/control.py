@@ -29,9 +29,9 @@ from crewlet.framework.operation import (
     the_handle,
 )
 from crewlet.node.parts import NodeParts
-from crewlet.node.pauses import PAUSED, Pause
 from crewlet.node.retire import RETIREMENT
-from crewlet.node.seats import active_holds, box_state, seat_row
+from crewlet.node.seats.listing import active_holds, box_state, seat_row
+from crewlet.node.seats.pauses import PAUSED, Pause
 from crewlet.node.verbs.operation import agent_seat, box_of, consumer, removed_record, when_stopped
 from crewlet.turns.outage import HOLDS
 from crewlet.turns.runs.active import RUN

@@ -7,8 +7,8 @@ from typing import Final
 
 from crewlet import topics
 from crewlet.broker.port import CompanyBroker
-from crewlet.node.open_work import open_work
-from crewlet.node.task_rows import ROWS, TaskRow
+from crewlet.node.tasks.open_work import open_work
+from crewlet.node.tasks.rows import ROWS, TaskRow
 from crewlet.node.timer_rows import TimerRows
 from crewlet.turns.inquiry_store import InquiryStore
 from crewlet.turns.ledger import Ledger

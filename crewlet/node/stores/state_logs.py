@@ -29,7 +29,7 @@ from crewlet.storage.statelog.register import DomainSpec, checked_register
 from crewlet.storage.statelog.service import StateLogService
 
 if TYPE_CHECKING:
-    from crewlet.node.holders import HolderLink
+    from crewlet.node.stores.holders import HolderLink
     from crewlet.storage.statelog.replica import Replica
 
 FOLDER: Final = "state"
@@ -95,7 +95,7 @@ class StateLogRunner:
         """Start and stop replicas to match the company."""
         used = [one.parts() for one in self.domains.used_by(company)]
         if used and self._holders is None:
-            from crewlet.node.holders import HolderLink
+            from crewlet.node.stores.holders import HolderLink
 
             self._holders = HolderLink(self.service, self._broker, self._node_id, self._mode)
         await self.service.run([one.domain for one in used])

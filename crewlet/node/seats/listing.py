@@ -27,7 +27,7 @@ from crewlet.events import decode, types
 from crewlet.framework.removed_seat import RemovedSeat
 from crewlet.node.core import NodeCore
 from crewlet.node.fleet import FleetService
-from crewlet.node.removed_seats import RemovedSeats
+from crewlet.node.seats.removed_seats import RemovedSeats
 from crewlet.turns.condition import Condition, braked
 from crewlet.turns.outage import BUDGET, SETUP, Outage
 from crewlet.turns.provider_health import ProviderHealth

@@ -15,7 +15,7 @@ from crewlet.events import types
 from crewlet.framework.operation import Rows, Verbs
 from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import agent_seat
-from crewlet.node.verbs.tools import stand_in
+from crewlet.node.verbs.seats.tools import stand_in
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import node_context
 from crewlet.turns.contract.tool import ToolsUnavailable

@@ -32,17 +32,17 @@ from crewlet.company.load import CompanyFile
 from crewlet.demo import own_file, relay
 from crewlet.demo.changes import show_changes
 from crewlet.errors import BrokerRefused, CrewletError, NodeRefused
-from crewlet.node.awake import has_work, inhibitors, keep_awake
-from crewlet.node.child_processes import end_children, reap_orphans
-from crewlet.node.console import Console, Progress
-from crewlet.node.dashboard_lines import dashboard_lines
-from crewlet.node.event_loop import new_event_loop
+from crewlet.node.console.dashboard_lines import dashboard_lines
+from crewlet.node.console.printer import Console, Progress
+from crewlet.node.console.start_files import check_code, company_file, node_settings
 from crewlet.node.garbage import collect_for_user_code, collected_seldom
 from crewlet.node.left_behind import left_behind
 from crewlet.node.node import Node
+from crewlet.node.process.awake import has_work, inhibitors, keep_awake
+from crewlet.node.process.child_processes import end_children, reap_orphans
+from crewlet.node.process.event_loop import new_event_loop
+from crewlet.node.process.safe_output import safe_output
 from crewlet.node.revisions.start import OtherCompany
-from crewlet.node.safe_output import safe_output
-from crewlet.node.start_files import check_code, company_file, node_settings
 from crewlet.storage.event_store.copies import restored_nodes
 from crewlet.turns.runs.state_machine import RunState
 

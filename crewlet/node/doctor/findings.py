@@ -38,7 +38,7 @@ from crewlet.company.sections.models import ModelSpec
 from crewlet.company.sections.program import PACKAGES
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
-from crewlet.node import doctor_connections
+from crewlet.node.doctor import connections as doctor_connections
 
 WAIT_S: Final = 60.0
 PROBE_TOKENS: Final = 256

@@ -8,9 +8,9 @@ from actors.admin import Caller
 from actors.consumer.seat import INBOX
 from crewlet.framework.operation import OfSeat, Rows, Verbs
 from crewlet.node.parts import NodeParts
-from crewlet.node.seats import active_holds
+from crewlet.node.seats.listing import active_holds
+from crewlet.node.seats.waiting import WaitingRow, waiting_rows
 from crewlet.node.verbs.operation import agent_seat, box_of, consumer
-from crewlet.node.waiting import WaitingRow, waiting_rows
 
 VERBS: Final = Verbs[NodeParts]()
 

@@ -22,8 +22,8 @@ from crewlet.errors import CrewletError
 from crewlet.events import Event, types
 from crewlet.events.phases import Spend
 from crewlet.node.parts import NodeParts
-from crewlet.node.seats import SeatRow, mail_of, rows_of
-from crewlet.node.step_notices import seats_in
+from crewlet.node.seats.listing import SeatRow, mail_of, rows_of
+from crewlet.node.seats.transcript_notices import seats_in
 from crewlet.node.verbs.peers import with_remote_states
 from crewlet.storage.history.arguments import EventsArgs, SeriesArgs, SpendArgs
 from crewlet.web.live.frames import LiveSeat, Point
