@@ -15,7 +15,7 @@ from crewlet.sources.generic_rule import PREFIX
 from crewlet.sources.native import FROM_OUTSIDER, is_native
 from crewlet.sources.registry import accounts
 from crewlet.turns.contract.turn import TurnEvent
-from crewlet.turns.outsiders import is_marked
+from crewlet.turns.messages.outsiders import is_marked
 
 _INTERNAL: Final = frozenset({types.TASK_ASSIGNED, types.A2A_REQUEST})
 """Sent by the operator, a schedule or a colleague. A webhook cannot choose an event's type."""

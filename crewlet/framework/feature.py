@@ -44,8 +44,8 @@ from crewlet.turns.context import Asks
 from crewlet.turns.contract.tool_source import ToolSource
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.hooks import Outbox, TurnHooks, TurnTracer
-from crewlet.turns.ledger import Ledger
-from crewlet.turns.provider_health import ProviderHealth
+from crewlet.turns.ledger.store import Ledger
+from crewlet.turns.outages.provider_health import ProviderHealth
 from crewlet.turns.running import TurnRegistry
 from crewlet.turns.running_reflection import RunningReflection
 from crewlet.turns.runs.runs import Runs

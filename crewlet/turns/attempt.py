@@ -12,7 +12,7 @@ from crewlet.broker.queue.decode import event_of
 from crewlet.events import Trace
 from crewlet.turns.context import NodeTurnContext
 from crewlet.turns.contract.turn import Turn
-from crewlet.turns.inquiry import Inquiry
+from crewlet.turns.inquiries.rules import Inquiry
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.events import resumed_turn
 

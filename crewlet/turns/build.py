@@ -18,9 +18,9 @@ from crewlet.events.bodies import Basis, WorkItem
 from crewlet.events.bodies.tasks import sent_at_of, task_id_of
 from crewlet.events.ids import new_id
 from crewlet.sources.native import POSITION, TRACKER, is_native
-from crewlet.turns.coalesce import Trigger
-from crewlet.turns.constituent import Constituent
 from crewlet.turns.contract.turn import Conversation, SeatView, Turn, TurnEvent
+from crewlet.turns.messages.coalesce import Trigger
+from crewlet.turns.messages.constituent import Constituent
 
 _NUMBERED: Final[Mapping[str, re.Pattern[str]]] = {
     "jira": re.compile(r"(?P<project>[^\s-]+)-\d+"),

@@ -9,10 +9,10 @@ from msgspec import Struct
 from crewlet.broker.queue.decode import conversation_identity, partition_key
 from crewlet.events import Event
 from crewlet.turns.build import charge_of, turn_event
-from crewlet.turns.constituent import whatever_of
 from crewlet.turns.contract.attempt_state import AttemptState
 from crewlet.turns.contract.outcomes import Unusable
 from crewlet.turns.contract.turn import Abandon, Ack, Conversation, Nak, SeatView, Suspend, Turn
+from crewlet.turns.messages.constituent import whatever_of
 
 
 class Ending(Struct, frozen=True, kw_only=True):

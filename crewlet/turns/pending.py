@@ -12,9 +12,9 @@ from actors.delivery import Defer, Outcome, PartialOutcome, Partition, ReceivedM
 from crewlet.broker.queue.decode import event_of
 from crewlet.company import Seat
 from crewlet.events.bodies.tasks import TaskRef, tasks_of
-from crewlet.turns.admission import Admission
-from crewlet.turns.coalesce import Trigger
 from crewlet.turns.contract.handler import Handler
+from crewlet.turns.messages.coalesce import Trigger
+from crewlet.turns.pacing.admission import Admission
 from crewlet.turns.running import RunningTurn, TurnRegistry
 
 

@@ -11,7 +11,7 @@ from msgspec import Struct
 from actors.delivery import ReceivedMessage
 from crewlet.broker.coordination.store import PAUSES, Store
 from crewlet.broker.coordination.table import StoreTable
-from crewlet.turns.cancelled import SAME_TASK
+from crewlet.turns.messages.cancelled import SAME_TASK
 from crewlet.turns.running import RunningTurn
 
 MOST: Final = 100

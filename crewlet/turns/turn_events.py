@@ -28,8 +28,8 @@ from crewlet.turns.attempt import (
     resumed_turn_id,
 )
 from crewlet.turns.context import conversation_in
-from crewlet.turns.inquiry import Inquiry
-from crewlet.turns.outsiders import withheld_in
+from crewlet.turns.inquiries.rules import Inquiry
+from crewlet.turns.messages.outsiders import withheld_in
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.running import RunningTurn
 from crewlet.turns.runs.events import ENDS

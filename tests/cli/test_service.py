@@ -16,7 +16,7 @@ import pytest
 from actors import syscalls
 from crewlet.cli.running import service
 from crewlet.node.process import awake
-from crewlet.turns.outage import Outage
+from crewlet.turns.outages.rules import Outage
 from crewlet.turns.running import SeatTally
 from tests.cli.test_check import crewlet  # noqa: F401 - a fixture
 from tests.doubles import service_manager

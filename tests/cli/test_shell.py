@@ -16,7 +16,7 @@ import pytest
 from crewlet.broker import health
 from crewlet.cli.app import app
 from crewlet.cli.commands import LEAVE, console, run_line
-from crewlet.turns.pace import Pace
+from crewlet.turns.pacing.pace import Pace
 from tests.cli.conftest import COMMAND, Shell
 from tests.cli.operated import FILE, Running
 from tests.cli.test_guide import commands

@@ -17,7 +17,7 @@ from msgspec import structs
 from actors.simulation.checkers import Violation
 from actors.simulation.history import KINDS
 from crewlet.cli.app import run
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 
 pytestmark = pytest.mark.slow
 

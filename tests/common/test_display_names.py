@@ -16,8 +16,8 @@ from crewlet.turns import attempt
 from crewlet.turns.condition import Condition
 from crewlet.turns.contract.outcomes import outcome_of
 from crewlet.turns.contract.turn import Misconfigured
-from crewlet.turns.outage import Outage
-from crewlet.turns.provider_health import remedies_for
+from crewlet.turns.outages.provider_health import remedies_for
+from crewlet.turns.outages.rules import Outage
 from crewlet.web.live.frames import LiveSeat
 from crewlet.web.live.seat_states import HELD, with_condition
 

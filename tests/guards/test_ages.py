@@ -12,9 +12,9 @@ from crewlet.events import encode
 from crewlet.events.ids import named_id
 from crewlet.node.tasks.rows import TaskRows
 from crewlet.node.tasks.upgrade.ages import REMOVE_AGES
-from crewlet.turns.cancelled import CANCELLED, has_cancelled
-from crewlet.turns.ledger import Result, ledger_key
-from crewlet.turns.reflect_outbox import UNSENT
+from crewlet.turns.ledger.store import Result, ledger_key
+from crewlet.turns.messages.cancelled import CANCELLED, has_cancelled
+from crewlet.turns.settling.reflect_outbox import UNSENT
 from tests.guards.virtual import virtual
 from tests.inbound.inbound_bench import Bench, event
 from tests.upgrade.steps import run_step

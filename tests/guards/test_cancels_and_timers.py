@@ -27,10 +27,10 @@ from crewlet.node.tasks.rows import TaskRow, TaskRows
 from crewlet.node.tasks.state import Activity, Facts, status_of
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, TimerRows, key_of
-from crewlet.turns.cancelled import has_cancelled, note_cancelled
-from crewlet.turns.inquiry import Inquiry, Question
-from crewlet.turns.inquiry_store import InquiryStore
-from crewlet.turns.ledger import Ledger, Result, Worked
+from crewlet.turns.inquiries.rules import Inquiry, Question
+from crewlet.turns.inquiries.store import InquiryStore
+from crewlet.turns.ledger.store import Ledger, Result, Worked
+from crewlet.turns.messages.cancelled import has_cancelled, note_cancelled
 from crewlet.turns.pending import PendingTurn, SeatHandler
 from crewlet.turns.runs.publication import MERGE
 from crewlet.turns.runs.request import Request

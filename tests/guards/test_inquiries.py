@@ -4,9 +4,9 @@ import pytest
 
 from crewlet.events import Event, Trace
 from crewlet.node.tasks.progress import TaskTracker
-from crewlet.turns import inquiry as rules
-from crewlet.turns.inquiry import Inquiry, Question, TurnEnd
-from crewlet.turns.ledger import Result
+from crewlet.turns.inquiries import rules
+from crewlet.turns.inquiries.rules import Inquiry, Question, TurnEnd
+from crewlet.turns.ledger.store import Result
 from tests.inbound.inbound_bench import START
 
 DEV = Question("a2a-1", "dev")

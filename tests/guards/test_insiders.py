@@ -8,7 +8,7 @@ from crewlet.agents.insiders import from_insiders
 from crewlet.company import parse_company
 from crewlet.events import types
 from crewlet.turns.contract.turn import Turn, TurnEvent, state_of
-from crewlet.turns.outsiders import labelled, serves_outsider
+from crewlet.turns.messages.outsiders import labelled, serves_outsider
 from tests.inbound.inbound_bench import START
 
 COMPANY = parse_company(

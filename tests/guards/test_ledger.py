@@ -10,7 +10,7 @@ from actors.fleet.lease import SeatLease, Session
 from crewlet.broker.coordination.store import Conflict, Unwritten
 from crewlet.errors import StoreUnavailable
 from crewlet.events.ids import named_id
-from crewlet.turns.ledger import Ledger, Result, message_key, resumed_key
+from crewlet.turns.ledger.store import Ledger, Result, message_key, resumed_key
 from tests.guards.virtual import now, virtual
 from tests.inbound.inbound_bench import START
 

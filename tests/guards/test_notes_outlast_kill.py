@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from crewlet.turns.saved_notes import notes_for
+from crewlet.turns.notes.saved import notes_for
 from tests.node.operated import on_nodes
 
 pytestmark = pytest.mark.certifies(169, 2760)

@@ -6,7 +6,7 @@ import pytest
 from crewlet.events import types
 from crewlet.node.tasks.progress import TaskTracker, final_row
 from crewlet.node.tasks.rows import TaskRow
-from crewlet.turns.ledger import Result, Worked
+from crewlet.turns.ledger.store import Result, Worked
 from tests.guards.test_inquiries import event
 from tests.inbound.inbound_bench import START
 

@@ -14,7 +14,7 @@ from crewlet.events.bodies import TurnCompleted
 from crewlet.events.phases import Spend
 from crewlet.node.seats.reflections import Reflections
 from crewlet.turns.contract.turn import state_of
-from crewlet.turns.reflect_outbox import UNSENT
+from crewlet.turns.settling.reflect_outbox import UNSENT
 from tests.guards.virtual import virtual
 from tests.inbound.inbound_bench import LoopClock, event, on_a_bench, partition
 from tests.turns.test_reflect_outbox import node, reflected

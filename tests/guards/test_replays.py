@@ -12,7 +12,7 @@ from crewlet.events import encode
 from crewlet.node.tasks import dead_letters
 from crewlet.node.tasks.dead_letters import replay
 from crewlet.node.tasks.rows import TaskRows
-from crewlet.turns.ledger import message_key
+from crewlet.turns.ledger.store import message_key
 from tests.guards.virtual import virtual
 from tests.inbound.inbound_bench import START, Bench, event
 from tests.node.conversing import done, talking

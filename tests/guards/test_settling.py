@@ -14,10 +14,10 @@ from crewlet.errors import BudgetExhausted, StoreUnavailable
 from crewlet.events import Trace
 from crewlet.events.ids import named_id
 from crewlet.turn import Abandon, Answered, Misconfigured, Suspend, Unavailable
-from crewlet.turns import completion, settler
 from crewlet.turns.attempt import Attempt, Stopped
 from crewlet.turns.contract.outcomes import Interrupted, OverBudget, PostDelayed, TimedOut
-from crewlet.turns.ledger import Result, resumed_key
+from crewlet.turns.ledger.store import Result, resumed_key
+from crewlet.turns.settling import completion, settler
 from tests.features.supervision.board.team import COMPANY
 from tests.guards.virtual import now, virtual
 from tests.inbound.inbound_bench import START, LoopClock, event, received

@@ -15,7 +15,7 @@ from crewlet.events import Event, Trace, decode, encode
 from crewlet.inbound.followers import Followers
 from crewlet.queue import Publisher
 from crewlet.testing import MemoryBroker, run_virtual
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 
 START = datetime(2026, 3, 1, 10, tzinfo=UTC)
 

@@ -12,8 +12,8 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable, TaskFailed
 from crewlet.node.tasks.rows import TaskRows
-from crewlet.turns.ledger import Ledger, Result
-from crewlet.turns.ledger_keys import LIST_AFTER
+from crewlet.turns.ledger.keys import LIST_AFTER
+from crewlet.turns.ledger.store import Ledger, Result
 from crewlet.turns.runner import TurnRunner
 from tests.node.operated import COMPANY, on_nodes
 

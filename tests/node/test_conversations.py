@@ -10,7 +10,7 @@ from msgspec import structs
 from crewlet.events import types
 from crewlet.events.bodies import TurnTriggerSkipped
 from crewlet.turn import Answered, Turn
-from crewlet.turns.steps import ANSWERED_IN_THREAD
+from crewlet.turns.stages import ANSWERED_IN_THREAD
 from tests.node.conversing import COMPANY, Talk, talking
 
 pytestmark = pytest.mark.slow

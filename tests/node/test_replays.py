@@ -19,7 +19,7 @@ from crewlet.events import decode
 from crewlet.node.tasks import dead_letter_alarm
 from crewlet.node.tasks.dead_letters import ReplayRow, replay
 from crewlet.turn import Abandon, Answered, Turn
-from crewlet.turns.ledger import ledger_key, message_key
+from crewlet.turns.ledger.store import ledger_key, message_key
 from tests.node.conversing import Talk, talking
 
 HOUR = 3600.0

@@ -25,7 +25,7 @@ from crewlet.events import Event, Trace, types
 from crewlet.inbound import direct
 from crewlet.node.tasks import answers
 from crewlet.turn import Turn
-from crewlet.turns.ledger_keys import LIST_AFTER
+from crewlet.turns.ledger.keys import LIST_AFTER
 from tests.broker.real import until
 
 pytestmark = pytest.mark.real

@@ -18,7 +18,7 @@ from crewlet.broker.memory.client import MemoryClient
 from crewlet.errors import ConfigError, NodeRefused
 from crewlet.node.reconcile import LOOK_S, SPREAD
 from crewlet.turn import Turn
-from crewlet.turns.steps import NO_HANDLER
+from crewlet.turns.stages import NO_HANDLER
 from tests.node.operated import Operated
 from tests.node.revised import DEV, FIRST, HEAD, OPS, QA, Fleet, assigned, on_a_fleet, text
 

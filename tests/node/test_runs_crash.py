@@ -19,7 +19,7 @@ from crewlet.events import Event, Trace, decode, types
 from crewlet.events.bodies import TaskAssigned
 from crewlet.node import Node
 from crewlet.queue import Publisher
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.runs.state_machine import Run, RunState
 from tests.node.operated import COMPANY

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from crewlet.events import types
-from crewlet.turns.notes import MAX_WAITING
+from crewlet.turns.notes.inbox import MAX_WAITING
 
 from .operated import on_nodes
 from .test_stop_running import flat, placed

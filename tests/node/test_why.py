@@ -20,12 +20,12 @@ from crewlet.framework.todo import Todo
 from crewlet.node.seats.pauses import PAUSED, Pause
 from crewlet.node.verbs.seats.why_rules import Facts, Reflecting, reasons
 from crewlet.turns.context import OpenQuestion
-from crewlet.turns.outage import Outage
-from crewlet.turns.provider_health import PROVIDER
+from crewlet.turns.outages.provider_health import PROVIDER
+from crewlet.turns.outages.rules import Outage
 from crewlet.turns.running import RunningTurn, Waker
 from crewlet.turns.running_reflection import RunningReflection
 from crewlet.turns.runs.active import RUN
-from crewlet.turns.steps import NO_HANDLER
+from crewlet.turns.stages import NO_HANDLER
 
 SOURCE = Path(module.__file__)
 

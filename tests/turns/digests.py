@@ -19,7 +19,7 @@ from crewlet.sources import Notification, Parsed, parse
 from crewlet.sources.body import RULE
 from crewlet.sources.generic_rule import PREFIX
 from crewlet.sources.generic_rule import written as rule_written
-from crewlet.turns.coalesce import coalesce
+from crewlet.turns.messages.coalesce import coalesce
 from tests.inbound.inbound_bench import START
 
 # The payload helpers are in tests/sources, which is not a package.

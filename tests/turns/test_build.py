@@ -18,7 +18,7 @@ from crewlet.events import Event, Trace, encode
 from crewlet.events.bodies import ExternalNotification
 from crewlet.turn import Turn
 from crewlet.turns.build import build_turn
-from crewlet.turns.coalesce import coalesce
+from crewlet.turns.messages.coalesce import coalesce
 from tests.inbound.inbound_bench import START, event, received
 
 SEAT = Seat(handle="dev", name="Developer", unit="Engineering", goal="ship", agent_id="a-1")

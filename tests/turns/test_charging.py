@@ -10,7 +10,7 @@ from crewlet.events import types
 from crewlet.events.bodies import WorkItem
 from crewlet.sources import Notification
 from crewlet.turns.build import NOTHING, Charge, charge_of
-from crewlet.turns.constituent import Constituent
+from crewlet.turns.messages.constituent import Constituent
 from tests.inbound.inbound_bench import START
 from tests.turns.digests import VENDORS, own
 

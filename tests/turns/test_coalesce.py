@@ -11,8 +11,14 @@ from hypothesis import strategies as st
 
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, Trace
-from crewlet.turns.coalesce import NOTHING_NEW, SAID_AGAIN, SUPERSEDED, Delegation, coalesce
-from crewlet.turns.constituent import RECON, constituent_of, whatever_of
+from crewlet.turns.messages.coalesce import (
+    NOTHING_NEW,
+    SAID_AGAIN,
+    SUPERSEDED,
+    Delegation,
+    coalesce,
+)
+from crewlet.turns.messages.constituent import RECON, constituent_of, whatever_of
 from tests.inbound.inbound_bench import START
 
 

@@ -14,14 +14,14 @@ from crewlet.company import Company, Seat
 from crewlet.events import Event, types
 from crewlet.events.bodies import AgentTurnCompleted, AgentTurnStarted, TurnTriggerSkipped
 from crewlet.turn import Turn
-from crewlet.turns.completion import LEDGER_TRIES
+from crewlet.turns.outages.provider_health import ProviderHealth
 from crewlet.turns.pending import SeatHandler
 from crewlet.turns.pipeline import TurnPipeline
-from crewlet.turns.provider_health import ProviderHealth
 from crewlet.turns.running import TurnRegistry
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.services import Services
-from crewlet.turns.steps import ALREADY_WORKED
+from crewlet.turns.settling.completion import LEDGER_TRIES
+from crewlet.turns.stages import ALREADY_WORKED
 from tests.inbound.inbound_bench import Bench, event, on_a_bench, partition
 
 SEAT = Seat(handle="dev", name="Developer", agent_id="a-1")

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from crewlet.sources import Notification
-from crewlet.turns.coalesce import SAID_AGAIN, SUPERSEDED, TO_YOU
+from crewlet.turns.messages.coalesce import SAID_AGAIN, SUPERSEDED, TO_YOU
 from tests.turns.digests import (
     ALONE,
     SHARED,

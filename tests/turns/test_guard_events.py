@@ -14,7 +14,7 @@ from crewlet.events.bodies import TurnGuardBreach
 from crewlet.turn import Abandon, Answered, Turn
 from crewlet.turns import runner as turn_run
 from crewlet.turns.contract.outcomes import timed_out
-from crewlet.turns.steps import ALREADY_WORKED, ANSWERED_IN_THREAD
+from crewlet.turns.stages import ALREADY_WORKED, ANSWERED_IN_THREAD
 from tests.inbound.inbound_bench import START, Bench, event, on_a_bench
 from tests.turns.test_dispatch import Pipeline, returns, with_pipeline
 

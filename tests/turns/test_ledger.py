@@ -9,7 +9,7 @@ import pytest
 from actors.delivery import Fence
 from crewlet.broker.coordination.store import LEDGER
 from crewlet.errors import StoreUnavailable
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 from tests.inbound.inbound_bench import START, Bench, on_a_bench
 
 WEEK_S = 7 * 24 * 3600.0

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from actors.delivery import MAX_DELIVERIES
-from crewlet.turns.outage import (
+from crewlet.turns.outages.rules import (
     FIRST_S,
     JITTER,
     LONGEST_ASKED_S,

@@ -13,9 +13,9 @@ from actors.delivery import Ack, Defer, Nak
 from crewlet.handlers import wrap
 from crewlet.turn import Outcome, Turn, Unavailable
 from crewlet.turns.contract.handler import provider_of
-from crewlet.turns.poison import MOST, PATIENCE, PROVEN, PoisonDetector
-from crewlet.turns.provider_health import PROVIDER
-from crewlet.turns.settler import CHOKES
+from crewlet.turns.outages.poison import MOST, PATIENCE, PROVEN, PoisonDetector
+from crewlet.turns.outages.provider_health import PROVIDER
+from crewlet.turns.settling.settler import CHOKES
 from tests.inbound.inbound_bench import event
 from tests.turns.test_provider_health import AWAY, Provider, ProviderPipeline, with_provider
 

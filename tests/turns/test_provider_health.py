@@ -12,7 +12,7 @@ from crewlet.company import Company
 from crewlet.events import types
 from crewlet.events.bodies import LlmUnavailable
 from crewlet.turn import Outcome, Turn, Unavailable
-from crewlet.turns.provider_health import PROVIDER
+from crewlet.turns.outages.provider_health import PROVIDER
 from tests.inbound.inbound_bench import Bench, event, on_a_bench
 from tests.turns.test_dispatch import Pipeline
 

@@ -14,7 +14,7 @@ from crewlet.errors import StoreUnavailable, TurnStopped
 from crewlet.turn import Abandon, Turn
 from crewlet.turns.contract.turn import state_of
 from crewlet.turns.pipeline import TurnPipeline
-from crewlet.turns.reflect_outbox import NOT_KEPT, NOT_SENT, UNSENT
+from crewlet.turns.settling.reflect_outbox import NOT_KEPT, NOT_SENT, UNSENT
 from tests.inbound.inbound_bench import event, on_a_bench, partition
 from tests.turns.test_dispatch import Pipeline, returns
 

@@ -8,7 +8,7 @@ import sys
 from actors.admin import AdminClient
 from crewlet import Node, logs
 from crewlet.company import parse_company
-from crewlet.turns import reflect_outbox
+from crewlet.turns.settling import reflect_outbox
 
 DAY = 86_400
 ENDING = ("done", "due", "in time", "cancelled while delayed", "cancelled while waiting", "expired")

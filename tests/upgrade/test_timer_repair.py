@@ -28,8 +28,8 @@ from crewlet.node.tasks.upgrade import evidence
 from crewlet.node.tasks.upgrade import timers as repair
 from crewlet.node.tasks.upgrade.scheduler import scheduler_ran_until
 from crewlet.node.timer_rows import ROWS, TIMERS, Timer, key_of
-from crewlet.turns.cancelled import note_cancelled
-from crewlet.turns.ledger import Ledger, begun_key
+from crewlet.turns.ledger.store import Ledger, begun_key
+from crewlet.turns.messages.cancelled import note_cancelled
 from tests.broker.real import connected
 from tests.upgrade.steps import run_step
 

@@ -19,8 +19,8 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events.ids import named_id
 from crewlet.node.tasks.cancels import CANCELS
 from crewlet.node.timer_rows import TIMERS
-from crewlet.turns.cancelled import CANCELLED
-from crewlet.turns.ledger import begun_key, ledger_key
+from crewlet.turns.ledger.store import begun_key, ledger_key
+from crewlet.turns.messages.cancelled import CANCELLED
 from tests.weeks import leftovers
 from tests.weeks.books import Books, End, Task
 from tests.weeks.clock import SteppedClock, days

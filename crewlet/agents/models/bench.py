@@ -7,7 +7,7 @@ from typing import Final
 from msgspec import Struct
 
 from crewlet.agents.models.reply import ModelError
-from crewlet.turns.outage import FIRST_S, LONGEST_ASKED_S, LONGEST_FREE_S, LONGEST_SETUP_S
+from crewlet.turns.outages.rules import FIRST_S, LONGEST_ASKED_S, LONGEST_FREE_S, LONGEST_SETUP_S
 
 FALLS_BACK: Final = ("outage", "setup", "broken", "rejected")
 """The kinds of error after which the next model is asked."""

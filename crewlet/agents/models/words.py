@@ -17,7 +17,7 @@ from crewlet.agents.models.reply import REPLY_TOOL
 from crewlet.agents.models.streams import Listener
 from crewlet.agents.models.thinking import Thinking
 from crewlet.turns.contract.turn import Turn
-from crewlet.turns.outsiders import serves_outsider
+from crewlet.turns.messages.outsiders import serves_outsider
 
 _OPENS_THINKING_ITSELF: Final = re.compile(r"\br1\b|qwq|think", re.IGNORECASE)
 """Models whose chat template has the opening tag, so that their answer begins inside it."""

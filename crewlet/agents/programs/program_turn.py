@@ -44,7 +44,7 @@ from crewlet.turns.contract.turn import (
     Unavailable,
     state_of,
 )
-from crewlet.turns.notes import NoteQueue
+from crewlet.turns.notes.inbox import NoteQueue
 
 LOST: Final = "lost: its folder is gone, or this version cannot attend its runner"
 

@@ -125,7 +125,7 @@ def _notes(company: Company, folder: Path, settings: NodeSettings | None) -> lis
 
 def _crowding(company: Company, settings: NodeSettings | None) -> list[str]:
     from crewlet.company import NodeIdentity
-    from crewlet.turns.pace import crowding
+    from crewlet.turns.pacing.pace import crowding
 
     return crowding(company, (settings.node if settings else NodeIdentity()).max_concurrent)
 

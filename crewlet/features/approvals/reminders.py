@@ -18,11 +18,11 @@ from crewlet.common.chores import Chore
 from crewlet.features.approvals.answers import decide
 from crewlet.features.approvals.notify import Notifier
 from crewlet.framework.feature import Host
+from crewlet.turns.pacing.waking import wait_by_both_clocks
 from crewlet.turns.runs.actions import Raise
 from crewlet.turns.runs.repeats import asking_about, is_repeat, raise_in
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import Notified, Run, command_for
-from crewlet.turns.waking import wait_by_both_clocks
 
 AGAIN_S: Final = 5.0
 """The wait after a store or broker error, and while another node owns the seat."""

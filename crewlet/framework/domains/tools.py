@@ -35,7 +35,7 @@ from crewlet.storage.statelog.envelope import SEAT, Author
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
 from crewlet.turns.contract.tool import Image, Tool, ToolResult
 from crewlet.turns.contract.turn import Turn, state_of
-from crewlet.turns.outsiders import lacks_insiders_tools
+from crewlet.turns.messages.outsiders import lacks_insiders_tools
 
 
 class SeatTools:

@@ -16,7 +16,7 @@ from actors.machines.retry_policy import Backoff
 from crewlet.agents.processes.environment import child_environment
 from crewlet.agents.runaway import has_commands
 from crewlet.node.node import Node
-from crewlet.turns.outage import SETUP, Outage
+from crewlet.turns.outages.rules import SETUP, Outage
 from crewlet.turns.running import SeatTally
 
 LOOK_S: Final = 5.0

@@ -36,11 +36,11 @@ from crewlet.node.current_company import CurrentCompany
 from crewlet.node.seats.pauses import Pauses
 from crewlet.node.seats.reflections import Reflections
 from crewlet.turns.failed_messages import FailedMessages
-from crewlet.turns.pace import Pace
+from crewlet.turns.pacing.pace import Pace
 from crewlet.turns.pending import SeatHandler
 from crewlet.turns.pipeline import TurnPipeline
 from crewlet.turns.services import Services
-from crewlet.turns.steps import NO_HANDLER
+from crewlet.turns.stages import NO_HANDLER
 
 STORE_TRIES: Final = 20
 STORE_AGAIN_S: Final = 0.5

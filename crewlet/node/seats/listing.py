@@ -29,8 +29,8 @@ from crewlet.node.core import NodeCore
 from crewlet.node.fleet import FleetService
 from crewlet.node.seats.removed_seats import RemovedSeats
 from crewlet.turns.condition import Condition, braked
-from crewlet.turns.outage import BUDGET, SETUP, Outage
-from crewlet.turns.provider_health import ProviderHealth
+from crewlet.turns.outages.provider_health import ProviderHealth
+from crewlet.turns.outages.rules import BUDGET, SETUP, Outage
 from crewlet.turns.running import TurnRegistry
 
 AT_A_TIME: Final = 64

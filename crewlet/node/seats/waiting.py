@@ -23,7 +23,7 @@ from crewlet.company import Company, Seat
 from crewlet.errors import CorruptEvent, CrewletError
 from crewlet.node.seats.factory import SeatFactory
 from crewlet.node.seats.listing import active_holds
-from crewlet.turns.constituent import whatever_of
+from crewlet.turns.messages.constituent import whatever_of
 from crewlet.turns.running import TurnRegistry
 
 TEXT_SHOWN: Final = 2_000

@@ -24,9 +24,9 @@ from crewlet.events.ids import is_named
 from crewlet.node.core import NodeCore
 from crewlet.node.tasks.progress import WATCHED, Progress, TaskTracker, final_row, ids_in
 from crewlet.node.tasks.rows import TaskRow, TaskRows
-from crewlet.turns.cancelled import SAME_TASK
-from crewlet.turns.inquiry_store import InquiryStore
-from crewlet.turns.ledger import Ledger, Worked
+from crewlet.turns.inquiries.store import InquiryStore
+from crewlet.turns.ledger.store import Ledger, Worked
+from crewlet.turns.messages.cancelled import SAME_TASK
 from crewlet.turns.turn_events import inquiry_state
 
 REREAD_S: Final = 10.0

@@ -18,7 +18,7 @@ from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Conflict, Store
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.errors import StoreUnavailable
 from crewlet.turns.attempt import STOPPED
-from crewlet.turns.ledger import Result
+from crewlet.turns.ledger.store import Result
 
 CANCELS: Final = Bucket("cancels", log=OWNERSHIP)
 

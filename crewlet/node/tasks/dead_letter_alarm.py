@@ -32,9 +32,9 @@ from crewlet.node.tasks.dead_letters import finish_cut_replays, row_of, summary_
 from crewlet.node.tasks.letter_marks import ANNOUNCED, LetterMarks
 from crewlet.node.tasks.rows import TaskRows
 from crewlet.turns.build import turn_event
-from crewlet.turns.constituent import whatever_of
-from crewlet.turns.ledger import Ledger
-from crewlet.turns.reflect_outbox import send_unsent
+from crewlet.turns.ledger.store import Ledger
+from crewlet.turns.messages.constituent import whatever_of
+from crewlet.turns.settling.reflect_outbox import send_unsent
 
 POLL_S: Final = 60.0
 """Covers a lost broadcast and a failed pass."""

@@ -20,8 +20,8 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events import Event
 from crewlet.node.tasks.open_work import messages_in
 from crewlet.node.tasks.rows import TaskRows
-from crewlet.turns.constituent import whatever_of
-from crewlet.turns.ledger import Ledger, Worked, ledger_key, message_key
+from crewlet.turns.ledger.store import Ledger, Worked, ledger_key, message_key
+from crewlet.turns.messages.constituent import whatever_of
 
 AT_ONCE: Final = 16
 """How many rows of the ledger are read at a time."""

@@ -18,9 +18,9 @@ from crewlet.node.tasks.host import TaskHost
 from crewlet.node.tasks.rows import TaskRows
 from crewlet.node.timer_rows import key_of
 from crewlet.turns.attempt import STOPPED
-from crewlet.turns.inquiry import Inquiry, TurnEnd, after_turn
-from crewlet.turns.inquiry_store import InquiryStore
-from crewlet.turns.ledger import Result, resumed_key
+from crewlet.turns.inquiries.rules import Inquiry, TurnEnd, after_turn
+from crewlet.turns.inquiries.store import InquiryStore
+from crewlet.turns.ledger.store import Result, resumed_key
 from crewlet.turns.runs.active import NoRun
 from crewlet.turns.runs.publication import MERGE
 from crewlet.turns.runs.request import Verdict

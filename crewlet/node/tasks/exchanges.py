@@ -13,7 +13,7 @@ from crewlet.events import Event, types
 from crewlet.events.bodies.tasks import task_id_of
 from crewlet.events.bodies.turns import InquiryState
 from crewlet.turns.attempt import ABANDONED, FINISHED, STOPPED, SUSPENDED
-from crewlet.turns.cancelled import SAME_TASK
+from crewlet.turns.messages.cancelled import SAME_TASK
 
 DEAD: Final = "dead_letter"
 

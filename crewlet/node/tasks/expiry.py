@@ -13,7 +13,7 @@ from crewlet.node.tasks.cancels import SeatCancels
 from crewlet.node.tasks.ending import open_runs
 from crewlet.node.tasks.host import TaskHost
 from crewlet.node.timer_rows import key_of
-from crewlet.turns.ledger import begun_key
+from crewlet.turns.ledger.store import begun_key
 
 
 async def has_begun(host: TaskHost, handle: str, task: str) -> bool:

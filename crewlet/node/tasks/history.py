@@ -38,7 +38,7 @@ from crewlet.storage.history.cursor import cursor_of, key_of
 from crewlet.storage.history.reader import FleetHistory
 from crewlet.storage.history.wire import NO_BODY
 from crewlet.turns.attempt import FINISHED
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 
 MAX_CHARS: Final = 4_000_000
 """A page ends before its texts pass this, unless it would be empty."""

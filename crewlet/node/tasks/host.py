@@ -15,7 +15,7 @@ from crewlet.broker.queue import Publisher
 from crewlet.company import Company
 from crewlet.node.tasks.open_work import OpenIds
 from crewlet.node.timer_rows import TimerRows
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 from crewlet.turns.running import TurnRegistry
 from crewlet.turns.runs.runs import Runs
 

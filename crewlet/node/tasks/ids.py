@@ -10,8 +10,8 @@ from crewlet.broker.port import CompanyBroker
 from crewlet.node.tasks.open_work import open_work
 from crewlet.node.tasks.rows import ROWS, TaskRow
 from crewlet.node.timer_rows import TimerRows
-from crewlet.turns.inquiry_store import InquiryStore
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.inquiries.store import InquiryStore
+from crewlet.turns.ledger.store import Ledger
 
 KEPT: Final = timedelta(days=7)
 """From the end of a task or a turn to the end of its rows."""

@@ -18,10 +18,10 @@ from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode
 from crewlet.events.bodies.tasks import continued_by
 from crewlet.node.timer_rows import TimerRows
-from crewlet.turns.inquiry_store import InquiryStore
+from crewlet.turns.inquiries.store import InquiryStore
 from crewlet.turns.runs.events import held_events, resumed_turn, triggers_of
 from crewlet.turns.runs.store import ROWS as RUNS
-from crewlet.turns.steps import source_key
+from crewlet.turns.stages import source_key
 
 PAGE: Final = 100
 

@@ -30,10 +30,10 @@ from crewlet.node.tasks.letter_marks import LetterMarks
 from crewlet.node.tasks.rows import TaskRows
 from crewlet.node.tasks.state import Activity
 from crewlet.turns.attempt import STOPPED
-from crewlet.turns.cancelled import note_cancelled
-from crewlet.turns.inquiry import Inquiry
-from crewlet.turns.inquiry_store import InquiryStore
-from crewlet.turns.ledger import TAKEN, Result, resumed_key
+from crewlet.turns.inquiries.rules import Inquiry
+from crewlet.turns.inquiries.store import InquiryStore
+from crewlet.turns.ledger.store import TAKEN, Result, resumed_key
+from crewlet.turns.messages.cancelled import note_cancelled
 from crewlet.turns.pending import PendingTurn, StopRequest
 from crewlet.turns.runs.events import ENDS, triggers_of
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for

@@ -11,7 +11,7 @@ from crewlet.events import Event, types
 from crewlet.events.bodies import RunStarted
 from crewlet.events.bodies.turns import InquiryState
 from crewlet.node.tasks.rows import TaskRow
-from crewlet.turns.ledger import Worked
+from crewlet.turns.ledger.store import Worked
 
 WATCHED: Final = (
     types.RUN_STARTED,

@@ -26,7 +26,7 @@ from crewlet.broker.port import DeadLetter
 from crewlet.events import Event
 from crewlet.events.bodies.tasks import task_id_of
 from crewlet.events.ids import is_named
-from crewlet.turns.inquiry_store import InquiryStore
+from crewlet.turns.inquiries.store import InquiryStore
 from crewlet.turns.runs.events import triggers_of
 
 

@@ -49,7 +49,7 @@ from crewlet.node.tasks.steps import steps_of
 from crewlet.node.tasks.sweep import Sweeps, erase_covered_values
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import Timer, key_of
-from crewlet.turns.ledger import Result
+from crewlet.turns.ledger.store import Result
 from crewlet.turns.runs.store import RunStore
 
 LOOK_S: Final = 1.0

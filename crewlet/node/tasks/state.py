@@ -10,7 +10,7 @@ from crewlet.common.task_status import CHECK_FAILED, TaskStatus
 from crewlet.node.tasks.progress import final_row
 from crewlet.node.tasks.rows import TaskRow
 from crewlet.turns.attempt import FINISHED
-from crewlet.turns.ledger import Worked
+from crewlet.turns.ledger.store import Worked
 
 NO_SUCH_TASK: Final = "the seat has no task with this id; an id is kept for seven days"
 HAS_ENDED: Final = "the task had already ended"

@@ -37,10 +37,10 @@ from crewlet.node.tasks.owner import OUTAGES
 from crewlet.node.tasks.rows import TaskRow, TaskRows
 from crewlet.node.tasks.steps import EndedSteps
 from crewlet.node.timer_rows import TIMERS
-from crewlet.turns.cancelled import erase_cancelled
-from crewlet.turns.inquiry_store import LINKS, InquiryStore
-from crewlet.turns.ledger import WORKED, Worked, message_of
-from crewlet.turns.reflect_outbox import UNSENT, erase_unsent
+from crewlet.turns.inquiries.store import LINKS, InquiryStore
+from crewlet.turns.ledger.store import WORKED, Worked, message_of
+from crewlet.turns.messages.cancelled import erase_cancelled
+from crewlet.turns.settling.reflect_outbox import UNSENT, erase_unsent
 
 EVERY: Final = timedelta(hours=6)
 """A deletion must be checked for covered values before its tombstone expires, after a day."""

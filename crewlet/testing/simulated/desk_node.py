@@ -46,7 +46,7 @@ from crewlet.testing.simulated.environment import HURRIED, ack, plain
 from crewlet.testing.simulated.peers import PeerBroker
 from crewlet.testing.simulated.turn import Temper
 from crewlet.turns.contract.turn import Nak, Turn
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 from crewlet.turns.pending import SeatHandler
 from crewlet.turns.pipeline import TurnPipeline
 

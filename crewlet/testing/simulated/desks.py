@@ -37,8 +37,8 @@ from crewlet.testing.simulated.environment import MemoryEnvironment, TwinOffice
 from crewlet.testing.simulated.peers import PeerBroker, Servers
 from crewlet.testing.simulated.store import LinkedStore
 from crewlet.testing.simulated.turn import Temper
-from crewlet.turns.ledger import Worked, ledger_key, resumed_key
-from crewlet.turns.reflect_outbox import UNSENT
+from crewlet.turns.ledger.store import Worked, ledger_key, resumed_key
+from crewlet.turns.settling.reflect_outbox import UNSENT
 
 SHARE: Final = 0.3
 """The part of the operator's moves and holds that also hit a desk."""

@@ -34,7 +34,7 @@ from crewlet.common.task_status import StepStatus
 from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies.tasks import TaskRef
 from crewlet.events.ids import is_named
-from crewlet.turns.ledger import ledger_key
+from crewlet.turns.ledger.store import ledger_key
 
 INLINE_BYTES: Final = 16 * 1024
 """A larger value has its own rows, so that a listing of steps does not read it."""

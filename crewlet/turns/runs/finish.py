@@ -16,7 +16,7 @@ from crewlet import topics
 from crewlet.broker.queue import Publisher
 from crewlet.errors import CrewletError
 from crewlet.events.ids import derived_id, is_named
-from crewlet.turns.ledger import Ledger, Result
+from crewlet.turns.ledger.store import Ledger, Result
 from crewlet.turns.runs import events as notices
 from crewlet.turns.runs.active import ActiveRuns
 from crewlet.turns.runs.state_machine import HandedBack, Run, RunReply, Told

@@ -27,8 +27,8 @@ from crewlet.events.bodies.runs import AnswerOutcome, AnswerRoute
 from crewlet.events.bodies.tasks import sent_at_of
 from crewlet.events.ids import derived_id, new_id
 from crewlet.turns.contract.outcomes import answered
-from crewlet.turns.ledger import Ledger
-from crewlet.turns.outsiders import OUTSIDER
+from crewlet.turns.ledger.store import Ledger
+from crewlet.turns.messages.outsiders import OUTSIDER
 from crewlet.turns.pending import HoldControl, PendingTurn
 from crewlet.turns.runs import events as notices
 from crewlet.turns.runs.active import RUN, ActiveRuns, NoRun
@@ -188,7 +188,7 @@ class Runs:
         return (RUN,) if self._active.holds(handle) else ()
 
     async def holding(self, work: PendingTurn) -> str:
-        """The hold that the seat needs, for `CheckHolds` in crewlet.turns.steps. Does no I/O."""
+        """The hold that the seat needs, for `CheckHolds` in crewlet.turns.stages. Does no I/O."""
         return RUN if self._active.holds(work.seat.handle) else ""
 
     # -- acquiring a seat --------------------------------------------------------------

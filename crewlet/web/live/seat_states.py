@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from crewlet.common.remedies import remedy, remedy_of
 from crewlet.common.wording import argument
 from crewlet.turns.condition import Condition
-from crewlet.turns.outage import HOLDS
+from crewlet.turns.outages.rules import HOLDS
 from crewlet.web.live.frames import LiveSeat
 
 HELD: Final[Mapping[str, tuple[str, str]]] = {

@@ -13,7 +13,7 @@ from crewlet.broker.coordination.store import LEASES, Store
 from crewlet.broker.memory import MemoryBroker
 from crewlet.errors import StoreUnavailable
 from crewlet.testing import run_virtual
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 from tests.broker.coordination.stores import both, run
 
 AT = datetime(2026, 3, 1, 10, tzinfo=UTC)

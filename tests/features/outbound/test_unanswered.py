@@ -7,7 +7,7 @@ import httpx2
 import pytest
 
 from crewlet.agents.models.scripted import Step
-from crewlet.turns.settler import TurnSettler
+from crewlet.turns.settling.settler import TurnSettler
 from tests.features.outbound import scene
 from tests.features.outbound.vendors import LOSE
 from tests.features.supervision.report.desk import FILTERED, following, play

@@ -13,7 +13,7 @@ from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.landing.checks.machine.row import Source
 from crewlet.features.landing.checks.people import colleagues
 from crewlet.turns.context import log_of_event
-from crewlet.turns.inquiry import reply_id
+from crewlet.turns.inquiries.rules import reply_id
 from tests.guards.merging.rows import at
 from tests.guards.virtual import virtual
 

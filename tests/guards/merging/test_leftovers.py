@@ -15,7 +15,7 @@ from crewlet.features.landing.checks.machine.row import Source
 from crewlet.features.landing.checks.machine.rules import step
 from crewlet.features.landing.checks.people import colleagues
 from crewlet.features.supervision.report import branches
-from crewlet.turns.inquiry import reply_id
+from crewlet.turns.inquiries.rules import reply_id
 from crewlet.turns.runs.state_machine import Origin
 from tests.features.landing.checks.exploration import (
     HOLD,

@@ -13,7 +13,7 @@ from crewlet.features.delegation.a2a import awaited, maintenance_rules
 from crewlet.features.delegation.a2a.channel import TRANSITIONS, Owed
 from crewlet.features.delegation.a2a.maintenance import ChannelMaintenance
 from crewlet.features.delegation.a2a.replies import ReplyOutbox
-from crewlet.turns import suspend
+from crewlet.turns.settling import suspend
 from tests.mutants.catalogue.cases import colleagues
 from tests.mutants.mutant import Patches, Tier
 

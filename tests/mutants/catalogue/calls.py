@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from crewlet.node.tasks import send
-from crewlet.turns import ledger
+from crewlet.turns.ledger import store as ledger
 from tests.mutants.catalogue.cases import node
 from tests.mutants.mutant import Patches, Tier
 

@@ -13,13 +13,13 @@ from crewlet.errors import StoreUnavailable
 from crewlet.inbound import lookup
 from crewlet.inbound.rate_limit import RateLimiter
 from crewlet.inbound.router import Router
-from crewlet.turns import coalesce
-from crewlet.turns import steps as coalesced
-from crewlet.turns.completion import CompletionRecorder
+from crewlet.turns import stages as coalesced
 from crewlet.turns.contract import outcomes
 from crewlet.turns.guard_events import GuardEvents
+from crewlet.turns.messages import coalesce
 from crewlet.turns.runner import TurnRunner
-from crewlet.turns.steps import CoalesceMessages
+from crewlet.turns.settling.completion import CompletionRecorder
+from crewlet.turns.stages import CoalesceMessages
 from tests.mutants.catalogue.cases import inbound, turns
 from tests.mutants.mutant import Patches, Tier
 

@@ -20,7 +20,7 @@ from actors.simulation.simulated_log import SimulatedLog
 from crewlet.broker.memory import server as memory_server
 from crewlet.broker.memory.mailbox import Mail
 from crewlet.broker.memory.seat_log import MemorySeatLog
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 from tests.mutants.catalogue.cases import seeds
 from tests.mutants.mutant import Patches, Tier
 

@@ -12,10 +12,10 @@ from crewlet.errors import StoreUnavailable
 from crewlet.node import parts
 from crewlet.queue import Publisher
 from crewlet.turns import pipeline as dispatch
-from crewlet.turns.ledger import Ledger, Worked
+from crewlet.turns.ledger.store import Ledger, Worked
 from crewlet.turns.runner import TurnRunner
 from crewlet.turns.running import TurnRegistry
-from crewlet.turns.settler import TurnSettler
+from crewlet.turns.settling.settler import TurnSettler
 from tests.mutants.catalogue.cases import node, turns
 from tests.mutants.mutant import Patches, Tier
 

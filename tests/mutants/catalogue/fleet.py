@@ -16,7 +16,7 @@ from actors.machines import lease_renewal as lease
 from actors.machines.lease_renewal import SessionMachine
 from crewlet.broker.coordination.store import LEASES, lease_key
 from crewlet.broker.memory.store import MemoryStore
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 from tests.mutants.catalogue.cases import seeds
 from tests.mutants.mutant import Patches, Tier
 

@@ -6,11 +6,11 @@ from typing import Any
 
 from actors.delivery import Nak
 from actors.machines.mailbox_order import MailboxOrder
-from crewlet.turns import outage as machine
 from crewlet.turns.attempt import Settlement
-from crewlet.turns.provider_health import ProviderHealth
+from crewlet.turns.outages import rules as machine
+from crewlet.turns.outages.provider_health import ProviderHealth
 from crewlet.turns.running import TurnRegistry
-from crewlet.turns.settler import TurnSettler
+from crewlet.turns.settling.settler import TurnSettler
 from tests.mutants.catalogue.cases import node, turns
 from tests.mutants.mutant import Patches, Tier
 

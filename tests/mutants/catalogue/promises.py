@@ -21,8 +21,8 @@ from crewlet.node.tasks.ending import TaskEnder
 from crewlet.node.tasks.owner import EXPIRED, OUTAGES, TaskOwner
 from crewlet.node.tasks.service import Tasks
 from crewlet.node.tasks.timers import Timers
-from crewlet.turns.ledger import Result
-from crewlet.turns.reflect_outbox import ReflectOutbox
+from crewlet.turns.ledger.store import Result
+from crewlet.turns.settling.reflect_outbox import ReflectOutbox
 from tests.mutants.catalogue.cases import default, seeds
 from tests.mutants.mutant import Patches, Tier
 

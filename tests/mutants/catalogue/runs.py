@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from crewlet.turns import steps as answers
+from crewlet.turns import stages as answers
 from crewlet.turns.runs.active import ActiveRuns
 from crewlet.turns.runs.finish import RunFinisher
 from crewlet.turns.runs.runs import Runs

@@ -13,7 +13,7 @@ from crewlet.inbound.recent_deliveries import RecentDeliveries
 from crewlet.storage.event_store import backlog
 from crewlet.storage.statelog.applier import Applier
 from crewlet.storage.statelog.store import Store
-from crewlet.turns.ledger_keys import LedgerKeys
+from crewlet.turns.ledger.keys import LedgerKeys
 from tests.mutants.catalogue.cases import node
 from tests.mutants.mutant import Patches, Tier
 

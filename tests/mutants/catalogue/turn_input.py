@@ -12,12 +12,12 @@ from crewlet.node.tasks import dead_letters
 from crewlet.sources import github_text
 from crewlet.turn import Turn
 from crewlet.turns import build as build_turn
-from crewlet.turns import coalesce
 from crewlet.turns import runner as turn_run
 from crewlet.turns.build import NOTHING, Charge
-from crewlet.turns.coalesce import TO_YOU
-from crewlet.turns.constituent import Constituent
 from crewlet.turns.context import AskOrigin
+from crewlet.turns.messages import coalesce
+from crewlet.turns.messages.coalesce import TO_YOU
+from crewlet.turns.messages.constituent import Constituent
 from tests.mutants.catalogue.cases import node, turns
 from tests.mutants.mutant import Patches, Tier
 

@@ -8,7 +8,7 @@ from crewlet import Abandon, Nak, Piece, Suspend, TaskStatus
 from crewlet.common import redaction
 from crewlet.errors import NodeRefused
 from crewlet.node.tasks import draft_readers
-from crewlet.turns.drafts import MAX_DRAFT_CHARS, MAX_PIECE_CHARS
+from crewlet.turns.drafts.texts import MAX_DRAFT_CHARS, MAX_PIECE_CHARS
 from tests.node.streams.reader import Reader, drafts, shown
 from tests.node.tasks import fleet as tasks
 from tests.node.tasks.fleet import BROKERS

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from crewlet.common import redaction
-from crewlet.turns.draft_mask import DraftMask
+from crewlet.turns.drafts.mask import DraftMask
 
 pytestmark = pytest.mark.certifies(2853)
 

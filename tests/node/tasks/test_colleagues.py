@@ -11,7 +11,7 @@ from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.landing.checks.machine.row import Landing, Source, Work
 from crewlet.features.landing.checks.people.holds import Holds
 from crewlet.turns.context import log_of_event
-from crewlet.turns.inquiry import reply_id
+from crewlet.turns.inquiries.rules import reply_id
 from tests.node.tasks import fleet as fleets
 from tests.node.tasks.fleet import play
 

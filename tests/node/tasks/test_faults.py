@@ -13,7 +13,7 @@ from crewlet.node.seats.factory import SeatFactory
 from crewlet.node.tasks.cancels import CANCELS, SeatCancels
 from crewlet.node.tasks.ending import TaskEnder
 from crewlet.node.timer_rows import TIMERS, TimerRows
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 from tests.node.tasks.fleet import COMPANY, play
 
 DAY = 86_400

@@ -9,7 +9,7 @@ from crewlet.broker.memory.store import MemoryStore
 from crewlet.errors import TaskFailed
 from crewlet.events.ids import named_id
 from crewlet.node.tasks.sweep import sweep
-from crewlet.turns.ledger import Ledger, Result
+from crewlet.turns.ledger.store import Ledger, Result
 from tests.node.tasks.fleet import COMPANY, play
 
 DAY_S = 86_400

@@ -9,7 +9,7 @@ from crewlet.errors import NodeRefused
 from crewlet.node.tasks import state
 from crewlet.node.tasks.rows import TaskRow
 from crewlet.node.tasks.state import Activity, Facts, status_of, why_not_cancelled
-from crewlet.turns.ledger import Result, Worked
+from crewlet.turns.ledger.store import Result, Worked
 from tests.node.tasks.fleet import play
 
 NOW = datetime(2027, 1, 1, tzinfo=UTC)

@@ -20,7 +20,7 @@ from crewlet.node.tasks import sweep
 from crewlet.node.tasks.cancels import CANCELS, forget_seat
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS
-from crewlet.turns.reflect_outbox import UNSENT
+from crewlet.turns.settling.reflect_outbox import UNSENT
 from tests.broker.real import eventually
 from tests.weeks import clock
 from tests.weeks.clock import SteppedClock, days, speed_up

@@ -6,7 +6,7 @@ import pytest
 
 from crewlet.broker.coordination.store import LEDGER, TASKS
 from crewlet.node.tasks import sweep
-from crewlet.turns.ledger import Ledger, Result
+from crewlet.turns.ledger.store import Ledger, Result
 from tests.node.tasks.fleet import BROKERS, play
 from tests.node.tasks.test_no_age import DAY_S, alone, rows, state
 

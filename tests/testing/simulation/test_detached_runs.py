@@ -29,7 +29,7 @@ from crewlet.turns.contract.outcomes import Interrupted
 from crewlet.turns.contract.turn import Ack, Nak
 from crewlet.turns.runs.programs import UNKNOWN, ProgramRuns
 from crewlet.turns.runs.state_machine import Process, Run
-from crewlet.turns.suspend import run_origin
+from crewlet.turns.settling.suspend import run_origin
 
 pytestmark = pytest.mark.slow
 

@@ -16,7 +16,7 @@ from crewlet.node.tasks.send import store_task
 from crewlet.node.timer_rows import TimerRows
 from crewlet.testing import simulation
 from crewlet.testing.simulated.company import CompanySite
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 
 pytestmark = [pytest.mark.slow, pytest.mark.certifies(1430)]
 

@@ -17,7 +17,7 @@ from crewlet.company import parse_company
 from crewlet.testing import simulate
 from crewlet.testing.simulation import Promise, play
 from crewlet.turn import Turn
-from crewlet.turns.ledger_keys import LedgerKeys
+from crewlet.turns.ledger.keys import LedgerKeys
 from tests.docs.pages import section
 
 COMPANY = parse_company("{name: Shop, roles: [{name: Dev}, {name: Ops}]}")
@@ -145,7 +145,7 @@ def test_a_simulated_process_has_one_ledger(monkeypatch):
         counts["filters"] += 1
         return LedgerKeys()
 
-    monkeypatch.setattr("crewlet.turns.ledger.LedgerKeys", counted)
+    monkeypatch.setattr("crewlet.turns.ledger.store.LedgerKeys", counted)
     invariants = {"count": lambda record: counts.update([record.code])}
     play(plan(1, "moves", faults_s=5), COMPANY, lambda turn: None, seconds=5, invariants=invariants)
     assert counts["move"] > counts["boot"] == counts["filters"]

@@ -23,7 +23,7 @@ from crewlet.testing.simulated.environment import MemoryEnvironment
 from crewlet.testing.simulated.quiet import quiet
 from crewlet.testing.simulation import Promise, simulate
 from crewlet.turn import Turn
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 from tests.testing.simulation import planned
 
 pytestmark = pytest.mark.slow

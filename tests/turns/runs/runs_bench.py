@@ -16,7 +16,7 @@ from crewlet.events import Event, Trace, decode, encode
 from crewlet.queue import Publisher
 from crewlet.testing import MemoryBroker, run_virtual
 from crewlet.turn import Turn
-from crewlet.turns.ledger import Ledger
+from crewlet.turns.ledger.store import Ledger
 from crewlet.turns.pending import PendingTurn, SeatHandler
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.runs.state_machine import Origin, Run

@@ -9,7 +9,7 @@ from runs_bench import Bench, message, on_benches, work_of
 
 from actors.delivery import Ack, Defer, PartialOutcome
 from crewlet.turns.runs.state_machine import RunState
-from crewlet.turns.steps import RESERVE, UNRECORDED, CheckHolds, OfferRunAnswers
+from crewlet.turns.stages import RESERVE, UNRECORDED, CheckHolds, OfferRunAnswers
 
 ONE = timedelta(seconds=1)
 

@@ -17,7 +17,7 @@ from crewlet.events import types
 from crewlet.turns.runs.active import NoRun
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.runs.state_machine import IllegalInput, RunState
-from crewlet.turns.steps import OfferRunAnswers
+from crewlet.turns.stages import OfferRunAnswers
 
 _ONE = timedelta(seconds=1)
 

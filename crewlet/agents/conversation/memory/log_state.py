@@ -27,8 +27,8 @@ from crewlet.agents.conversation.rows import (
     Write,
 )
 from crewlet.agents.models.reply import Call
-from crewlet.turns.cancelled import SAME_TASK
 from crewlet.turns.contract.tool import Image
+from crewlet.turns.messages.cancelled import SAME_TASK
 
 KEPT_TURNS: Final = 20
 KEPT_FOR: Final = timedelta(days=30)

@@ -29,7 +29,7 @@ from crewlet.framework.domains.parts import Access, DomainTool
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
-from crewlet.turns.outsiders import serves_outsider
+from crewlet.turns.messages.outsiders import serves_outsider
 
 PIECE_CHARS: Final = 8000
 """The text in one answer. Even as JSON escapes it leaves room for the list of files."""

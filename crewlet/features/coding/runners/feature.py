@@ -23,7 +23,7 @@ from crewlet.framework.feature import Host, Parts
 from crewlet.turns.context import adopted_by
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.hooks import TurnHooks
-from crewlet.turns.notes import Fates
+from crewlet.turns.notes.inbox import Fates
 from crewlet.turns.runs.state_machine import Run
 
 SWEEP_S: Final = 5.0

@@ -20,7 +20,7 @@ from crewlet.events.bodies import (
 from crewlet.events.bodies.tasks import continuing
 from crewlet.events.ids import derived_id
 from crewlet.features.delegation.a2a.channel import Channel
-from crewlet.turns.inquiry import reply_id
+from crewlet.turns.inquiries.rules import reply_id
 
 
 def request_id(channel_id: str) -> str:

@@ -14,7 +14,7 @@ from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.framework.feature import Host
 from crewlet.framework.skipping import skip_message
 from crewlet.turns.pending import PendingTurn
-from crewlet.turns.steps import AGAIN_S
+from crewlet.turns.stages import AGAIN_S
 
 EXPIRED: Final = "the question has expired, and its asker was told so"
 

@@ -23,7 +23,7 @@ from crewlet.framework.feature import Host, Parts, Singleton
 from crewlet.framework.operation import SHOWN, Rows, Verbs, agent_of
 from crewlet.framework.paging import Paged
 from crewlet.turns.hooks import TurnHooks
-from crewlet.turns.inquiry import reply_id
+from crewlet.turns.inquiries.rules import reply_id
 
 
 class A2AService:

@@ -41,7 +41,7 @@ from crewlet.features.delegation.a2a.maintenance_rules import (
 from crewlet.features.delegation.a2a.replies import ReplyOutbox
 from crewlet.features.delegation.a2a.store import ChannelStore, StoredChannel
 from crewlet.framework.feature import Host
-from crewlet.turns.inquiry_store import InquiryStore
+from crewlet.turns.inquiries.store import InquiryStore
 from crewlet.turns.runs.store import RunStore
 
 SETTLE_S: Final = 1.0

@@ -22,9 +22,9 @@ from crewlet.features.delegation.a2a.events import request_id
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.turns.attempt import FINISHED
 from crewlet.turns.hooks import CompletedTurn
-from crewlet.turns.inquiry import Inquiry
-from crewlet.turns.ledger import Result
-from crewlet.turns.settler import reply_text
+from crewlet.turns.inquiries.rules import Inquiry
+from crewlet.turns.ledger.store import Result
+from crewlet.turns.settling.settler import reply_text
 
 REFUSED: Final = "its answer was not taken: "
 

@@ -31,7 +31,7 @@ from crewlet.features.knowledge.learning.teaching import WITHOUT_BLOCK, paragrap
 from crewlet.framework.feature import Host
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn, state_of
-from crewlet.turns.outsiders import OUTSIDER
+from crewlet.turns.messages.outsiders import OUTSIDER
 
 _TEXT: Final = {"type": "string"}
 _KEY: Final = _TEXT | {"description": "A short name"}

@@ -20,7 +20,7 @@ from crewlet.features.knowledge.learning.signals import Record, calls_in
 from crewlet.features.knowledge.learning.teaching import without_teachings
 from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import Turn
-from crewlet.turns.outsiders import OUTSIDER
+from crewlet.turns.messages.outsiders import OUTSIDER
 
 SEARCHED: Final = 50
 """Later turns of the conversation, which may have ended while this one waited."""

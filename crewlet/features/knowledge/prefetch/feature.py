@@ -15,7 +15,7 @@ from crewlet.framework.feature import Host, Parts
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal
 from crewlet.turns.contract.turn import Turn
-from crewlet.turns.outsiders import lacks_insiders_tools
+from crewlet.turns.messages.outsiders import lacks_insiders_tools
 
 WITHIN_S: Final = 0.3
 

@@ -28,7 +28,7 @@ from crewlet.sources.native import TRACKER
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.turn import Outcome, Turn, state_of
 from crewlet.turns.hooks import Call, TurnHooks
-from crewlet.turns.outsiders import GUESTS_TOOLS
+from crewlet.turns.messages.outsiders import GUESTS_TOOLS
 from crewlet.turns.pending import PendingTurn
 
 log = structlog.get_logger(__name__)

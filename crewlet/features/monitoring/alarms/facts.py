@@ -12,7 +12,7 @@ from crewlet.common.chores import Failure
 from crewlet.storage.event_store.rows import EventRow, RecordHealth
 from crewlet.storage.history.coverage import Missing
 from crewlet.storage.statelog.status import CopyStatus
-from crewlet.turns.outage import Outage
+from crewlet.turns.outages.rules import Outage
 from crewlet.turns.running import RunningTurn
 from crewlet.turns.running_reflection import RunningReflection
 

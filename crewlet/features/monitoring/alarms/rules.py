@@ -20,7 +20,7 @@ from crewlet.features.monitoring.alarms.alarm import CODES, Alarm
 from crewlet.features.monitoring.alarms.facts import Absent, Backlog, FleetFacts, NodeFacts, Refusal
 from crewlet.features.monitoring.alarms.state_logs import log_alarms
 from crewlet.storage.history.coverage import Missing
-from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
+from crewlet.turns.outages.rules import BUDGET, PROVIDER, SETUP, Outage
 
 STALLED: Final = timedelta(minutes=5)
 """How long a message may wait for a seat that nothing holds."""

@@ -39,7 +39,7 @@ from crewlet.features.monitoring.alarms.rules import UNPOSTED, cause_of_failure,
 from crewlet.framework.feature import Host
 from crewlet.inbound.refusals import UNKNOWN_SOURCE
 from crewlet.storage.event_store.rows import EventRow, Filter
-from crewlet.turns.outage import Outage
+from crewlet.turns.outages.rules import Outage
 
 Mail: TypeAlias = Mapping[Mailbox, MailboxState]
 

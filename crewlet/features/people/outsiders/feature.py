@@ -19,7 +19,7 @@ from crewlet.sources.native import TRACKER
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.turn import Outcome, Turn, state_of
 from crewlet.turns.hooks import Call, TurnHooks
-from crewlet.turns.outsiders import GUESTS_TOOLS, withheld_in
+from crewlet.turns.messages.outsiders import GUESTS_TOOLS, withheld_in
 
 
 async def setup(host: Host) -> Parts:

@@ -37,9 +37,9 @@ from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.position import Position
 from crewlet.turns.build import build_turn
-from crewlet.turns.coalesce import coalesce
-from crewlet.turns.constituent import Constituent, whatever_of
 from crewlet.turns.contract.turn import TurnEvent
+from crewlet.turns.messages.coalesce import coalesce
+from crewlet.turns.messages.constituent import Constituent, whatever_of
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.active import NoRun
 from crewlet.turns.runs.events import ENDS

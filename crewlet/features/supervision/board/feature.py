@@ -22,10 +22,10 @@ from crewlet.framework.feature import Host, Parts
 from crewlet.sources.native import TRACKER
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.build import charge_of
-from crewlet.turns.constituent import whatever_of
 from crewlet.turns.context import conversation_in, node_context
 from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call, TurnHooks
+from crewlet.turns.messages.constituent import whatever_of
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.publication import MERGE
 from crewlet.turns.runs.state_machine import Run

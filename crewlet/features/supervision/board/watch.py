@@ -39,7 +39,7 @@ from crewlet.turns.context import NodeTurnContext, conversation_in
 from crewlet.turns.contract.outcomes import Interrupted, reason_of
 from crewlet.turns.contract.turn import Ack, Answered, Note, Outcome, Turn
 from crewlet.turns.hooks import Call
-from crewlet.turns.notes import NoteQueue
+from crewlet.turns.notes.inbox import NoteQueue
 
 LOOK_S: Final = 0.5
 """How often the item is read between a turn's steps, as during a long command."""

@@ -11,7 +11,7 @@ from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import node_context
 from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call
-from crewlet.turns.saved_notes import NOTES, forget_note, notes_for
+from crewlet.turns.notes.saved import NOTES, forget_note, notes_for
 
 
 class EarlierNotes:

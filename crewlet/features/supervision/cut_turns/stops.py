@@ -9,7 +9,7 @@ from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call
 from crewlet.turns.pending import PendingTurn
-from crewlet.turns.steps import AGAIN_S
+from crewlet.turns.stages import AGAIN_S
 from crewlet.turns.stops import STOPS, Stop
 
 

@@ -17,10 +17,10 @@ from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
 from crewlet.framework.unfinished import How, Start, UnfinishedStore, UnfinishedTask
 from crewlet.sources.native import NODE, TRACKER
-from crewlet.turns.constituent import author_of
 from crewlet.turns.context import conversation_in
 from crewlet.turns.contract.turn import Ack, Turn
 from crewlet.turns.ending import Ending
+from crewlet.turns.messages.constituent import author_of
 from crewlet.turns.running import waker_of
 
 

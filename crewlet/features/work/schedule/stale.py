@@ -17,7 +17,7 @@ from crewlet.events import Event
 from crewlet.events.bodies import ScheduledTask
 from crewlet.features.work.schedule.events import task_of_fire, time_of
 from crewlet.features.work.schedule.fires import ActiveEntry
-from crewlet.turns.outage import Outage
+from crewlet.turns.outages.rules import Outage
 
 
 class WaitingFire(Struct, frozen=True):

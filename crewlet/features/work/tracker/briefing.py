@@ -11,7 +11,7 @@ from crewlet.company.sections.tool_settings import PRIVATE, is_for_insiders
 from crewlet.features.work.tracker.lookup import item_of
 from crewlet.sources.native import PART, UNBLOCKED, UNCLAIMED
 from crewlet.turns.contract.turn import Turn, state_of
-from crewlet.turns.outsiders import serves_outsider
+from crewlet.turns.messages.outsiders import serves_outsider
 
 if TYPE_CHECKING:
     from crewlet.features.work.tracker.surroundings import Surroundings

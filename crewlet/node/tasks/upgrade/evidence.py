@@ -24,8 +24,8 @@ from crewlet.node.tasks.owner import EXPIRED
 from crewlet.node.tasks.rows import TaskRow
 from crewlet.node.tasks.upgrade.returned import MARGIN, Evidence
 from crewlet.node.timer_rows import Timer
-from crewlet.turns.cancelled import CANCELLED
-from crewlet.turns.ledger import WORKED, Ledger, begun_key, ledger_key
+from crewlet.turns.ledger.store import WORKED, Ledger, begun_key, ledger_key
+from crewlet.turns.messages.cancelled import CANCELLED
 
 MOST_PEEKED: Final = 100
 

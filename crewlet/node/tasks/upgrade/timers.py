@@ -24,7 +24,7 @@ from crewlet.node.tasks.upgrade.evidence import EvidenceReader
 from crewlet.node.tasks.upgrade.returned import Evidence, Verdict, verdict_of
 from crewlet.node.tasks.upgrade.scheduler import scheduler_ran_until
 from crewlet.node.timer_rows import TIMERS, Timer
-from crewlet.turns.cancelled import CANCELLED
+from crewlet.turns.messages.cancelled import CANCELLED
 
 AT_ONCE: Final = 64
 

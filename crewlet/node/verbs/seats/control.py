@@ -33,9 +33,9 @@ from crewlet.node.retire import RETIREMENT
 from crewlet.node.seats.listing import active_holds, box_state, seat_row
 from crewlet.node.seats.pauses import PAUSED, Pause
 from crewlet.node.verbs.operation import agent_seat, box_of, consumer, removed_record, when_stopped
-from crewlet.turns.outage import HOLDS
+from crewlet.turns.outages.rules import HOLDS
 from crewlet.turns.runs.active import RUN
-from crewlet.turns.steps import NO_HANDLER
+from crewlet.turns.stages import NO_HANDLER
 from crewlet.turns.stops import save_stops
 
 LONGEST_REASON: Final = 60

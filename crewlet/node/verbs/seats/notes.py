@@ -23,8 +23,8 @@ from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import agent_seat
 from crewlet.turns.context import NodeTurnContext
 from crewlet.turns.contract.turn import Note
-from crewlet.turns.notes import MAX_WAITING, fate_id
-from crewlet.turns.saved_notes import SavedNote, forget_note, save_note
+from crewlet.turns.notes.inbox import MAX_WAITING, fate_id
+from crewlet.turns.notes.saved import SavedNote, forget_note, save_note
 
 MAX_CHARACTERS: Final = 8000
 

@@ -22,13 +22,13 @@ from crewlet.node.seats.listing import outage_text
 from crewlet.node.seats.pauses import PAUSED, Pause
 from crewlet.node.seats.reflections import DRAIN_S
 from crewlet.turns.context import OpenQuestion
-from crewlet.turns.outage import BUDGET, PROVIDER, SETUP, Outage
+from crewlet.turns.outages.rules import BUDGET, PROVIDER, SETUP, Outage
 from crewlet.turns.running import RunningTurn, Waker
 from crewlet.turns.running_reflection import RunningReflection
 from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.active import RUN
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
-from crewlet.turns.steps import NO_HANDLER
+from crewlet.turns.stages import NO_HANDLER
 
 KNOWN: Final = 10
 """Maximum number of nodes that a reason lists."""

@@ -20,7 +20,7 @@ from crewlet.features.monitoring.alarms.facts import (
 from crewlet.features.monitoring.alarms.rules import dated, fleet_alarms, node_alarms
 from crewlet.storage.event_store.rows import EventRow, Gap, RecordHealth
 from crewlet.storage.statelog.status import CopyStatus
-from crewlet.turns.outage import Outage
+from crewlet.turns.outages.rules import Outage
 from crewlet.turns.running import RunningTurn
 
 NOW = datetime(2030, 1, 31, 9, tzinfo=UTC)

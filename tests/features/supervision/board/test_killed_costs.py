@@ -46,7 +46,7 @@ def test_also_if_the_crash_comes_between_the_ledger_and_the_event(monkeypatch):
                 team.nodes.pop().node.broker.crash()
 
         with monkeypatch.context() as patch:
-            patch.setattr("crewlet.turns.settler.reached", crash)
+            patch.setattr("crewlet.turns.settling.settler.reached", crash)
             await team.new(assignee="dev", wait_s=60)
         await team.start("n1")
         await sleep(250)

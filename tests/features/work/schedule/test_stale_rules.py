@@ -10,7 +10,7 @@ from crewlet.features.work.schedule import events
 from crewlet.features.work.schedule.claims import Claim, key_of
 from crewlet.features.work.schedule.fires import ActiveEntry, Fire
 from crewlet.features.work.schedule.stale import follows, is_same_day, pass_start, waiting_fire
-from crewlet.turns.outage import Outage
+from crewlet.turns.outages.rules import Outage
 
 pytestmark = [pytest.mark.quick, pytest.mark.certifies(2021)]
 

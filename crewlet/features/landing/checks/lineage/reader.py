@@ -45,8 +45,8 @@ from crewlet.features.landing.checks.people.elsewhere import ForgeThreads, OnFor
 from crewlet.features.landing.checks.people.holds import Holds
 from crewlet.framework.feature import Host
 from crewlet.storage.history.arguments import ById
-from crewlet.turns.cancelled import has_cancelled
 from crewlet.turns.context import event_of_log
+from crewlet.turns.messages.cancelled import has_cancelled
 
 _WITHOUT_TEXT: Final = {
     "run.stop": "(stopped a run)",

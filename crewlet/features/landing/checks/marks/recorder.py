@@ -48,8 +48,8 @@ from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import conversation_in, event_of_log, log_of_event, node_context
 from crewlet.turns.contract.turn import Note, Outcome, Suspend, Turn
 from crewlet.turns.hooks import Call
-from crewlet.turns.inquiry import reply_id
-from crewlet.turns.notes import fate_id, is_told
+from crewlet.turns.inquiries.rules import reply_id
+from crewlet.turns.notes.inbox import fate_id, is_told
 from crewlet.turns.pending import PendingTurn
 
 AGAIN_S: Final = 2.0

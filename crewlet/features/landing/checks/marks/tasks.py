@@ -19,7 +19,7 @@ from crewlet.features.landing.checks.store import LandingStore
 from crewlet.framework.feature import Host
 from crewlet.turns.context import log_of_event
 from crewlet.turns.contract.turn import Turn
-from crewlet.turns.inquiry import reply_id
+from crewlet.turns.inquiries.rules import reply_id
 
 MAX_TASKS: Final = 200
 MAX_CHANNELS: Final = 50

@@ -20,9 +20,9 @@ from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.landing.checks.machine.row import Landing, Source
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
-from crewlet.turns.cancelled import has_cancelled, is_cancelled_work
 from crewlet.turns.context import event_of_log, log_of_event
-from crewlet.turns.inquiry import reply_id
+from crewlet.turns.inquiries.rules import reply_id
+from crewlet.turns.messages.cancelled import has_cancelled, is_cancelled_work
 
 
 async def unsettled(host: Host, row: Landing) -> list[Channel]:

@@ -41,8 +41,8 @@ from crewlet.sources.native import NODE, POSITION, TRACKER
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Question, Rejected
 from crewlet.turns.attempt import STOPPED
-from crewlet.turns.cancelled import has_cancelled
 from crewlet.turns.contract.turn import Turn
+from crewlet.turns.messages.cancelled import has_cancelled
 from crewlet.turns.runs.request import Verdict
 
 

@@ -28,8 +28,8 @@ from crewlet.framework.feature import Host
 from crewlet.framework.skipping import skip_message
 from crewlet.sources.native import FOLLOWED, NODE, POSITION, TRACKER
 from crewlet.storage.statelog.position import Position
-from crewlet.turns.constituent import whatever_of
 from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.turns.messages.constituent import whatever_of
 from crewlet.turns.pending import PendingTurn
 
 DIFF_CHARS: Final = 24_000

@@ -14,7 +14,7 @@ from msgspec import Struct
 from crewlet.broker.coordination.store import PAUSES, Store
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.turns.contract.turn import Note
-from crewlet.turns.notes import MAX_WAITING
+from crewlet.turns.notes.inbox import MAX_WAITING
 
 MOST: Final = 2 * MAX_WAITING
 """The newest notes stay. Older ones are of turns that were cut and never ran again."""

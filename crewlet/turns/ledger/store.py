@@ -22,7 +22,7 @@ from crewlet.broker.coordination.table import StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.errors import StoreUnavailable
 from crewlet.events.ids import is_named, work_key
-from crewlet.turns.ledger_keys import LedgerKeys
+from crewlet.turns.ledger.keys import LedgerKeys
 
 MOST_LISTED: Final = 10_000
 """The owner of a seat with more rows reads each one that it needs."""

@@ -20,14 +20,14 @@ from crewlet.events import Event, types
 from crewlet.events.bodies import NotificationsCoalesced
 from crewlet.events.ids import derived_id
 from crewlet.inbound.acts import act_of
-from crewlet.turns.coalesce import Trigger, coalesce
-from crewlet.turns.constituent import whatever_of
 from crewlet.turns.guard_events import trigger_skipped
 from crewlet.turns.hooks import Outbox
-from crewlet.turns.ledger import Ledger, Worked, message_key
+from crewlet.turns.ledger.store import Ledger, Worked, message_key
+from crewlet.turns.messages.coalesce import Trigger, coalesce
+from crewlet.turns.messages.constituent import whatever_of
 from crewlet.turns.pending import HoldControl, PendingTurn
-from crewlet.turns.reflect_outbox import ReflectOutbox
 from crewlet.turns.runs.runs import Runs
+from crewlet.turns.settling.reflect_outbox import ReflectOutbox
 
 UNCONFIRMED: Final = "the node could not confirm its session before the turn began"
 

@@ -11,8 +11,8 @@ from typing import Final
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
 from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.events.ids import is_named
-from crewlet.turns.inquiry import Inquiry
-from crewlet.turns.ledger import Ledger, ledger_digest, ledger_key
+from crewlet.turns.inquiries.rules import Inquiry
+from crewlet.turns.ledger.store import Ledger, ledger_digest, ledger_key
 
 INQUIRIES: Final = Bucket("inquiries", log=OWNERSHIP)
 

@@ -25,8 +25,8 @@ from crewlet.common.wording import counted
 from crewlet.company import Company
 from crewlet.company.sections.pace import Rate
 from crewlet.errors import StoreUnavailable
-from crewlet.turns.admission import Admission, Limit, Line
-from crewlet.turns.rate_window import RateWindow
+from crewlet.turns.pacing.admission import Admission, Limit, Line
+from crewlet.turns.pacing.rate_window import RateWindow
 from crewlet.turns.running import TurnRegistry
 
 KEPT_SLOTS: Final = 4

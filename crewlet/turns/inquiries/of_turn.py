@@ -19,7 +19,7 @@ from crewlet.errors import AskRefused
 from crewlet.events import types
 from crewlet.events.ids import is_derived, is_named, new_id
 from crewlet.turns.contract.attempt_state import AttemptState, Session
-from crewlet.turns.inquiry import (
+from crewlet.turns.inquiries.rules import (
     Inquiry,
     Question,
     TurnEnd,
@@ -30,8 +30,8 @@ from crewlet.turns.inquiry import (
     with_question,
     without_question,
 )
-from crewlet.turns.inquiry_store import InquiryStore
-from crewlet.turns.ledger import Ledger, Result
+from crewlet.turns.inquiries.store import InquiryStore
+from crewlet.turns.ledger.store import Ledger, Result
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.events import ENDS, triggers_of
 

@@ -1,4 +1,4 @@
-"""Holds seats during a provider outage and probes until it ends (rules: crewlet.turns.outage).
+"""Holds seats during a provider outage and probes until it ends (rules: crewlet.turns.outages.rules).
 
 The hold is `provider`, or `setup` if the seat's set-up is wrong, or `budget`. Outage state stays
 on the node that saw it: a seat that moves starts without a hold, and its first turn is the probe.
@@ -25,11 +25,11 @@ from crewlet.events.ids import derived_id
 from crewlet.turns.contract.handler import Handler, probe_of, provider_of
 from crewlet.turns.contract.outcomes import OverBudget, raised, reason_of
 from crewlet.turns.contract.turn import Misconfigured, Unavailable
-from crewlet.turns.outage import BUDGET, SETUP, Outage, draw_of, failed, probed
-from crewlet.turns.outage import PROVIDER as PROVIDER
+from crewlet.turns.outages.poison import Blame, PoisonDetector
+from crewlet.turns.outages.rules import BUDGET, SETUP, Outage, draw_of, failed, probed
+from crewlet.turns.outages.rules import PROVIDER as PROVIDER
+from crewlet.turns.pacing.waking import wait_by_both_clocks
 from crewlet.turns.pending import HoldControl
-from crewlet.turns.poison import Blame, PoisonDetector
-from crewlet.turns.waking import wait_by_both_clocks
 
 PROBE_WITHIN_S: Final = 60.0
 """A probe that takes longer has failed."""

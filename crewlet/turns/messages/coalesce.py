@@ -14,14 +14,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from crewlet.events import Event, Trace
-from crewlet.turns.constituent import (
+from crewlet.turns.messages.constituent import (
     Constituent,
     author_of,
     constituent_of,
     format_time,
     whatever_of,
 )
-from crewlet.turns.outsiders import labelled
+from crewlet.turns.messages.outsiders import labelled
 
 NOTHING_NEW: Final = "(no new content)"
 SAID_AGAIN: Final = "(no new content: the same is said again below)"

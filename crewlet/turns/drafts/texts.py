@@ -16,7 +16,7 @@ from typing import Final, TypeAlias
 
 from crewlet.common.task_status import Piece
 from crewlet.events.ids import new_span
-from crewlet.turns.draft_mask import DraftMask
+from crewlet.turns.drafts.mask import DraftMask
 
 MAX_DRAFT_CHARS: Final = 1_000_000
 """A longer draft stops growing. The turn's answer has a limit of its own."""

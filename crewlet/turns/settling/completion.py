@@ -16,10 +16,10 @@ from crewlet.broker.queue.decode import event_of
 from crewlet.errors import StoreUnavailable
 from crewlet.events.ids import is_named
 from crewlet.turns.hooks import CompletedTurn
-from crewlet.turns.ledger import Result, message_key, resumed_key
+from crewlet.turns.inquiries.of_turn import TurnInquiries
+from crewlet.turns.ledger.store import Result, message_key, resumed_key
 from crewlet.turns.runs.events import triggers_of
 from crewlet.turns.services import Services
-from crewlet.turns.turn_inquiries import TurnInquiries
 
 LEDGER_RETRY_S: Final = 1.0
 LEDGER_TRIES: Final = 30

@@ -19,7 +19,7 @@ from crewlet.broker.queue.decode import event_of
 from crewlet.errors import StoreUnavailable
 from crewlet.turns.context import conversation_in, fence_of, is_for_chat, tasks_in
 from crewlet.turns.contract.turn import Suspend, Turn
-from crewlet.turns.outsiders import serves_outsider
+from crewlet.turns.messages.outsiders import serves_outsider
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.events import triggers_of
 from crewlet.turns.runs.runs import Opened

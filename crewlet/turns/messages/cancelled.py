@@ -15,7 +15,7 @@ from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
 from crewlet.broker.coordination.sweep import Rule, erase_ended
 from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.events.ids import is_derived
-from crewlet.turns.ledger import key_of_digest, ledger_digest, ledger_key
+from crewlet.turns.ledger.store import key_of_digest, ledger_digest, ledger_key
 
 CANCELLED: Final = Bucket("cancelled", log=OWNERSHIP)
 

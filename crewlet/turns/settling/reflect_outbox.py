@@ -32,10 +32,10 @@ from crewlet.events.envelope import MAX_EVENT_BYTES
 from crewlet.events.ids import derived_id
 from crewlet.events.phases import Spend
 from crewlet.turns.attempt import ABANDONED, FINISHED, Attempt, Settlement, Stopped, settlement_of
-from crewlet.turns.completion import LEDGER_RETRY_S, LEDGER_TRIES
 from crewlet.turns.contract.turn import Abandon, Answered, Outcome
-from crewlet.turns.ledger import Worked
+from crewlet.turns.ledger.store import Worked
 from crewlet.turns.services import Services
+from crewlet.turns.settling.completion import LEDGER_RETRY_S, LEDGER_TRIES
 
 UNSENT: Final = Bucket("unsent", log=OWNERSHIP)
 

@@ -39,7 +39,6 @@ from crewlet.turns.attempt import (
     settlement_of,
 )
 from crewlet.turns.build import is_scheduled
-from crewlet.turns.completion import CompletionRecorder
 from crewlet.turns.contract.attempt_state import AttemptState
 from crewlet.turns.contract.branch import with_subject
 from crewlet.turns.contract.outcomes import (
@@ -61,11 +60,12 @@ from crewlet.turns.contract.turn import (
 from crewlet.turns.ending import Ending, bare_turn
 from crewlet.turns.guard_events import GuardEvents
 from crewlet.turns.hooks import CompletedTurn
-from crewlet.turns.ledger import Result
+from crewlet.turns.inquiries.of_turn import TurnInquiries
+from crewlet.turns.ledger.store import Result
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.services import Services
-from crewlet.turns.suspend import TurnSuspender
-from crewlet.turns.turn_inquiries import TurnInquiries
+from crewlet.turns.settling.completion import CompletionRecorder
+from crewlet.turns.settling.suspend import TurnSuspender
 
 CHOKES: Final = "the provider rejects only this message"
 UNDECIDED: Final = "could not confirm that the ledger recorded the turn"

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from crewlet.common.wording import ASK_RECEIPT
 from crewlet.events.ids import derived_id
 from crewlet.turns.contract.branch import NO_CHANGE
-from crewlet.turns.ledger import Result
+from crewlet.turns.ledger.store import Result
 
 _RECEIPT: Final = ASK_RECEIPT.format(handle=r"[\w-]+", channel=r"[\w-]+")
 _RECEIPT_LINE: Final = re.compile(rf"^{_RECEIPT}$", re.MULTILINE)

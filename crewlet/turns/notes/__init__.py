@@ -1,0 +1,4 @@
+"""Notes from people to a running turn.
+
+Of `turns`, it may import `contract`.
+"""
