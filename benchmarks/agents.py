@@ -28,9 +28,9 @@ from benchmarks.peers import agent_libraries
 from benchmarks.report import Report, load
 from benchmarks.rounds import compare
 from crewlet import Turn
+from crewlet.agents.calls.session import agent_session
 from crewlet.agents.conversation.log_store import encoded
 from crewlet.agents.conversation.rows import End, Events, Message, Said, Start
-from crewlet.agents.session import agent_session
 from crewlet.broker.settings import Sync
 
 BARE: Final = "bare"

@@ -13,8 +13,8 @@ from typing import Final
 from benchmarks import learning_gain
 from benchmarks.report import Report
 from crewlet import Node, Turn
+from crewlet.agents.calls.session import agent_session
 from crewlet.agents.services import agents_of
-from crewlet.agents.session import agent_session
 from crewlet.broker.coordination.store import MEMORY
 from crewlet.company import parse_company
 from crewlet.features.knowledge.learning.lesson import MAX_LESSONS, MAX_TEXT, Version

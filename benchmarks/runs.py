@@ -183,7 +183,7 @@ async def _longest_stall(seconds: float) -> float:
 
 
 def run(*, quick: bool) -> Report:
-    from crewlet.agents.workspaces.sandbox import why_unavailable
+    from crewlet.agents.workspaces.sandbox.confinement import why_unavailable
 
     report = Report("runs")
     with TemporaryDirectory() as folder:

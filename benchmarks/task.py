@@ -27,7 +27,7 @@ from benchmarks.task_nights import measure_nights
 from benchmarks.task_projects import Project, Registry, projects, serving, sh
 from crewlet import Node
 from crewlet.agents.models.scripted import Step
-from crewlet.agents.workspaces.sandbox import why_unavailable
+from crewlet.agents.workspaces.sandbox.confinement import why_unavailable
 from crewlet.framework.feature import Host, Parts
 from crewlet.testing.local_company import LocalCompany
 

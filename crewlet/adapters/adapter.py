@@ -14,14 +14,14 @@ from actors.tasks import cancel_and_wait
 from crewlet.adapters.endings import NoAnswer
 from crewlet.adapters.run import FrameworkRun, Waits
 from crewlet.adapters.watch import install, watching
-from crewlet.agents.briefing import briefing_for
+from crewlet.agents.calls.briefing import briefing_for
+from crewlet.agents.calls.session import AgentSession, agent_session
 from crewlet.agents.conversation.compaction import halve_earlier
-from crewlet.agents.few_attempts import FEW_ATTEMPTS, has_own_attempts
 from crewlet.agents.loop import PHASE, outcome_for
+from crewlet.agents.models.answers.thinking import without_thinking
 from crewlet.agents.models.exceptions import classified
-from crewlet.agents.models.thinking import without_thinking
-from crewlet.agents.safety_stop import unless_stopped
-from crewlet.agents.session import AgentSession, agent_session
+from crewlet.agents.stops.few_attempts import FEW_ATTEMPTS, has_own_attempts
+from crewlet.agents.stops.safety_stop import unless_stopped
 from crewlet.errors import ConfigError
 from crewlet.turns.contract.turn import Abandon, Ack, Nak, Outcome, Suspend, Turn, state_of
 

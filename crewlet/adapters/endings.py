@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, Literal, TypeAlias, assert_never
 
+from crewlet.agents.models.answers.finish import broken_off, finish_of
 from crewlet.agents.models.ending import Ending
-from crewlet.agents.models.finish import broken_off, finish_of
 from crewlet.turns.contract.outcomes import raised
 
 Kind: TypeAlias = Literal["blocked", "declined", "limit", "slip", "broken"]

@@ -20,7 +20,7 @@ from langgraph.pregel import Pregel
 from crewlet.adapters.adapter import Adapter
 from crewlet.adapters.endings import CUT_CALL, Kind, NoAnswer, by_class, check_answer
 from crewlet.adapters.run import FrameworkRun, Message
-from crewlet.agents.models.finish import REASONS, deciding, finish_of
+from crewlet.agents.models.answers.finish import REASONS, deciding, finish_of
 from crewlet.agents.models.reply import Call, Usage, count_at
 from crewlet.agents.models.words import Words
 from crewlet.errors import ConfigError, SeatBlocked

@@ -24,10 +24,10 @@ from agents.models import get_default_model
 from crewlet.adapters.adapter import Adapter, refuse_options
 from crewlet.adapters.endings import CUT, Kind, NoAnswer, by_class, check_answer, declined
 from crewlet.adapters.run import FrameworkRun, Message
-from crewlet.agents.models.finish import finish_of
+from crewlet.agents.models.answers.finish import finish_of
+from crewlet.agents.models.answers.streams import Listener
 from crewlet.agents.models.openai import responses
 from crewlet.agents.models.reply import Call, Json, Usage
-from crewlet.agents.models.streams import Listener
 from crewlet.errors import ConfigError, SeatBlocked
 from crewlet.turns.contract.tool import Tool
 from crewlet.turns.contract.turn import Turn

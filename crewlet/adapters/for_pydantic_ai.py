@@ -14,9 +14,9 @@ from pydantic_ai.capabilities import AbstractCapability, ReinjectSystemPrompt
 from crewlet.adapters.adapter import Adapter, refuse_options
 from crewlet.adapters.endings import Kind, NoAnswer, by_class, check_answer
 from crewlet.adapters.run import FrameworkRun, Message
-from crewlet.agents.models.finish import finish_of
+from crewlet.agents.models.answers.finish import finish_of
+from crewlet.agents.models.answers.streams import Listener
 from crewlet.agents.models.reply import Call, Failed, Usage
-from crewlet.agents.models.streams import Listener
 from crewlet.errors import ConfigError
 from crewlet.turns.contract.tool import Tool as SeatTool
 from crewlet.turns.contract.turn import Turn

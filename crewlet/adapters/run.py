@@ -20,20 +20,20 @@ from crewlet.adapters.inner_calls import InnerCalls
 from crewlet.adapters.meter import Meter
 from crewlet.adapters.watch import watching
 from crewlet.agents import prompt
-from crewlet.agents.briefing import Briefing, keep_system, keep_tools
 from crewlet.agents.builtin_tools import definition_of
+from crewlet.agents.calls.briefing import Briefing, keep_system, keep_tools
+from crewlet.agents.calls.long_results import READ_MORE
+from crewlet.agents.calls.session import STORED_RESULT_CHARS, AgentSession, remarks_on
 from crewlet.agents.conversation.memory.history import hint, request_messages
 from crewlet.agents.conversation.memory.log_state import calls_of, shortened, tool_message
 from crewlet.agents.conversation.memory.situation import news
 from crewlet.agents.conversation.rows import MARK
-from crewlet.agents.long_results import READ_MORE
-from crewlet.agents.models.finish import finish_of
+from crewlet.agents.models.answers.finish import finish_of
+from crewlet.agents.models.answers.thinking import without_thinking
 from crewlet.agents.models.reply import Call, Json, decoded
 from crewlet.agents.models.roles import alternating
 from crewlet.agents.models.schemas import fitted
-from crewlet.agents.models.thinking import without_thinking
 from crewlet.agents.models.words import Audience, Words
-from crewlet.agents.session import STORED_RESULT_CHARS, AgentSession, remarks_on
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.phases import Phase
 from crewlet.turns.contract.tool import Tool, instructions_of

@@ -19,11 +19,11 @@ from typing import Any, Final
 from msgspec import structs
 
 from crewlet.adapters.endings import NoAnswer
+from crewlet.agents.models.answers.finish import STREAM_ENDED, broken_off, finish_of
+from crewlet.agents.models.answers.streams import EventReader, Listener, mended, object_in
 from crewlet.agents.models.ending import Arrival
-from crewlet.agents.models.finish import STREAM_ENDED, broken_off, finish_of
 from crewlet.agents.models.openai import responses, wire
 from crewlet.agents.models.reply import Failed, Json, ModelError
-from crewlet.agents.models.streams import EventReader, Listener, mended, object_in
 
 _APIS: Final = {wire.PATH: wire, responses.PATH: responses}
 _OPTIONS: Final = "stream_options"

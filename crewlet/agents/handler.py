@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
-from crewlet.agents.briefing import briefing_for, keep_system, keep_tools
+from crewlet.agents.calls.briefing import briefing_for, keep_system, keep_tools
+from crewlet.agents.calls.session import AgentSession, agent_session
 from crewlet.agents.limits import Limits
 from crewlet.agents.loop import PHASE, LoopSettings, ModelLoop, definitions_for
 from crewlet.agents.models import ModelChain
 from crewlet.agents.models.prices import price_list
-from crewlet.agents.safety_stop import unless_stopped
-from crewlet.agents.session import AgentSession, agent_session
+from crewlet.agents.stops.safety_stop import unless_stopped
 from crewlet.company.sections.agent import ROUNDS, AgentSpec
 from crewlet.company.sections.models import ModelSpec
 from crewlet.errors import ConfigError

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
+from crewlet.agents.calls.session import AgentSession, agent_session
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.conversation.memory.history import hint
-from crewlet.agents.session import AgentSession, agent_session
 from crewlet.errors import StoreUnavailable
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import node_context

@@ -17,8 +17,8 @@ from actors.ports import Clock
 from crewlet.agents.ports import Approver, CallCheck, Spending
 from crewlet.agents.prompt import Told
 from crewlet.agents.services import AgentServices
-from crewlet.agents.threads import ReadThread
 from crewlet.agents.tools.caller import Scope
+from crewlet.agents.trust.threads import ReadThread
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.coordination.store import Store
 from crewlet.broker.coordination.table import StoreTable

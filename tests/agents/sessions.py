@@ -10,10 +10,10 @@ from datetime import UTC, datetime, timedelta
 
 from actors.fleet.lease import Fence
 from actors.system import LoopClock, run_virtual
+from crewlet.agents.calls.session import agent_session
 from crewlet.agents.conversation.transcripts.service import Transcripts
 from crewlet.agents.models.reply import Call
 from crewlet.agents.services import AgentServices
-from crewlet.agents.session import agent_session
 from crewlet.broker.coordination.store import LEASES
 from crewlet.broker.memory.store import MemoryStore, Shelves
 from crewlet.company import parse_company

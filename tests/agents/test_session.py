@@ -8,11 +8,11 @@ from collections import Counter
 
 import pytest
 
-from crewlet.agents.insiders import from_insiders
+from crewlet.agents.calls.session import REPLAYED
+from crewlet.agents.calls.write_rules import MAX_WRITES
 from crewlet.agents.mcp_server.turn_tools import TurnTools
 from crewlet.agents.models.reply import Call
-from crewlet.agents.session import REPLAYED
-from crewlet.agents.write_rules import MAX_WRITES
+from crewlet.agents.trust.insiders import from_insiders
 from crewlet.company import parse_company
 from crewlet.errors import StoreUnavailable
 from crewlet.events import types

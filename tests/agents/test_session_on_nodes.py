@@ -11,8 +11,8 @@ import pytest
 
 from actors.system import LoopClock, run_virtual
 from crewlet import topics
+from crewlet.agents.calls.session import agent_session
 from crewlet.agents.handler import Agent
-from crewlet.agents.session import agent_session
 from crewlet.agents.tools.toolbox import Toolbox
 from crewlet.broker.coordination.archive import OPEN_TURNS, TRANSCRIPTS
 from crewlet.broker.memory import MemoryBroker

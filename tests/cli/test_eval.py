@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from crewlet.agents.workspaces.sandbox import why_unavailable
+from crewlet.agents.workspaces.sandbox.confinement import why_unavailable
 from crewlet.cli.common.exits import Failed
 from crewlet.cli.evaluation.company import Candidate
 from crewlet.cli.evaluation.result import verdict

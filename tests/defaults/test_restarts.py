@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from crewlet import Node
-from crewlet.agents import session
+from crewlet.agents.calls import session
 from crewlet.broker.server import files
 from crewlet.company import load_company
 from crewlet.errors import StoreUnavailable

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from crewlet.agents.workspaces import sandbox
+from crewlet.agents.workspaces.sandbox import confinement as sandbox
 from tests.agents.workspaces.conftest import needs_bwrap
 from tests.agents.workspaces.test_closed_sandbox import REACH
 from tests.defaults.acme import KEY

@@ -6,7 +6,7 @@ import click
 import httpx2
 import pytest
 
-from crewlet.agents.workspaces.sandbox import why_unavailable
+from crewlet.agents.workspaces.sandbox.confinement import why_unavailable
 from crewlet.cli.app import app
 from crewlet.cli.common.groups import find
 from tests.docs.tutorial import CHAPTERS, Reader, missing

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from crewlet.agents.workspaces.sandbox import why_unavailable
+from crewlet.agents.workspaces.sandbox.confinement import why_unavailable
 from tests.doubles import Answer, Vendor
 from tests.end_to_end.harness import until
 from tests.first_job import STEPS, make_repository

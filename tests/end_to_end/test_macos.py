@@ -15,7 +15,8 @@ import psutil
 import pytest
 
 from crewlet.agents.gateway import closed_sandbox, ports
-from crewlet.agents.workspaces import sandbox, seatbelt
+from crewlet.agents.workspaces.sandbox import confinement as sandbox
+from crewlet.agents.workspaces.sandbox import seatbelt
 from crewlet.cli.setup import doctor_sandbox
 from crewlet.cli.setup.doctor_turns import try_turns
 from crewlet.company import parse_company

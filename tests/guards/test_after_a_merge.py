@@ -6,9 +6,14 @@ import subprocess
 
 import pytest
 
-from crewlet.agents.workspaces import merged
+from crewlet.agents.workspaces.branches import merged
+from crewlet.agents.workspaces.branches.merged import (
+    MergedWork,
+    copy_glob,
+    copy_name,
+    restart_branch,
+)
 from crewlet.agents.workspaces.git import GitFailed
-from crewlet.agents.workspaces.merged import MergedWork, copy_glob, copy_name, restart_branch
 from crewlet.turns.contract.branch import MergeRecord
 
 pytestmark = [pytest.mark.real, pytest.mark.quick]

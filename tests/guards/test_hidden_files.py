@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from crewlet.agents.workspaces import neighbours
-from crewlet.agents.workspaces.wrapper import wrapped
+from crewlet.agents.workspaces.sandbox import neighbours
+from crewlet.agents.workspaces.sandbox.wrapper import wrapped
 from crewlet.broker.settings import LeafSettings, StreamSettings
 from crewlet.errors import SeatBlocked
 from crewlet.node.private_files import private_paths, url_secrets

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from crewlet.agents.insiders import from_insiders
+from crewlet.agents.trust.insiders import from_insiders
 from crewlet.company import parse_company
 from crewlet.events import types
 from crewlet.turns.contract.turn import Turn, TurnEvent, state_of

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from actors.system import run_virtual
-from crewlet.agents.workspaces import push_rule
+from crewlet.agents.workspaces.branches import push_rule
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import StoreUnavailable
 

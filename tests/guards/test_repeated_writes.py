@@ -3,8 +3,14 @@
 import pytest
 from msgspec.structs import replace
 
+from crewlet.agents.calls.write_rules import (
+    Make,
+    OverLimit,
+    call_digest,
+    decide_write,
+    idempotency_key,
+)
 from crewlet.agents.conversation.rows import Write
-from crewlet.agents.write_rules import Make, OverLimit, call_digest, decide_write, idempotency_key
 from crewlet.turns.contract.tool import Tool
 
 POST = Tool(name="post", description="", parameters={}, writes=True)

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from crewlet.agents.safety_stop import Stop, ends
+from crewlet.agents.stops.safety_stop import Stop, ends
 from crewlet.company import parse_company
 from crewlet.errors import TaskFailed
 from crewlet.events import types

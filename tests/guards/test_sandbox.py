@@ -15,7 +15,8 @@ from structlog.testing import capture_logs
 
 from actors import syscalls
 from crewlet.agents.processes.environment import absolute_path, child_environment
-from crewlet.agents.workspaces import sandbox, seatbelt
+from crewlet.agents.workspaces.sandbox import confinement as sandbox
+from crewlet.agents.workspaces.sandbox import seatbelt
 from crewlet.common import redaction
 from crewlet.company import env_file
 from crewlet.errors import SeatBlocked
@@ -167,7 +168,9 @@ def test_a_command_gets_its_tools_and_no_key_beside_them(machine, root, macos):
 
 def test_the_checkout_that_crewlet_runs_from_is_not_shown(machine, monkeypatch):
     source = machine.home / "project"
-    monkeypatch.setattr(sandbox, "__file__", str(source / "crewlet/agents/workspaces/sandbox.py"))
+    monkeypatch.setattr(
+        sandbox, "__file__", str(source / "crewlet/agents/workspaces/sandbox/confinement.py")
+    )
     os.environ["PATH"] += ":/"
     assert access_by(machine.command())(source / "lib/secret.py") == "none"
 

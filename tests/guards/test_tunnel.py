@@ -12,7 +12,7 @@ from crewlet.agents.gateway import tunnel
 from crewlet.agents.gateway.exchange import Client, Refusal
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.gateway.upstream import Upstream
-from crewlet.agents.workspaces.mirrors import Mirror
+from crewlet.agents.workspaces.sandbox.mirrors import Mirror
 from crewlet.company.hosts import Hosts
 from crewlet.company.secret import Secret
 from tests.guards.virtual import virtual

@@ -210,7 +210,9 @@ async def test_a_program_without_a_workspace_works_in_the_sandbox(
     async with running(Company(tmp_path, handler_for(name, model.url))) as acme:
         await acme.comment(7, "fix it")
         assert await answer(acme, 1) == "ok"
-        monkeypatch.setattr("crewlet.agents.workspaces.sandbox._problem", lambda _: "not allowed")
+        monkeypatch.setattr(
+            "crewlet.agents.workspaces.sandbox.confinement._problem", lambda _: "not allowed"
+        )
         await acme.comment(7, "again")
         await until(lambda: says(acme, "write `sandbox: off` in `workspace`"), WITHIN_S)
     assert acme.board == ["Fixed in 1.2"] and len(model.requests) == 2

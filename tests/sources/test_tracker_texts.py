@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from crewlet import sources
-from crewlet.agents.exposure import are_trusted
+from crewlet.agents.trust.exposure import are_trusted
 from crewlet.company import parse_company
 from crewlet.events import types
 from crewlet.features.approvals.grammar import read_comment

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from crewlet.agents.workspaces.sandbox import why_unavailable
+from crewlet.agents.workspaces.sandbox.confinement import why_unavailable
 from crewlet.demo.webhooks import post
 from tests.agents.workspaces.conftest import origin, sh  # noqa: F401 - a fixture
 from tests.agents.workspaces.test_model_seat import Seat

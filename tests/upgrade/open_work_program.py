@@ -10,8 +10,8 @@ from datetime import timedelta
 import msgspec
 
 from crewlet import Nak, Node, Suspend
+from crewlet.agents.calls.session import agent_session
 from crewlet.agents.models.reply import Call
-from crewlet.agents.session import agent_session
 from crewlet.broker.coordination.store import LEDGER, TASKS
 from crewlet.company import parse_company
 from crewlet.events.ids import named_id

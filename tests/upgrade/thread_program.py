@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import msgspec
 
-from crewlet.agents.threads import Post, Thread
+from crewlet.agents.trust.threads import Post, Thread
 
 try:
     from crewlet.agents.conversation.memory.background import rows_before

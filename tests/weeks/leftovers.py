@@ -6,8 +6,8 @@ import asyncio
 from collections import Counter
 
 from crewlet import Nak, Node
+from crewlet.agents.calls.session import agent_session
 from crewlet.agents.models.reply import Call
-from crewlet.agents.session import agent_session
 from crewlet.framework.feature import Parts
 from crewlet.turns.contract.tool import Tool, ToolResult
 

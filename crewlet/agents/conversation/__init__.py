@@ -10,5 +10,5 @@ any node. Read the files in this order:
 5. `transcripts/`: packs the rows of finished turns.
 6. `logged_turn` and `turn_steps`: one turn's rows, as a person reads them.
 
-`agents/session.py` uses these in a turn.
+`agents/calls/session.py` uses these in a turn.
 """

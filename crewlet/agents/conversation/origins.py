@@ -12,7 +12,7 @@ from typing import Final
 from msgspec import Struct, structs
 
 from crewlet.agents.conversation.log_store import digest_of, encoded
-from crewlet.agents.insiders import RUN_EVENTS
+from crewlet.agents.trust.insiders import RUN_EVENTS
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
 from crewlet.broker.coordination.sweep import Rule, erase_ended
 from crewlet.broker.coordination.table import Codec, Row, StoreTable, json_of

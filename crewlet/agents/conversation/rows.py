@@ -63,7 +63,7 @@ class Start(_Row, frozen=True, kw_only=True, tag="start"):
 
     `earlier` summarises the earlier turns. `previous` has the messages that a model keeps, which
     take the place of the last `whole` summaries.
-    `trusted`: none of those turns was exposed (`crewlet.agents.exposure`).
+    `trusted`: none of those turns was exposed (`crewlet.agents.trust.exposure`).
     """
 
     at: datetime

@@ -13,7 +13,7 @@ from crewlet.agents.gateway.forwards import FIRST_PORT, forwards_of
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.gateway.tunnel import Tunnels
 from crewlet.agents.job import Job
-from crewlet.agents.workspaces.sandbox import always_there
+from crewlet.agents.workspaces.sandbox.confinement import always_there
 
 MAX_PATHS: Final = 3
 """Named for one output."""

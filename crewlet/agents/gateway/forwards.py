@@ -16,7 +16,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.agents.workspaces.sandbox import HOSTS_FILE
+from crewlet.agents.workspaces.sandbox.confinement import HOSTS_FILE
 from crewlet.company.hosts import LOCALHOST, entry_for, is_host, rules_of
 
 FIRST_PORT: Final = 1024

@@ -15,7 +15,7 @@ from urllib.parse import unquote, urlsplit
 
 from crewlet.agents.gateway.exchange import CHUNK_BYTES, Client, Exchange, Refusal
 from crewlet.agents.gateway.upstream import Upstream, body_of, passed_on
-from crewlet.agents.workspaces.mirrors import Mirror
+from crewlet.agents.workspaces.sandbox.mirrors import Mirror
 from crewlet.common.redaction import redacted
 
 _NO_DOWNLOAD: Final = re.compile(r"(^|/)\.\.?(/|$)|[%;\\#]|//|^/-/|^/auth/[^-]")
@@ -69,7 +69,9 @@ async def _forward(
 
 async def _tunnel(exchange: Exchange, mirror: Mirror) -> Client:
     """Accept a `CONNECT`, and return the connection inside it."""
-    from crewlet.agents.workspaces.authority import server_context  # it imports cryptography
+    from crewlet.agents.workspaces.sandbox.authority import (
+        server_context,  # it imports cryptography
+    )
 
     outer = exchange.client
     await exchange.skip_body()

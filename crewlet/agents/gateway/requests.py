@@ -10,11 +10,11 @@ from typing import Any, Final
 from msgspec import structs
 
 from crewlet.agents.gateway.providers import Api
+from crewlet.agents.models.answers.streams import EventReader, is_stream, object_in
 from crewlet.agents.models.ending import Arrival, Ending
 from crewlet.agents.models.errors import error_inside
 from crewlet.agents.models.parts import Parts as Parts
 from crewlet.agents.models.reply import Json, ModelError, Usage, count_at
-from crewlet.agents.models.streams import EventReader, is_stream, object_in
 
 MAX_ANSWER_BYTES: Final = 64 * 1024 * 1024
 REFUSED: Final = Ending(stop_reason="error", error_kind="rejected")

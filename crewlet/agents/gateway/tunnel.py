@@ -16,7 +16,7 @@ from actors.tasks import cancel_and_wait
 from crewlet.agents.gateway.exchange import CHUNK_BYTES, Exchange, Refusal
 from crewlet.agents.gateway.mirror import relay
 from crewlet.agents.gateway.refusals import Refusals
-from crewlet.agents.workspaces.mirrors import Address, Mirror, UserMirrors
+from crewlet.agents.workspaces.sandbox.mirrors import Address, Mirror, UserMirrors
 from crewlet.common import network
 from crewlet.company.hosts import Hosts, is_host, is_loopback, split_port
 

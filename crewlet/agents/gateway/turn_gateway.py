@@ -17,7 +17,7 @@ from crewlet.agents.gateway.server import Gateway, open_gateway
 from crewlet.agents.gateway.tunnel import Tunnels
 from crewlet.agents.job import Job, job_of
 from crewlet.agents.services import agents_of
-from crewlet.agents.workspaces.push_rule import allows_push
+from crewlet.agents.workspaces.branches.push_rule import allows_push
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.coordination.store import LEASES, lease_key
 from crewlet.company.hosts import Hosts

@@ -291,7 +291,7 @@ class CommandHandler:
         timeout_s = allowed_s(turn, self._timeout_s)
         if (workspace := open_workspace(turn)) is None:
             return await self._command.run(turn, launch, timeout_s)
-        from crewlet.agents.runaway import watched  # most have no workspace
+        from crewlet.agents.stops.runaway import watched  # most have no workspace
 
         async with watched(job_of(turn), private, workspace.cache, ends_turn=True) as command:
             child = await self._command.run(turn, launch, timeout_s, command.stop)
@@ -315,7 +315,9 @@ def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:
     folder = workspace.path if workspace else _own_folder(turn) or private
     writable = [private, folder]
     if spec is not None and spec.is_closed:
-        from crewlet.agents.workspaces.own_home import with_own_home  # most have no workspace
+        from crewlet.agents.workspaces.sandbox.own_home import (
+            with_own_home,  # most have no workspace
+        )
 
         cache = workspace.cache if workspace else None
         variables = with_own_home(variables, spec, private, cache)

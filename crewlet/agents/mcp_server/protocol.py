@@ -12,8 +12,8 @@ from mcp import types
 from mcp.server.lowlevel import Server
 from mcp.server.stdio import stdio_server
 
+from crewlet.agents.calls.session import remarks_on
 from crewlet.agents.mcp_server.served import MAX_LINE_BYTES, ServedTools
-from crewlet.agents.session import remarks_on
 from crewlet.common.version import __version__
 from crewlet.turns.contract.tool import Tool, ToolResult, instructions_of
 

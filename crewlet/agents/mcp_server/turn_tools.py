@@ -11,9 +11,9 @@ import msgspec
 from msgspec import Struct, structs
 
 from actors.fleet.lease import Fenced
+from crewlet.agents.calls.session import agent_session
 from crewlet.agents.models.reply import Call
 from crewlet.agents.questions import WAITING, Questions
-from crewlet.agents.session import agent_session
 from crewlet.agents.tools.offer import LONGEST_NAME, within
 from crewlet.errors import StoreUnavailable, TurnStopped
 from crewlet.turns.contract.decision import Parked

@@ -6,7 +6,8 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
-from crewlet.agents.models.finish import deciding
+from crewlet.agents.models.answers.finish import deciding
+from crewlet.agents.models.answers.streams import Listener, extend, mended
 from crewlet.agents.models.openai.wire import (
     IMAGES,
     Choice,
@@ -20,7 +21,6 @@ from crewlet.agents.models.openai.wire import (
 )
 from crewlet.agents.models.reply import REPLY_TOOL, Json, ModelError, Usage, count_at, decoded
 from crewlet.agents.models.schemas import fitted
-from crewlet.agents.models.streams import Listener, extend, mended
 from crewlet.company.model_names import family_of
 from crewlet.company.sections.endpoint import ModelEndpoint
 

@@ -17,15 +17,15 @@ import httpx2
 import msgspec
 from msgspec import structs
 
+from crewlet.agents.models.answers.finish import STREAM_ENDED
+from crewlet.agents.models.answers.streams import Assembly, Listener, mended
 from crewlet.agents.models.connections import Connections, too_large
 from crewlet.agents.models.ending import Arrival, was_sent
 from crewlet.agents.models.errors import FIX_KEY, FIX_WORKSPACE, naming_the_tool
 from crewlet.agents.models.exceptions import classified
-from crewlet.agents.models.finish import STREAM_ENDED
 from crewlet.agents.models.openai.wire import Completion, normalised
 from crewlet.agents.models.parts import thinking_budget
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json, ModelError, ModelReply, Usage
-from crewlet.agents.models.streams import Assembly, Listener, mended
 from crewlet.agents.models.words import Audience, Words
 from crewlet.common.wording import argument
 from crewlet.company.sections.endpoint import ModelEndpoint

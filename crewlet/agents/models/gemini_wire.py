@@ -6,7 +6,8 @@ import json
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
-from crewlet.agents.models.finish import deciding, finish_of
+from crewlet.agents.models.answers.finish import deciding, finish_of
+from crewlet.agents.models.answers.streams import Listener, extend
 from crewlet.agents.models.openai.wire import (
     IMAGES,
     Choice,
@@ -20,7 +21,6 @@ from crewlet.agents.models.openai.wire import (
     without,
 )
 from crewlet.agents.models.reply import Json, ModelError, Usage, count_at, decoded
-from crewlet.agents.models.streams import Listener, extend
 from crewlet.company.model_names import family_of
 from crewlet.company.sections.endpoint import ModelEndpoint
 

@@ -16,12 +16,12 @@ from typing import Any, Final
 import httpx2
 
 from crewlet.agents.models import anthropic_wire, gemini_wire
+from crewlet.agents.models.answers.streams import object_in
 from crewlet.agents.models.base_client import BaseClient, Wire, without_key
 from crewlet.agents.models.errors import cut
 from crewlet.agents.models.exceptions import classified
 from crewlet.agents.models.installed import not_installed
 from crewlet.agents.models.reply import Json, ModelError
-from crewlet.agents.models.streams import object_in
 from crewlet.common import network
 from crewlet.company.sections.models import ModelSpec
 

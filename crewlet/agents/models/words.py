@@ -12,10 +12,10 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-from crewlet.agents.models.markup import begins_call
+from crewlet.agents.models.answers.markup import begins_call
+from crewlet.agents.models.answers.streams import Listener
+from crewlet.agents.models.answers.thinking import Thinking
 from crewlet.agents.models.reply import REPLY_TOOL
-from crewlet.agents.models.streams import Listener
-from crewlet.agents.models.thinking import Thinking
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.messages.outsiders import serves_outsider
 

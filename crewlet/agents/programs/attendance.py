@@ -14,6 +14,7 @@ from msgspec import structs
 from actors.fleet.lease import Fenced
 from actors.tasks import Tasks
 from crewlet.agents.builtin_tools import A2A_ASK
+from crewlet.agents.calls.session import AgentSession
 from crewlet.agents.conversation.memory.history import Mark, user_message
 from crewlet.agents.conversation.rows import Output
 from crewlet.agents.gateway.closed_doors import note_missing_paths
@@ -35,7 +36,6 @@ from crewlet.agents.programs.preset import Preset
 from crewlet.agents.programs.run_folder import Attached
 from crewlet.agents.programs.start import Start
 from crewlet.agents.programs.turn_run import STOPPING, Left, TurnRun
-from crewlet.agents.session import AgentSession
 from crewlet.agents.turn_workspace import open_workspace, spec_of
 from crewlet.agents.workspaces.tree import remove_tree
 from crewlet.company.hosts import Hosts

@@ -8,7 +8,7 @@ from typing import Final
 
 from crewlet.agents.conversation.rows import Output
 from crewlet.agents.gateway import providers
-from crewlet.agents.models.finish import finish_of
+from crewlet.agents.models.answers.finish import finish_of
 from crewlet.agents.models.reply import Json, Usage, count_at
 from crewlet.agents.programs.preset import (
     Invocation,

@@ -10,7 +10,8 @@ from typing import Final, TypeAlias
 import structlog
 from msgspec import structs
 
-from crewlet.agents.briefing import Briefing, briefing_for, keep_system, keep_tools
+from crewlet.agents.calls.briefing import Briefing, briefing_for, keep_system, keep_tools
+from crewlet.agents.calls.session import AgentSession, agent_session
 from crewlet.agents.conversation.memory.handover import PROGRAM_HAS_READ
 from crewlet.agents.conversation.memory.history import Mark, user_message
 from crewlet.agents.conversation.memory.situation import TIME
@@ -25,8 +26,7 @@ from crewlet.agents.programs.sessions import NOTE, ProgramSession, noted, resuma
 from crewlet.agents.programs.start import Stage, Start
 from crewlet.agents.programs.turn_run import Left, TurnRun
 from crewlet.agents.prompt import NOTHING_WRITTEN, mail_text
-from crewlet.agents.safety_stop import unless_stopped
-from crewlet.agents.session import AgentSession, agent_session
+from crewlet.agents.stops.safety_stop import unless_stopped
 from crewlet.agents.turn_workspace import open_workspace
 from crewlet.common.redaction import redacted
 from crewlet.errors import BudgetExhausted, TurnStopped

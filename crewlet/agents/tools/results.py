@@ -10,7 +10,7 @@ from typing import Any
 
 from mcp import types
 
-from crewlet.agents.masks import masked_lines
+from crewlet.agents.calls.masks import masked_lines
 from crewlet.agents.tools.images import MAX_IMAGES, image_of
 from crewlet.agents.tools.limits import MAX_RESULT_CHARS, cut
 from crewlet.common.redaction import redacted

@@ -25,7 +25,7 @@ from crewlet.agents.tools.caller import Caller, Scope
 from crewlet.agents.tools.forms import Form, Reply
 from crewlet.agents.tools.offer import Offered
 from crewlet.agents.turn_workspace import sandboxed
-from crewlet.agents.workspaces.own_home import with_own_home
+from crewlet.agents.workspaces.sandbox.own_home import with_own_home
 from crewlet.common.redaction import redacted
 from crewlet.turns.context import conversation_in, fence_of, node_context
 from crewlet.turns.contract.decision import Parked

@@ -19,9 +19,7 @@ from msgspec import Struct, structs
 
 from crewlet.agents.workspaces import attributes, refs, submodules
 from crewlet.agents.workspaces.branch import changes_between
-from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
-from crewlet.agents.workspaces.durable import flush_repository, push_options, receive_pack
-from crewlet.agents.workspaces.follow import (
+from crewlet.agents.workspaces.branches.follow import (
     Distance,
     Found,
     Move,
@@ -30,13 +28,20 @@ from crewlet.agents.workspaces.follow import (
     notes_on,
     outdated_note,
 )
+from crewlet.agents.workspaces.branches.markers import added_markers
+from crewlet.agents.workspaces.branches.merged import (
+    MergedWork,
+    copy_glob,
+    copy_name,
+    rewritten_note,
+)
+from crewlet.agents.workspaces.branches.replay import replay
+from crewlet.agents.workspaces.clone import HEADS, TAGS, BareClone
+from crewlet.agents.workspaces.durable import flush_repository, push_options, receive_pack
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.index import Index
 from crewlet.agents.workspaces.locks import remove_stale_locks
 from crewlet.agents.workspaces.lost import Split
-from crewlet.agents.workspaces.markers import added_markers
-from crewlet.agents.workspaces.merged import MergedWork, copy_glob, copy_name, rewritten_note
-from crewlet.agents.workspaces.replay import replay
 from crewlet.agents.workspaces.snapshot import SNAPSHOT, Snapshot
 from crewlet.agents.workspaces.tree import (
     LFS,

@@ -17,9 +17,9 @@ import structlog
 
 from actors import syscalls
 from actors.ports import Clock
-from crewlet.agents.workspaces.caches import Caches
 from crewlet.agents.workspaces.checkout import LOST, SAVED
 from crewlet.agents.workspaces.clone import DISTRUSTED
+from crewlet.agents.workspaces.sandbox.caches import Caches
 from crewlet.agents.workspaces.tree import remove_tree
 from crewlet.common import disk
 

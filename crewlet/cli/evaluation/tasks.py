@@ -79,7 +79,7 @@ def _changed_items(found: Found) -> list[str]:
 
 def _holds(source: str, condition: str) -> bool:
     """Run a model's code in a closed sandbox. Code that exits early prints nothing, so it fails."""
-    from crewlet.agents.workspaces.sandbox import confined
+    from crewlet.agents.workspaces.sandbox.confinement import confined
 
     python = [sys.executable, "-I", "-S", "-"]
     argv = confined(python, writable=(), readable=(), hidden=())

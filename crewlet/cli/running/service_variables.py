@@ -7,7 +7,7 @@ import re
 from typing import Final
 
 from crewlet.agents.processes.environment import absolute_path, child_environment
-from crewlet.agents.workspaces import toolchains
+from crewlet.agents.workspaces.sandbox import toolchains
 from crewlet.common import network
 from crewlet.company import env_file
 

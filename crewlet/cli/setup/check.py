@@ -111,7 +111,7 @@ def check(
 
 
 def _notes(company: Company, folder: Path, settings: NodeSettings | None) -> list[str]:
-    from crewlet.agents import environment_notes, tool_notes
+    from crewlet.agents.advice import environment_notes, tool_notes
     from crewlet.features.people.outsiders import settings as outsiders
 
     return [

@@ -22,7 +22,7 @@ from crewlet.agents.models.scripted import ScriptedModel, standing_in
 from crewlet.agents.tools.folders import wants_checkout
 from crewlet.agents.turn_workspace import open_workspace, spec_of
 from crewlet.agents.workspaces.bases import copy_bases
-from crewlet.agents.workspaces.toolchains import search_path
+from crewlet.agents.workspaces.sandbox.toolchains import search_path
 from crewlet.broker.memory import MemoryBroker
 from crewlet.cli.common.output import note
 from crewlet.cli.setup.data_place import how_to_move, temporary_data, unusual_names

@@ -144,7 +144,7 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
     if team.handler == "codex":
         yield "Codex needs an API key here; a ChatGPT plan does not work"
     if team.repo or team.handler != "agent":
-        from crewlet.agents.workspaces.sandbox import require
+        from crewlet.agents.workspaces.sandbox.confinement import require
 
         try:
             require(otherwise=team.workspace.edit_for_no_sandbox)

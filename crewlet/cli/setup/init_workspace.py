@@ -19,8 +19,8 @@ from actors import syscalls
 from actors.system import SystemClock
 from crewlet.agents.workspaces.credentials import credentials, with_token_advice
 from crewlet.agents.workspaces.git import GitFailed, git
-from crewlet.agents.workspaces.mirrors import UserMirrors
-from crewlet.agents.workspaces.toolchains import PROJECT_BIN
+from crewlet.agents.workspaces.sandbox.mirrors import UserMirrors
+from crewlet.agents.workspaces.sandbox.toolchains import PROJECT_BIN
 from crewlet.cli.common.output import note
 from crewlet.cli.common.terminal import visible
 from crewlet.cli.setup.init_team import GIT_TOKEN, NEW_BASE, files_of

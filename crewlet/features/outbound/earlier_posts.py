@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Final
 
-from crewlet.agents.threads import Post, Thread, ThreadUnreadable
+from crewlet.agents.trust.threads import Post, Thread, ThreadUnreadable
 from crewlet.common.redaction import redacted
 from crewlet.company.sections.answers import ACCOUNTS
 from crewlet.features.outbound.failure import PostFailed

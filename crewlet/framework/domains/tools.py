@@ -12,7 +12,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from crewlet.agents.long_results import PAGE_CHARS
+from crewlet.agents.calls.long_results import PAGE_CHARS
 from crewlet.common.redaction import redacted_data
 from crewlet.company.sections.tool_settings import PRIVATE, is_for_insiders
 from crewlet.framework.domains.calls import (

@@ -11,7 +11,7 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from crewlet.agents import environment_notes, tool_notes
+from crewlet.agents.advice import environment_notes, tool_notes
 from crewlet.agents.context_size import FIX_SMALL, SMALL_CONTEXT
 from crewlet.agents.handlers.check_file import check_references
 from crewlet.agents.models.model import PROBE, Model
@@ -22,9 +22,9 @@ from crewlet.agents.workspaces.bases import find_base, kept_base
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.credentials import credentials, with_token_advice
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
-from crewlet.agents.workspaces.mirrors import UserMirrors
 from crewlet.agents.workspaces.repository import is_checkout, try_push
-from crewlet.agents.workspaces.sandbox import why_unavailable
+from crewlet.agents.workspaces.sandbox.confinement import why_unavailable
+from crewlet.agents.workspaces.sandbox.mirrors import UserMirrors
 from crewlet.agents.workspaces.service import clone_path, must_push, url_of
 from crewlet.common import redaction
 from crewlet.common.wording import argument

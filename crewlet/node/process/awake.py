@@ -14,7 +14,7 @@ import structlog
 from actors import syscalls
 from actors.machines.retry_policy import Backoff
 from crewlet.agents.processes.environment import child_environment
-from crewlet.agents.runaway import has_commands
+from crewlet.agents.stops.runaway import has_commands
 from crewlet.node.node import Node
 from crewlet.turns.outages.rules import SETUP, Outage
 from crewlet.turns.running import SeatTally

@@ -19,7 +19,7 @@ import structlog
 from actors.fleet.lease import SeatLease
 from actors.ports import Clock, NoMailbox
 from crewlet import topics
-from crewlet.agents.insiders import from_insiders
+from crewlet.agents.trust.insiders import from_insiders
 from crewlet.broker.letter_reads import event_of, head_of, letters_after, place_of
 from crewlet.broker.port import CompanyBroker, DeadLetter, Subscription
 from crewlet.broker.queue import Publisher

@@ -16,7 +16,7 @@ import psutil
 from actors.admin import Refused
 from actors.syscalls import shares_pid_namespace
 from crewlet.agents.processes.owners import has_process, turn_of
-from crewlet.agents.workspaces.sandbox import MARK
+from crewlet.agents.workspaces.sandbox.confinement import MARK
 from crewlet.company import Company
 from crewlet.company.derived import once_per_revision
 from crewlet.company.sections.tool_settings import PRIVATE

@@ -22,10 +22,10 @@ import structlog
 import yaml
 
 from actors.system import run_virtual
+from crewlet.agents.calls.session import AgentSession
 from crewlet.agents.conversation.compaction import SUMMARISE
 from crewlet.agents.conversation.log_store import encoded
 from crewlet.agents.conversation.transcripts.transcript import Transcript
-from crewlet.agents.session import AgentSession
 from crewlet.events import Trace
 from crewlet.testing import ScriptedModel, Step, company
 from tests.defaults.acme import KEY, Acme, init

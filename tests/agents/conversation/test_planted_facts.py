@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from crewlet.agents import session
+from crewlet.agents.calls import session
 from crewlet.errors import StoreUnavailable
 from tests.agents.conversation.talks import DAY_S, GAP, HOUR_S, LOOK_S, call, play
 from tests.agents.loop.rig import unfenced

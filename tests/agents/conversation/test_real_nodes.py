@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from crewlet.agents.session import AgentSession
+from crewlet.agents.calls.session import AgentSession
 from tests.agents.conversation.costs import measure
 from tests.agents.conversation.talks import GAP, document
 from tests.agents.loop.rig import unfenced

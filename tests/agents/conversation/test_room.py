@@ -7,12 +7,12 @@ from unittest.mock import patch
 import pytest
 
 from actors.system import run_virtual
+from crewlet.agents.calls.session import AgentSession
 from crewlet.agents.conversation.memory.dialogue import bytes_of
 from crewlet.agents.conversation.memory.kept import gap_in
 from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.agents.conversation.memory.room import affordable_bytes
 from crewlet.agents.conversation.rows import End, Said
-from crewlet.agents.session import AgentSession
 from crewlet.company import parse_company
 from crewlet.testing import ScriptedModel, Step, company
 from tests.agents.conversation.costs import words

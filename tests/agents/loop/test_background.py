@@ -9,7 +9,7 @@ from crewlet.agents import handler
 from crewlet.agents.conversation.memory import background
 from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.agents.conversation.transcripts.service import logs_of
-from crewlet.agents.threads import Post
+from crewlet.agents.trust.threads import Post
 from tests.doubles import Vendor
 from tests.features.outbound import scene as hooks
 from tests.features.work.wakes.scene import in_scene

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from crewlet.agents.models.markup import calls_in, is_call_markup
+from crewlet.agents.models.answers.markup import calls_in, is_call_markup
 from crewlet.company import parse_company
 from crewlet.features.coding.tools.briefing import state_told
 from crewlet.framework.domains.replies import for_model

@@ -7,11 +7,11 @@ import json
 import pytest
 
 from crewlet.agents import prompt
-from crewlet.agents.calls import repeated_call
+from crewlet.agents.calls.making import repeated_call
+from crewlet.agents.calls.session import REPLAYED, UNKNOWN
 from crewlet.agents.conversation.compaction import MAX_IMAGES
 from crewlet.agents.conversation.memory.history import HAS_RESULTS
 from crewlet.agents.conversation.memory.log_state import NO_IMAGES
-from crewlet.agents.session import REPLAYED, UNKNOWN
 from crewlet.company import Company
 from crewlet.turn import Abandon, Ack, Nak
 from tests.agents.loop.rig import Rig

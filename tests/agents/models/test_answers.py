@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from actors.system import run_virtual
-from crewlet.agents.models.streams import EventReader
+from crewlet.agents.models.answers.streams import EventReader
 from tests.agents.models.rig import asking, chain_of, company_of, running
 from tests.doubles import Failure, Vendor
 

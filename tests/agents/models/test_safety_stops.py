@@ -10,7 +10,7 @@ import pytest
 from crewlet.agents.gateway import providers
 from crewlet.agents.gateway.requests import UsageReader
 from crewlet.agents.models.exceptions import safety_stop_in
-from crewlet.agents.safety_stop import Stop, ends
+from crewlet.agents.stops.safety_stop import Stop, ends
 from crewlet.company import parse_company
 from crewlet.errors import TaskFailed
 from crewlet.turn import TurnEvent

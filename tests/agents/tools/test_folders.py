@@ -9,7 +9,7 @@ import pytest
 
 from crewlet.agents.tools import turn_call
 from crewlet.agents.tools.folders import Folders
-from crewlet.agents.workspaces.sandbox import why_unavailable
+from crewlet.agents.workspaces.sandbox.confinement import why_unavailable
 from crewlet.company import parse_company
 from crewlet.turns.contract.turn import Turn
 from tests.agents.tools.servers import (

@@ -8,7 +8,7 @@ import json
 import pytest
 from mcp import types
 
-from crewlet.agents.masks import MASK_NOTICE
+from crewlet.agents.calls.masks import MASK_NOTICE
 from crewlet.agents.tools.results import result_of
 from crewlet.common import redaction
 from crewlet.turns.contract.tool import Tool

@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
+from crewlet.agents.calls.session import agent_session
 from crewlet.agents.models.reply import Call
-from crewlet.agents.session import agent_session
 from crewlet.broker.memory import MemoryBroker
 from crewlet.node.doctor.findings import Finding
 from crewlet.node.verbs import dispatcher

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from crewlet.agents.workspaces.sandbox import why_unavailable
+from crewlet.agents.workspaces.sandbox.confinement import why_unavailable
 from tests.agents.workspaces.git_server import serving
 
 needs_bwrap = pytest.mark.skipif(

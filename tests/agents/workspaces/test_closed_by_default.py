@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from crewlet.agents.turn_workspace import has_sandbox
-from crewlet.agents.workspaces import sandbox
+from crewlet.agents.workspaces.sandbox import confinement as sandbox
 from crewlet.company import check_text, parse_company
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked

@@ -13,7 +13,7 @@ import pytest
 
 from crewlet.agents.gateway import relay
 from crewlet.agents.processes import process_group
-from crewlet.agents.workspaces.sandbox import confined, existing
+from crewlet.agents.workspaces.sandbox.confinement import confined, existing
 from tests.agents.workspaces.conftest import needs_bwrap, sh
 
 pytestmark = pytest.mark.real

@@ -6,7 +6,7 @@ import os
 import pytest
 
 from actors.system import SystemClock
-from crewlet.agents.workspaces.caches import Caches
+from crewlet.agents.workspaces.sandbox.caches import Caches
 from crewlet.features.landing.checks.git import cache as check_cache
 from tests.agents.workspaces.conftest import needs_bwrap, sh
 from tests.agents.workspaces.test_model_seat import Seat

@@ -10,7 +10,7 @@ import subprocess
 import pytest
 
 from crewlet import Node
-from crewlet.agents.workspaces.sandbox import confined
+from crewlet.agents.workspaces.sandbox.confinement import confined
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.errors import SeatBlocked

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from crewlet.agents.workspaces.markers import added_markers
+from crewlet.agents.workspaces.branches.markers import added_markers
 from crewlet.agents.workspaces.tree import Tree
 from tests.agents.workspaces.conftest import person
 

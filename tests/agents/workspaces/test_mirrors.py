@@ -16,7 +16,7 @@ import uvloop
 
 from benchmarks.task_projects import HOST
 from crewlet.agents.gateway.mirror import login_for
-from crewlet.agents.workspaces.mirrors import (
+from crewlet.agents.workspaces.sandbox.mirrors import (
     FILE_VARIABLES,
     VARIABLES,
     Mirror,

@@ -9,7 +9,7 @@ import tempfile
 import pytest
 
 from crewlet import Node
-from crewlet.agents import runaway
+from crewlet.agents.stops import runaway
 from crewlet.company import parse_company
 from tests.agents.programs.company import until
 from tests.agents.workspaces.conftest import needs_bwrap, person

@@ -13,7 +13,7 @@ from actors import syscalls
 from actors.system import SystemClock
 from benchmarks.task_projects import HOST, serving
 from crewlet.agents.gateway import tunnel
-from crewlet.agents.workspaces import caches, toolchains
+from crewlet.agents.workspaces.sandbox import caches, toolchains
 from tests.agents.workspaces.conftest import needs_bwrap, person, sh
 from tests.agents.workspaces.test_model_seat import Seat
 from tests.agents.workspaces.test_reported_work import COMMIT, PUSH, lines, run

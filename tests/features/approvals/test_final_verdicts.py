@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from crewlet.agents.asked_calls import AskedCalls
+from crewlet.agents.calls.asked_calls import AskedCalls
 from crewlet.agents.handler import Agent
 from crewlet.agents.tools.toolbox import Toolbox
 from crewlet.company import parse_company

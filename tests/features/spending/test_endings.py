@@ -14,8 +14,8 @@ from crewlet.agents.gateway import providers
 from crewlet.agents.gateway.meter import Allowance, Meter
 from crewlet.agents.gateway.model import ModelRoute, Provider
 from crewlet.agents.models import ModelChain
+from crewlet.agents.models.answers.streams import EventReader
 from crewlet.agents.models.reply import Usage
-from crewlet.agents.models.streams import EventReader
 from crewlet.agents.services import agents_of
 from crewlet.features.knowledge.vectors.embedder import NotEmbedded, TextRefused
 from crewlet.features.knowledge.vectors.endpoint import EndpointEmbedder

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from crewlet.agents.calls.session import _Request
 from crewlet.agents.conversation.log_store import FencedValues
 from crewlet.agents.conversation.transcripts import listing, service, sweeper
 from crewlet.agents.conversation.transcripts.service import Transcripts
-from crewlet.agents.session import _Request
 from crewlet.broker.memory.store import Shelf
 from tests.mutants.mutant import Patches, Tier
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from crewlet.agents import session, write_rules
+from crewlet.agents.calls import session, write_rules
 from crewlet.agents.gateway import closed_sandbox
 from crewlet.agents.processes import environment
 from crewlet.agents.workspaces.service import Workspaces

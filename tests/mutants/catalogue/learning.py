@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from crewlet.agents import exposure
-from crewlet.agents.session import AgentSession
+from crewlet.agents.calls.session import AgentSession
+from crewlet.agents.trust import exposure
 from crewlet.features.knowledge.learning import teaching
 from crewlet.features.knowledge.learning.episodes import Episodes
 from tests.mutants.mutant import Patches, Tier

@@ -6,8 +6,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from crewlet.agents import session
-from crewlet.agents.write_rules import Make, decide_write
+from crewlet.agents.calls import session
+from crewlet.agents.calls.write_rules import Make, decide_write
 from crewlet.storage.statelog.surfaces import SURFACES
 from tests.mutants.mutant import Patches, Tier
 

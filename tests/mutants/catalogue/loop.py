@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from crewlet.agents import calls, loop
+from crewlet.agents import loop
+from crewlet.agents.calls import making as calls
+from crewlet.agents.calls.session import _Request
 from crewlet.agents.conversation import compaction
 from crewlet.agents.conversation.memory import background, dialogue, folding, history, kept, orders
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
-from crewlet.agents.session import _Request
 from crewlet.framework.domains import tools
 from tests.mutants.mutant import Patches, Tier
 

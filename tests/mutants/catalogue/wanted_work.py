@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from crewlet.agents.workspaces import merged
+from crewlet.agents.workspaces.branches import merged
 from crewlet.features.landing.checks import by_hand, moves, repositories
 from crewlet.features.landing.checks.git import own_work
 from crewlet.features.landing.checks.judging import undoing

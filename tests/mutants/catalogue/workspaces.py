@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import functools
 
-from crewlet.agents import runaway, secrets, turn_workspace
+from crewlet.agents import secrets, turn_workspace
 from crewlet.agents.gateway import closed_sandbox, git, turn_gateway
+from crewlet.agents.stops import runaway
 from crewlet.agents.workspaces import checkout, locks, written_files
 from crewlet.company import hosts
 from crewlet.features.coding.tools import feature, files

@@ -7,7 +7,7 @@ import subprocess
 
 import httpx2
 
-from crewlet.agents.workspaces.sandbox import confined
+from crewlet.agents.workspaces.sandbox.confinement import confined
 from crewlet.cli.evaluation import repository
 from crewlet.cli.evaluation.tasks import ITEMS, PAGE_TITLE, Found
 

@@ -6,7 +6,7 @@ from itertools import pairwise
 import pytest
 
 from crewlet import topics
-from crewlet.agents.session import agent_session
+from crewlet.agents.calls.session import agent_session
 from crewlet.broker.queue import publisher
 from crewlet.events import Event, Trace, types
 from crewlet.events.phases import Spend

@@ -22,7 +22,7 @@ from crewlet.agents.conversation.memory.kept import MAX_BYTES, gap_in
 from crewlet.agents.conversation.memory.log_state import EXPOSED, LogState, shortened
 from crewlet.agents.conversation.rows import Note, Row, Said
 from crewlet.agents.prompt import words_text
-from crewlet.agents.threads import Post, ReadThread, Thread, ThreadUnreadable
+from crewlet.agents.trust.threads import Post, ReadThread, Thread, ThreadUnreadable
 from crewlet.events import types
 from crewlet.sources.chats import CHATS
 from crewlet.sources.native import TRACKER, is_native

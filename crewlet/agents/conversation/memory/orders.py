@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.agents.conversation.memory.history import mark_of
 from crewlet.agents.conversation.rows import Message, Note
-from crewlet.agents.exposure import OPENINGS, message_in
-from crewlet.agents.threads import Thread
+from crewlet.agents.trust.exposure import OPENINGS, message_in
+from crewlet.agents.trust.threads import Thread
 from crewlet.company import Company
 from crewlet.inbound.quotes import own_words
 from crewlet.sources.native import COMMENT_NUMBER, TRACKER

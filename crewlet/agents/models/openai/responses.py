@@ -11,8 +11,9 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
+from crewlet.agents.models.answers.finish import finish_of
+from crewlet.agents.models.answers.streams import Listener
 from crewlet.agents.models.errors import cut, error_inside
-from crewlet.agents.models.finish import finish_of
 from crewlet.agents.models.openai.wire import (
     IMAGES,
     REASONING_ITEMS,
@@ -30,7 +31,6 @@ from crewlet.agents.models.openai.wire import (
 )
 from crewlet.agents.models.reply import Json, ModelError
 from crewlet.agents.models.schemas import fitted
-from crewlet.agents.models.streams import Listener
 from crewlet.company.model_names import thinks_by_default
 from crewlet.company.sections.endpoint import ModelEndpoint
 

@@ -13,13 +13,13 @@ from typing import Any, Final, assert_never
 import msgspec
 from msgspec import Struct
 
+from crewlet.agents.models.answers.finish import CONTEXT_FULL, broken_off, deciding, finish_of
+from crewlet.agents.models.answers.markup import calls_in
+from crewlet.agents.models.answers.streams import Listener, extend
+from crewlet.agents.models.answers.thinking import without_thinking
 from crewlet.agents.models.errors import FIX_LONG, cut, error_inside
-from crewlet.agents.models.finish import CONTEXT_FULL, broken_off, deciding, finish_of
-from crewlet.agents.models.markup import calls_in
 from crewlet.agents.models.reply import Call, Json, ModelError, ModelReply, Usage, count_at, decoded
 from crewlet.agents.models.schemas import fitted
-from crewlet.agents.models.streams import Listener, extend
-from crewlet.agents.models.thinking import without_thinking
 from crewlet.company.model_names import family_of
 from crewlet.company.sections.endpoint import ModelEndpoint
 

@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from msgspec import structs
 
-from crewlet.agents.insiders import from_insiders
 from crewlet.agents.prompt import Told
 from crewlet.agents.services import agents_of
+from crewlet.agents.trust.insiders import from_insiders
 from crewlet.agents.turn_workspace import (
     enter_workspace,
     has_workspace,
@@ -125,7 +125,7 @@ class Coding:
 
     async def told(self, turn: Turn) -> Told:
         """Tell a model or a program the state of its checkout. Programs find their own files."""
-        from crewlet.agents.session import agent_session  # most handlers never need it
+        from crewlet.agents.calls.session import agent_session  # most handlers never need it
 
         if (workspace := open_workspace(turn)) is None:
             return Told()
@@ -185,7 +185,7 @@ class Coding:
 @asynccontextmanager
 async def _cache_for(turn: Turn) -> AsyncIterator[Path | None]:
     """Give the open workspace its seat's cache, unless an outsider could plant a package there."""
-    from crewlet.agents.session import agent_session  # most handlers never need it
+    from crewlet.agents.calls.session import agent_session  # most handlers never need it
 
     agents = agents_of(turn)
     workspace = open_workspace(turn)

@@ -12,7 +12,7 @@ from difflib import unified_diff
 from pathlib import Path
 from typing import Final
 
-from crewlet.agents.masks import MASK_NOTICE
+from crewlet.agents.calls.masks import MASK_NOTICE
 from crewlet.common import disk
 from crewlet.common.redaction import HIDDEN, redacted_for_storage
 from crewlet.common.wording import counted

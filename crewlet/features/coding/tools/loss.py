@@ -23,7 +23,7 @@ def loss_in(turn: Turn, log: ConversationLog) -> str:
 
 async def keep_loss(turn: Turn) -> None:
     """The workspace has it for one attempt only, which an outage of the model may end."""
-    from crewlet.agents.session import agent_session  # most handlers never need it
+    from crewlet.agents.calls.session import agent_session  # most handlers never need it
 
     if (workspace := open_workspace(turn)) is not None and workspace.loss:
         log = (await agent_session(turn)).log

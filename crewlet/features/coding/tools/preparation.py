@@ -14,10 +14,10 @@ from msgspec import Struct, structs
 from crewlet.agents.job import job_of
 from crewlet.agents.processes.run import Ended
 from crewlet.agents.services import agents_of
-from crewlet.agents.workspaces import toolchains
-from crewlet.agents.workspaces.caches import digest_of_packages
 from crewlet.agents.workspaces.checkout import SET_UP, Checkout, Fetched
 from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.sandbox import toolchains
+from crewlet.agents.workspaces.sandbox.caches import digest_of_packages
 from crewlet.agents.workspaces.tree import Damaged, remove_tree
 from crewlet.errors import SeatBlocked
 from crewlet.features.coding.tools.shell import Shell, last_words, output_of

@@ -9,14 +9,14 @@ from typing import Final
 import msgspec
 from msgspec import Struct, structs
 
+from crewlet.agents.calls.session import agent_session
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.conversation.memory.log_state import LogState, calls_of
 from crewlet.agents.conversation.rows import Note
-from crewlet.agents.session import agent_session
 from crewlet.agents.turn_workspace import spec_of
+from crewlet.agents.workspaces.branches.push_rule import allows_push
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import GitFailed
-from crewlet.agents.workspaces.push_rule import allows_push
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.company.sections.workspace import WorkspaceSpec

@@ -11,15 +11,15 @@ from typing import Final, Literal
 from msgspec import structs
 
 from actors import syscalls
+from crewlet.agents.calls.long_results import call_for
 from crewlet.agents.gateway.relay import request_for
 from crewlet.agents.job import Job, job_of
-from crewlet.agents.long_results import call_for
 from crewlet.agents.processes.environment import absolute_path, child_environment
 from crewlet.agents.processes.run import Ended, run_process
 from crewlet.agents.processes.stderr import JAVA_NOISE
-from crewlet.agents.runaway import KILLED, watched
+from crewlet.agents.stops.runaway import KILLED, watched
 from crewlet.agents.turn_workspace import sandboxed
-from crewlet.agents.workspaces.toolchains import PROJECT_BIN, tool_variables
+from crewlet.agents.workspaces.sandbox.toolchains import PROJECT_BIN, tool_variables
 from crewlet.common.redaction import known_secrets, redacted_for_storage
 from crewlet.features.coding.tools.files import MAX_CHARS, masked
 from crewlet.features.coding.tools.spare import Spare, plan_of

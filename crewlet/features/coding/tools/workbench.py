@@ -9,13 +9,13 @@ from typing import Any, Final
 import msgspec
 from msgspec import structs
 
-from crewlet.agents.long_results import name_of
-from crewlet.agents.masks import lines_with_mask
+from crewlet.agents.calls.long_results import name_of
+from crewlet.agents.calls.masks import lines_with_mask
 from crewlet.agents.services import agents_of
+from crewlet.agents.workspaces.branches.push_rule import allows_push
 from crewlet.agents.workspaces.checkout import Behind
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import GitFailed
-from crewlet.agents.workspaces.push_rule import allows_push
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.company.sections.workspace import WorkspaceSpec

@@ -11,13 +11,13 @@ from msgspec import Struct, structs
 
 from crewlet.agents import prompt
 from crewlet.agents.builtin_tools import definition_of
+from crewlet.agents.calls.session import AgentSession, agent_session, remarks_on
 from crewlet.agents.conversation.memory.history import hint, progress_in, request_messages, text_of
 from crewlet.agents.conversation.memory.log_state import tool_message
 from crewlet.agents.limits import LAST_ANSWER_AT, Limits, Progress
 from crewlet.agents.models import ModelChain
-from crewlet.agents.models.markup import is_call_markup
+from crewlet.agents.models.answers.markup import is_call_markup
 from crewlet.agents.models.reply import Call, Json, ModelError, ModelReply
-from crewlet.agents.session import AgentSession, agent_session, remarks_on
 from crewlet.company.sections.agent import AgentSpec
 from crewlet.company.sections.models import ModelSpec
 from crewlet.errors import SeatBlocked

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from actors.admin import Refused
 from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
-from crewlet.agents.exposure import words_of_verdict
+from crewlet.agents.trust.exposure import words_of_verdict
 from crewlet.company import Company
 from crewlet.features.knowledge.learning.lesson import (
     MAX_KEY,
@@ -165,7 +165,7 @@ class TurnLessons:
         ]
         if not times:
             return
-        from crewlet.agents.session import agent_session  # most handlers never need it
+        from crewlet.agents.calls.session import agent_session  # most handlers never need it
 
         log = (await agent_session(turn)).log
         start = log.state.start
@@ -211,7 +211,7 @@ class TurnLessons:
         return ToolResult("Forgotten." if row.active is None else PROPOSED)
 
     async def _change(self, turn: Turn, key: str, new: Version) -> tuple[Lesson, bool]:
-        from crewlet.agents.session import agent_session
+        from crewlet.agents.calls.session import agent_session
 
         company = self._host.company()
         handle = turn.seat.handle
@@ -250,8 +250,8 @@ def _reads_unseen(company: Company, handle: str) -> bool:
 def _cached_since(turn: Turn) -> datetime | None:
     """The start of the first turn that the request has whole. A tool that appeared after it would
     end the provider's cache, and make the model's earlier reasoning invalid."""
+    from crewlet.agents.calls.session import AgentSession
     from crewlet.agents.conversation.memory.folding import whole_since
-    from crewlet.agents.session import AgentSession
 
     session = state_of(turn).session
     if not isinstance(session, AgentSession) or (start := session.log.state.start) is None:

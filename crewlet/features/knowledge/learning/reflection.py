@@ -13,7 +13,7 @@ from msgspec import structs
 
 from actors.admin import Refused
 from actors.failpoints import reached
-from crewlet.agents.insiders import RUN_EVENTS
+from crewlet.agents.trust.insiders import RUN_EVENTS
 from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import Event
 from crewlet.events.bodies import (

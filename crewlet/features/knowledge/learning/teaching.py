@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from crewlet.agents.exposure import OPENINGS, message_in
+from crewlet.agents.trust.exposure import OPENINGS, message_in
 from crewlet.company import Company, Seat
 from crewlet.features.knowledge.learning.lesson import MAX_TEXT, one_line
 from crewlet.inbound.quotes import own_words

@@ -12,9 +12,9 @@ from crewlet.agents.conversation.rows import Events, Start
 from crewlet.agents.conversation.transcripts.listing import turns_back
 from crewlet.agents.conversation.transcripts.service import Transcripts
 from crewlet.agents.conversation.turn_steps import steps_of
-from crewlet.agents.exposure import words_in
-from crewlet.agents.insiders import RUN_EVENTS
 from crewlet.agents.prompt import has_data
+from crewlet.agents.trust.exposure import words_in
+from crewlet.agents.trust.insiders import RUN_EVENTS
 from crewlet.events.bodies import TurnCompleted
 from crewlet.features.knowledge.learning.signals import Record, calls_in
 from crewlet.features.knowledge.learning.teaching import without_teachings

@@ -7,9 +7,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from crewlet.agents.workspaces.branches.merged import MergedWork
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import GitFailed
-from crewlet.agents.workspaces.merged import MergedWork
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.keeper import Keeper
 from crewlet.features.landing.checks.machine import inputs, sentences

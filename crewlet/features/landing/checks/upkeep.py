@@ -16,9 +16,9 @@ from typing import Final
 import structlog
 
 from crewlet.agents.workspaces.bases import keep_base
+from crewlet.agents.workspaces.branches.merged import MergedWork
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import GitFailed
-from crewlet.agents.workspaces.merged import MergedWork
 from crewlet.agents.workspaces.repository import Repository, is_checkout
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.coordination.store import LANDINGS

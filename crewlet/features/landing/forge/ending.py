@@ -9,8 +9,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from crewlet.agents.workspaces.branch import changes_between
+from crewlet.agents.workspaces.branches.merged import MergedWork
 from crewlet.agents.workspaces.clone import HEADS
-from crewlet.agents.workspaces.merged import MergedWork
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.git.work import work_on
 from crewlet.features.landing.checks.machine import sentences

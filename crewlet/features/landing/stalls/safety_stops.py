@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from crewlet.agents import safety_stop
+from crewlet.agents.stops import safety_stop
 from crewlet.common.wording import argument
 from crewlet.features.landing.checks.people.items import ItemWriter
 from crewlet.features.work.tracker.progress import CHASE_MARK

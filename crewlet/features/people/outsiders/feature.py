@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from crewlet.agents.insiders import from_insiders
 from crewlet.agents.prompt import Told
+from crewlet.agents.trust.insiders import from_insiders
 from crewlet.features.people.outsiders.first_time import FirstTimes
 from crewlet.features.work.tracker.lookup import strangers_copy
 from crewlet.framework.feature import Host, Parts

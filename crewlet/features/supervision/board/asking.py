@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from crewlet.agents.insiders import from_insiders
+from crewlet.agents.trust.insiders import from_insiders
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.errors import AskRefused, StoreUnavailable
 from crewlet.features.supervision.board.board import Board

@@ -6,8 +6,8 @@ from datetime import datetime
 
 from msgspec.structs import replace
 
+from crewlet.agents.calls.session import AgentSession, events_text
 from crewlet.agents.services import agents_of
-from crewlet.agents.session import AgentSession, events_text
 from crewlet.agents.workspaces.checkout import UNFINISHED
 from crewlet.framework.feature import Host
 from crewlet.turns.context import NodeTurnContext, conversation_in

@@ -11,9 +11,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from actors.tasks import cancel_and_wait
+from crewlet.agents.calls.session import AgentSession
 from crewlet.agents.conversation.memory import orders
 from crewlet.agents.conversation.memory.log_state import EXPOSED
-from crewlet.agents.session import AgentSession
 from crewlet.common.chores import Chore
 from crewlet.errors import StoreUnavailable, TurnStopped
 from crewlet.features.knowledge.learning.teaching import may_teach

@@ -7,8 +7,8 @@ the facts and stores the result.
 
 from __future__ import annotations
 
+from crewlet.agents.calls.session import AgentSession
 from crewlet.agents.conversation.memory.history import progress_in
-from crewlet.agents.session import AgentSession
 from crewlet.events import types
 from crewlet.features.outbound.answer_place import answer_place
 from crewlet.features.outbound.place import notifications

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from crewlet.agents.threads import Post, Thread, ThreadUnreadable
+from crewlet.agents.trust.threads import Post, Thread, ThreadUnreadable
 from crewlet.company import Company
 from crewlet.errors import CrewletError
 from crewlet.framework.domains.seats import is_agent

@@ -7,9 +7,9 @@ from typing import Final
 from msgspec import Struct
 
 from actors.admin import Caller, Refused
+from crewlet.agents.calls.session import AgentSession, events_text
 from crewlet.agents.conversation.memory.log_state import EXPOSED
 from crewlet.agents.prompt import fenced
-from crewlet.agents.session import AgentSession, events_text
 from crewlet.events.ids import new_id
 from crewlet.framework.consent import consents_among
 from crewlet.framework.operation import (

@@ -7,10 +7,10 @@ from typing import Final
 from msgspec import Struct, structs
 
 from actors.admin import Caller, Refused
-from crewlet.agents.briefing import system_prompt
+from crewlet.agents.calls.briefing import system_prompt
+from crewlet.agents.calls.session import AgentSession
 from crewlet.agents.posting import posts_answer
 from crewlet.agents.programs.prompt import role_text
-from crewlet.agents.session import AgentSession
 from crewlet.events import types
 from crewlet.framework.operation import Rows, Verbs
 from crewlet.node.parts import NodeParts

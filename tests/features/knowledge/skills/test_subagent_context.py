@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet.agents.masks import MASK_NOTICE
+from crewlet.agents.calls.masks import MASK_NOTICE
 from crewlet.turns.contract.tool import ToolResult
 from tests.features.knowledge.learning.school import attend, calls, text_of
 

@@ -8,7 +8,7 @@ import pytest
 
 from actors.system import SystemClock
 from crewlet import Node
-from crewlet.agents.workspaces.sandbox import why_unavailable
+from crewlet.agents.workspaces.sandbox.confinement import why_unavailable
 from crewlet.broker.memory import MemoryBroker
 from crewlet.framework.feature import Parts
 from tests.features.landing.checks import shop

@@ -7,8 +7,8 @@ import uuid
 import msgspec
 import pytest
 
-from crewlet.agents.exposure import words_in
-from crewlet.agents.insiders import from_insiders
+from crewlet.agents.trust.exposure import words_in
+from crewlet.agents.trust.insiders import from_insiders
 from crewlet.company import parse_company
 from crewlet.events import Trace
 from crewlet.features.approvals.notify import NotifyHook

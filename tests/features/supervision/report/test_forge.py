@@ -9,7 +9,7 @@ import pytest
 
 from actors.system import LoopClock
 from crewlet import sources
-from crewlet.agents.insiders import _only_insiders_push
+from crewlet.agents.trust.insiders import _only_insiders_push
 from crewlet.company import parse_company
 from crewlet.features.landing.stalls import chaser
 from crewlet.features.outbound import api

@@ -6,7 +6,7 @@ import json
 import pytest
 
 import crewlet
-from crewlet.agents import session
+from crewlet.agents.calls import session
 from crewlet.errors import StoreUnavailable
 from crewlet.features.work.tracker.arguments import Create
 from crewlet.features.work.tracker.operations import create

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from crewlet.agents.insiders import from_insiders
+from crewlet.agents.trust.insiders import from_insiders
 from tests.features.work.wakes.scene import in_scene
 
 ROUTED = """

@@ -8,7 +8,7 @@ from datetime import timedelta
 import httpx2
 import pytest
 
-from crewlet.agents.insiders import from_insiders
+from crewlet.agents.trust.insiders import from_insiders
 from crewlet.events import Trace
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.knowledge.pages import operations as pages

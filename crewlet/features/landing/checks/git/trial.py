@@ -14,10 +14,10 @@ from msgspec import Struct, structs
 from crewlet.agents.job import Job, job_of
 from crewlet.agents.processes.run import Ended
 from crewlet.agents.services import AgentServices
-from crewlet.agents.workspaces.caches import digest_of_packages, stamp_of
 from crewlet.agents.workspaces.checkout import Checkout, Fetched
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.repository import Repository
+from crewlet.agents.workspaces.sandbox.caches import digest_of_packages, stamp_of
 from crewlet.agents.workspaces.service import Workspaces, origin_of
 from crewlet.agents.workspaces.tree import remove_tree
 from crewlet.company.sections.workspace import WorkspaceSpec

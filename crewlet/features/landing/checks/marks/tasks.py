@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Final
 
-from crewlet.agents.insiders import FOLLOW_UPS
+from crewlet.agents.trust.insiders import FOLLOW_UPS
 from crewlet.features.delegation.a2a.events import request_id
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.landing.checks.machine.row import ENDED

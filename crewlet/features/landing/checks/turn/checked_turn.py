@@ -10,10 +10,10 @@ from datetime import timedelta
 import structlog
 from msgspec import structs
 
+from crewlet.agents.calls.session import agent_session
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.conversation.turn_steps import CHECK
 from crewlet.agents.review import reviewed
-from crewlet.agents.session import agent_session
 from crewlet.agents.turn_workspace import has_sandbox
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from crewlet.agents.calls.session import agent_session
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
-from crewlet.agents.session import agent_session
 from crewlet.agents.turn_workspace import open_workspace
 from crewlet.company import Company
 from crewlet.company.sections.workspace import WorkspaceSpec

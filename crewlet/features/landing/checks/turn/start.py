@@ -8,7 +8,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from crewlet.agents.insiders import FOLLOW_UPS, from_insiders
+from crewlet.agents.trust.insiders import FOLLOW_UPS, from_insiders
 from crewlet.agents.turn_workspace import workspace_for
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.service import branches_of, conversation_of

@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Final
 
 from actors import syscalls
-from crewlet.agents.workspaces import mirrors
-from crewlet.agents.workspaces.caches import cache_variables
-from crewlet.agents.workspaces.mirror_settings import use_mirrors
+from crewlet.agents.workspaces.sandbox import mirrors
+from crewlet.agents.workspaces.sandbox.caches import cache_variables
+from crewlet.agents.workspaces.sandbox.mirror_settings import use_mirrors
 from crewlet.company.hosts import MIRRORS, OPEN
 from crewlet.company.sections.workspace import WorkspaceSpec
 

@@ -16,8 +16,20 @@ from msgspec.structs import replace
 
 from actors.failpoints import reached
 from actors.fleet.lease import Fenced
-from crewlet.agents import withheld
-from crewlet.agents.asked_calls import AskedCalls
+from crewlet.agents.calls.asked_calls import AskedCalls
+from crewlet.agents.calls.long_results import READ_MORE, LongResults, name_of
+from crewlet.agents.calls.masks import KEEP_SECRET, MaskedLines
+from crewlet.agents.calls.write_rules import (
+    Make,
+    OverLimit,
+    Replay,
+    ReportUnknown,
+    call_digest,
+    call_limit,
+    decide_write,
+    idempotency_key,
+    max_writes_for,
+)
 from crewlet.agents.conversation.memory import orders
 from crewlet.agents.conversation.memory.background import ISSUE_EDITED, rows_after, rows_before
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
@@ -46,25 +58,13 @@ from crewlet.agents.conversation.rows import (
     Write,
 )
 from crewlet.agents.conversation.transcripts.service import logs_of
-from crewlet.agents.exposure import advice_in, are_trusted, words_in, words_of_verdict
-from crewlet.agents.insiders import from_insiders
-from crewlet.agents.long_results import READ_MORE, LongResults, name_of
-from crewlet.agents.masks import KEEP_SECRET, MaskedLines
 from crewlet.agents.models.reply import Call, decoded
 from crewlet.agents.posting import is_agent_or_program
 from crewlet.agents.prompt import mail_text, words_text
 from crewlet.agents.services import agents_of
-from crewlet.agents.write_rules import (
-    Make,
-    OverLimit,
-    Replay,
-    ReportUnknown,
-    call_digest,
-    call_limit,
-    decide_write,
-    idempotency_key,
-    max_writes_for,
-)
+from crewlet.agents.trust import withheld
+from crewlet.agents.trust.exposure import advice_in, are_trusted, words_in, words_of_verdict
+from crewlet.agents.trust.insiders import from_insiders
 from crewlet.errors import StoreUnavailable, TurnStopped
 from crewlet.events.ids import is_named
 from crewlet.storage.statelog.operation_id import derived_op_id

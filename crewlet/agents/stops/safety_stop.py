@@ -17,9 +17,9 @@ from msgspec import Struct
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION, maker_of_branch, read_state
 from crewlet.agents.conversation.transcripts.service import logs_of
-from crewlet.agents.exposure import message_in, words_of_verdict
-from crewlet.agents.insiders import from_insiders
 from crewlet.agents.services import agents_of
+from crewlet.agents.trust.exposure import message_in, words_of_verdict
+from crewlet.agents.trust.insiders import from_insiders
 from crewlet.agents.workspaces.service import conversation_of
 from crewlet.company import Company
 from crewlet.events import types

@@ -11,17 +11,17 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from crewlet.agents.briefing import Briefing
 from crewlet.agents.builtin_tools import A2A_ASK, ASK_PERSON, REPLY, Ask, Reply, misfit
+from crewlet.agents.calls.briefing import Briefing
+from crewlet.agents.calls.long_results import READ_MORE
+from crewlet.agents.calls.session import UNKNOWN, AgentSession
 from crewlet.agents.conversation.memory.history import mark_of, rounds_in
 from crewlet.agents.conversation.memory.log_state import calls_of, shortened, tool_message
 from crewlet.agents.limits import Progress
-from crewlet.agents.long_results import READ_MORE
 from crewlet.agents.models.errors import cut
 from crewlet.agents.models.reply import Call, Json, decoded
 from crewlet.agents.ports import Approver
 from crewlet.agents.questions import REFUSED, WAITING, Questions
-from crewlet.agents.session import UNKNOWN, AgentSession
 from crewlet.common.wording import ASK_RECEIPT
 from crewlet.turns.context import is_answered_elsewhere, node_context
 from crewlet.turns.contract.decision import Parked

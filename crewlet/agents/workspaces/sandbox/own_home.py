@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from crewlet.agents.workspaces.toolchains import tool_variables
+from crewlet.agents.workspaces.sandbox.toolchains import tool_variables
 from crewlet.company.sections.workspace import WorkspaceSpec
 
 _OF_THE_USERS_HOME: Final = tuple(

@@ -11,13 +11,13 @@ from msgspec import Struct
 
 from crewlet.agents import prompt
 from crewlet.agents.builtin_tools import ask_person_tool, definition_of, tools_for
+from crewlet.agents.calls.session import AgentSession
 from crewlet.agents.conversation.memory.situation import ANSWER, NOTES, NOTES_HEADING, TIME
 from crewlet.agents.conversation.rows import SYSTEM, TOOLS, Note
 from crewlet.agents.models.reply import Json
 from crewlet.agents.ports import Approver
 from crewlet.agents.posting import RESULT_POSTED, posts_answer, posts_result
 from crewlet.agents.services import AgentServices, agents_of
-from crewlet.agents.session import AgentSession
 from crewlet.company.sections.routes import SOURCES
 from crewlet.events import types
 from crewlet.turns.context import conversation_in, is_in_chat

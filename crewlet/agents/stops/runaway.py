@@ -22,8 +22,8 @@ from crewlet.agents.job import Job
 from crewlet.agents.processes.run import run_process
 from crewlet.agents.turn_workspace import sandboxed
 from crewlet.agents.workspaces import written_files
-from crewlet.agents.workspaces.seatbelt import temporary_folders
-from crewlet.agents.workspaces.toolchains import search_path
+from crewlet.agents.workspaces.sandbox.seatbelt import temporary_folders
+from crewlet.agents.workspaces.sandbox.toolchains import search_path
 from crewlet.agents.workspaces.tree import remove_tree
 from crewlet.agents.workspaces.written_files import Kind, Written, size_of, written_since
 from crewlet.broker.server.space import MIB, RESERVE_BYTES, Space

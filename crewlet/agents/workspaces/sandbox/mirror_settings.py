@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from crewlet.agents.workspaces.mirrors import UserMirrors
+from crewlet.agents.workspaces.sandbox.mirrors import UserMirrors
 from crewlet.common import disk, network
 
 
@@ -17,7 +17,9 @@ def use_mirrors(home: Path) -> dict[str, str]:
     if plain:
         variables["PIP_TRUSTED_HOST"] = " ".join(one.inner_url.split("/")[2] for one in plain)
     if any(one.is_relayed for one in found.mirrors if one not in plain):
-        from crewlet.agents.workspaces.authority import certificate  # it imports cryptography
+        from crewlet.agents.workspaces.sandbox.authority import (
+            certificate,  # it imports cryptography
+        )
 
         file = home / ".crewlet-authorities.pem"
         _replace(file, network.authorities() + certificate())

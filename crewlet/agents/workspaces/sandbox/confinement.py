@@ -16,7 +16,7 @@ import structlog
 
 from actors import syscalls
 from crewlet.agents.processes.environment import absolute_path
-from crewlet.agents.workspaces import seatbelt, toolchains
+from crewlet.agents.workspaces.sandbox import seatbelt, toolchains
 from crewlet.common import network
 from crewlet.errors import SeatBlocked
 

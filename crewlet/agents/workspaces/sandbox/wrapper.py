@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from crewlet.agents.workspaces.sandbox import existing
+from crewlet.agents.workspaces.sandbox.confinement import existing
 from crewlet.errors import SeatBlocked
 
 _OF_THE_ENGINE: Final = re.compile(

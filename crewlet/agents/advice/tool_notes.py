@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from crewlet.agents.write_rules import MAX_WRITES
+from crewlet.agents.calls.write_rules import MAX_WRITES
 from crewlet.common.redaction import HIDDEN, MIN_LENGTH, is_secret, is_secret_name
 from crewlet.company import Company, env_file
 from crewlet.company.sections.tools import ToolServerSpec
