@@ -52,7 +52,7 @@ from crewlet.company.sections.models import ModelSpec
 from crewlet.company.sections.routes import Route
 from crewlet.company.sections.search import Embeddings
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.sources.generic_rule import ANYBODY
+from crewlet.sources.generic.rule import ANYBODY
 
 SECTIONS: Final = (
     seats.SECTION,

@@ -13,7 +13,7 @@ from crewlet.inbound.disabled import SENDER_DISABLED
 from crewlet.inbound.recipients import SeatLike, failed_pusher, seat_of
 from crewlet.sources import Notification, native
 from crewlet.sources.chats import CHATS
-from crewlet.sources.generic_rule import PREFIX
+from crewlet.sources.generic.rule import PREFIX
 
 _TALK: Final = ("comment", "note", "pull_request_review.")
 """Parts of the event types that carry only talk: comments and reviews, also edited or deleted."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hmac
 
-from crewlet.sources.generic_rule import Rule
+from crewlet.sources.generic.rule import Rule
 from crewlet.sources.samples import Sample
 from crewlet.sources.signatures import standard_signature
 

@@ -10,10 +10,11 @@ from typing import Any, Final, TypeAlias
 
 from msgspec import Struct
 
-from crewlet.sources import github_rules, gitlab_rules
 from crewlet.sources.chats import CHATS
-from crewlet.sources.generic_rule import Rule
-from crewlet.sources.json_path import parse_path
+from crewlet.sources.generic.json_path import parse_path
+from crewlet.sources.generic.rule import Rule
+from crewlet.sources.github import rules as github_rules
+from crewlet.sources.gitlab import rules as gitlab_rules
 
 Body: TypeAlias = dict[str, Any]
 

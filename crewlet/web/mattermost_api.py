@@ -13,7 +13,7 @@ from crewlet.company.secret import Secret
 from crewlet.sources import fields
 from crewlet.sources.body import loads
 from crewlet.sources.fields import Payload
-from crewlet.sources.mattermost_posts import identifier
+from crewlet.sources.mattermost.posts import identifier
 
 if TYPE_CHECKING:
     import httpx2

@@ -1,4 +1,4 @@
-"""Ask Mattermost's API for what a frame leaves out. See `crewlet.sources.mattermost_posts`."""
+"""Ask Mattermost's API for what a frame leaves out. See `crewlet.sources.mattermost.posts`."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ from typing import Any, Final
 
 import msgspec
 
-from crewlet.sources import fields, mattermost_posts
+from crewlet.sources import fields
 from crewlet.sources.fields import Payload
-from crewlet.sources.mattermost_posts import CONTEXT, POSTED, identifier, inner
+from crewlet.sources.mattermost import posts as mattermost_posts
+from crewlet.sources.mattermost.posts import CONTEXT, POSTED, identifier, inner
 from crewlet.web.mattermost_api import ApiError, MattermostApi
 
 CACHE_S: Final = 300.0

@@ -24,7 +24,7 @@ from crewlet.events import Trace
 from crewlet.sources import fields
 from crewlet.sources.body import DELIVERY
 from crewlet.sources.fields import Payload
-from crewlet.sources.mattermost_posts import CONTEXT, identifier, inner
+from crewlet.sources.mattermost.posts import CONTEXT, identifier, inner
 from crewlet.web.mattermost_api import ApiError, MattermostApi
 from crewlet.web.mattermost_context import FrameContext
 from crewlet.web.mattermost_history import Position, StoredPosition, created, missed_posts, shown

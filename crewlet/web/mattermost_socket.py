@@ -30,7 +30,7 @@ from crewlet.company import MattermostIntegration
 from crewlet.company.secret import Secret
 from crewlet.sources import fields
 from crewlet.sources.body import loads
-from crewlet.sources.mattermost_posts import POSTED, REACTED
+from crewlet.sources.mattermost.posts import POSTED, REACTED
 from crewlet.web.mattermost_feed import LONGEST_WAIT_S, FeedStatus, MattermostFeed, NodeServices
 from crewlet.web.mattermost_feed import PostReceiver as PostReceiver
 

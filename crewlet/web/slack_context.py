@@ -19,7 +19,7 @@ from crewlet.broker.coordination.table import TEXT, StoreTable
 from crewlet.errors import StoreUnavailable
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
-from crewlet.sources.slack_events import ANSWER, CHANNEL_KIND, THREAD, identifier, stamp
+from crewlet.sources.slack.events import ANSWER, CHANNEL_KIND, THREAD, identifier, stamp
 
 TWIN_WAIT_S: Final = 1.0
 """How long the first mention in a channel waits for the `message` event of the same text."""

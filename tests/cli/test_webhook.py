@@ -20,7 +20,7 @@ from crewlet.company.node_file import ApiSettings
 from crewlet.inbound.explain import why_not_woken
 from crewlet.node import Node
 from crewlet.sources import Notification, sample_headers, samples
-from crewlet.sources.generic_rule import Rule, written
+from crewlet.sources.generic.rule import Rule, written
 
 NOW = datetime(2026, 3, 1, tzinfo=UTC)
 RULE = Rule(header="X-S", event="e.kind", conversation="e.id", addressed="to[*].name", body="a[1]")

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from crewlet.sources import Notification, decode, parse
-from crewlet.sources.github_rules import addressed
+from crewlet.sources.github.rules import addressed
 
 OWN = Path(__file__).parent / "fixtures" / "github"
 ROOT = Path(__file__).resolve().parents[2]

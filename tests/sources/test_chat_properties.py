@@ -22,7 +22,7 @@ from oddities import DROP, ODD, ODD_VALUES, mutate, places
 from crewlet import sources
 from crewlet.sources import Notification, Skip, parse
 from crewlet.sources.body import RULE
-from crewlet.sources.generic_rule import PATHS, Rule, written
+from crewlet.sources.generic.rule import PATHS, Rule, written
 from crewlet.sources.skip_reasons import PHRASES
 from tests.clocks import at_most_cpu, within
 

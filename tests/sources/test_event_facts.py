@@ -8,7 +8,7 @@ from chat_payloads import read
 
 from crewlet import sources
 from crewlet.sources.body import RULE
-from crewlet.sources.generic_rule import Rule, written
+from crewlet.sources.generic.rule import Rule, written
 from tests.features.knowledge.learning.school import COMPANY, attend, text_of
 from tests.turns.test_coalesce import comment, digest
 

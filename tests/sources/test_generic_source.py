@@ -16,8 +16,8 @@ from crewlet import sources
 from crewlet.company import check_text, parse_company
 from crewlet.sources import Notification, Skip
 from crewlet.sources.body import RULE
-from crewlet.sources.generic_rule import Rule, written
-from crewlet.sources.json_path import BadPath, parse_path, values
+from crewlet.sources.generic.json_path import BadPath, parse_path, values
+from crewlet.sources.generic.rule import Rule, written
 from crewlet.sources.skip_reasons import PARSER_REFUSED
 
 pytestmark = pytest.mark.slow

@@ -9,7 +9,7 @@ import github_payloads as own
 import pytest
 
 from crewlet.sources import Notification, Skip, parse
-from crewlet.sources.github_rules import FOLLOWED
+from crewlet.sources.github.rules import FOLLOWED
 from crewlet.sources.skip_reasons import PARSER_REFUSED
 
 SHARED_ROWS = own.expected(own.SHARED, "github/") if own.SHARED.is_dir() else {}

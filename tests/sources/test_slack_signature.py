@@ -13,7 +13,7 @@ import pytest
 from crewlet import sources
 from crewlet.sources import Notification, Skip, Unreadable
 from crewlet.sources.body import RECEIVED
-from crewlet.sources.slack import SKEW_S, WINDOW_S
+from crewlet.sources.slack.source import SKEW_S, WINDOW_S
 
 SECRET = b"8f742231b10e8888abcd99yyyzzz85a5"
 BODY = b'{"type": "event_callback"}'

@@ -12,7 +12,7 @@ from vendor_payloads import Delivery
 
 from crewlet.sources import Notification, Skip, parse
 from crewlet.sources.changes import lasting_change
-from crewlet.sources.gitlab_rules import FOLLOWED
+from crewlet.sources.gitlab.rules import FOLLOWED
 from crewlet.sources.skip_reasons import PARSER_REFUSED
 
 OWN = vendors.own()

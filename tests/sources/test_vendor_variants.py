@@ -12,8 +12,8 @@ import pytest
 
 from crewlet import sources
 from crewlet.sources import Notification, Skip
-from crewlet.sources.generic_rule import Rule, written
-from crewlet.sources.gitlab_rules import names as gitlab_names
+from crewlet.sources.generic.rule import Rule, written
+from crewlet.sources.gitlab.rules import names as gitlab_names
 from crewlet.sources.mentions import mentions
 
 BODY = b'{"a": 1}'

@@ -13,15 +13,11 @@ from typing import Any, NamedTuple
 
 from github_payloads import SHARED
 
-from crewlet.sources import (
-    Notification,
-    confluence_rules,
-    gitlab_rules,
-    jira_rules,
-    parse,
-    plane_rules,
-)
+from crewlet.sources import Notification, parse
+from crewlet.sources.atlassian import confluence_rules, jira_rules
 from crewlet.sources.body import PATH_EVENT
+from crewlet.sources.gitlab import rules as gitlab_rules
+from crewlet.sources.plane import rules as plane_rules
 
 OWN = Path(__file__).parent / "fixtures"
 VENDORS = ("gitlab", "jira", "confluence", "plane")

@@ -17,8 +17,8 @@ from crewlet.events import Event, Trace
 from crewlet.events.bodies import ExternalNotification
 from crewlet.sources import Notification, Parsed, parse
 from crewlet.sources.body import RULE
-from crewlet.sources.generic_rule import PREFIX
-from crewlet.sources.generic_rule import written as rule_written
+from crewlet.sources.generic.rule import PREFIX
+from crewlet.sources.generic.rule import written as rule_written
 from crewlet.turns.messages.coalesce import coalesce
 from tests.inbound.inbound_bench import START
 

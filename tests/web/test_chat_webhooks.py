@@ -15,7 +15,7 @@ from structlog.testing import capture_logs
 from web_edge import Node, node, parsed
 
 from crewlet.sources.body import RULE
-from crewlet.sources.generic_rule import Rule, written
+from crewlet.sources.generic.rule import Rule, written
 from tests.clocks import run_on_idle_time
 
 pytestmark = pytest.mark.slow

@@ -24,8 +24,8 @@ from crewlet.agents.workspaces.service import conversation_of
 from crewlet.company import Company
 from crewlet.events import types
 from crewlet.sources import native
-from crewlet.sources.ci import is_failed_run
-from crewlet.sources.generic_rule import PREFIX
+from crewlet.sources.generic.rule import PREFIX
+from crewlet.sources.github.ci import is_failed_run
 from crewlet.sources.registry import contact_kind
 from crewlet.storage.statelog.envelope import OPERATOR
 from crewlet.turns.context import now_of

@@ -10,8 +10,8 @@ from crewlet.company.sections.tool_settings import is_for_insiders
 from crewlet.events import types
 from crewlet.inbound.disabled import SENDER_DISABLED
 from crewlet.inbound.recipients import UNKNOWN_SENDER, CompanyLike
-from crewlet.sources.ci import is_failed_run
-from crewlet.sources.generic_rule import PREFIX
+from crewlet.sources.generic.rule import PREFIX
+from crewlet.sources.github.ci import is_failed_run
 from crewlet.sources.native import FROM_OUTSIDER, is_native
 from crewlet.sources.registry import accounts
 from crewlet.turns.contract.turn import TurnEvent

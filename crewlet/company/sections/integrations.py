@@ -14,8 +14,8 @@ from crewlet.company.reader import SectionValues
 from crewlet.company.scalars import url_fault
 from crewlet.company.secret import Secret, secrets_in
 from crewlet.company.section import CompanySection, Field
-from crewlet.sources.generic_rule import PATHS, PREFIX, Rule
-from crewlet.sources.json_path import BadPath, takes_many
+from crewlet.sources.generic.json_path import BadPath, takes_many
+from crewlet.sources.generic.rule import PATHS, PREFIX, Rule
 
 
 class Integration(Struct, frozen=True, kw_only=True):

@@ -17,7 +17,7 @@ from crewlet.company.section import CompanySection, Field, levels
 from crewlet.company.sections.directory import Directory
 from crewlet.sources import event_names
 from crewlet.sources.chats import CHATS
-from crewlet.sources.generic import EVENT
+from crewlet.sources.generic.source import EVENT
 from crewlet.sources.native import is_native
 
 SOURCES: Final = (

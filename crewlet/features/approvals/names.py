@@ -10,8 +10,9 @@ from crewlet.company import Company, Seat
 from crewlet.events import Event
 from crewlet.features.approvals.grammar import names_in
 from crewlet.inbound.recipients import seat_of
-from crewlet.sources import Notification, mattermost_posts
+from crewlet.sources import Notification
 from crewlet.sources.chats import CHATS
+from crewlet.sources.mattermost import posts as mattermost_posts
 from crewlet.sources.native import NODE
 from crewlet.sources.quoting import ATTACHED_PART
 

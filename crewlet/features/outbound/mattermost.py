@@ -13,7 +13,7 @@ from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.thread import Comment, moment, parsed
 from crewlet.sources import chat, fields
-from crewlet.sources.mattermost_posts import body_of, of_post
+from crewlet.sources.mattermost.posts import body_of, of_post
 
 TYPING_EVERY_S: Final = 4.0
 """By default, Mattermost shows typing for five seconds."""

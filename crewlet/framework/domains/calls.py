@@ -16,7 +16,7 @@ from crewlet.agents.processes.owners import turn_of
 from crewlet.company import Company
 from crewlet.framework.domains.seats import NAMESAKE, is_agent, is_agent_or_program
 from crewlet.framework.people import is_admin, is_local
-from crewlet.sources.generic_rule import ANYBODY
+from crewlet.sources.generic.rule import ANYBODY
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal

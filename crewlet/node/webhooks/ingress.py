@@ -20,7 +20,7 @@ from crewlet.inbound.batch_routing import ParsedDelivery
 from crewlet.inbound.direct import DirectRouter
 from crewlet.inbound.refusals import Refusals
 from crewlet.sources.body import DELIVERY, RECEIVED, RULE
-from crewlet.sources.generic_rule import written
+from crewlet.sources.generic.rule import written
 from crewlet.sources.skip_reasons import ALREADY_ACCEPTED, SOURCE_DISCONNECTED, accepted_before
 from crewlet.web import listening
 from crewlet.web.mattermost_feed import NodeServices

@@ -7,7 +7,8 @@ import pytest
 from crewlet.company import check_text, parse_company
 from crewlet.features.approvals.grammar import Answer, read_answer
 from crewlet.features.approvals.wording import canonical
-from crewlet.sources import adf, plane
+from crewlet.sources import adf
+from crewlet.sources.plane import source as plane
 
 PEOPLE = "{name: Ada, kind: human, manages: [a]}, {name: Bob, kind: human}"
 

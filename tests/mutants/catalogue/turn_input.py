@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from crewlet.agents import prompt
 from crewlet.events import Trace
 from crewlet.node.tasks import dead_letters
-from crewlet.sources import github_text
+from crewlet.sources.github import text as github_text
 from crewlet.turn import Turn
 from crewlet.turns import build as build_turn
 from crewlet.turns import runner as turn_run

@@ -21,10 +21,11 @@ from crewlet.events import types
 from crewlet.features.landing.polling.deliveries import Delivery, seconds
 from crewlet.features.landing.polling.poller import OVERLAP_S
 from crewlet.framework.feature import Host
-from crewlet.sources import fields, github_rules, registry
+from crewlet.sources import fields, registry
 from crewlet.sources.body import Unreadable, field_of, is_form
 from crewlet.sources.fields import Payload
-from crewlet.sources.github import GitHub
+from crewlet.sources.github import rules as github_rules
+from crewlet.sources.github.source import GitHub
 from crewlet.storage.event_store.rows import KEEP_DAYS
 from crewlet.storage.history.arguments import EventsArgs
 

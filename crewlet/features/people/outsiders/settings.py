@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from crewlet.company import Company, Seat
 from crewlet.company.sections.tool_settings import PRIVATE
-from crewlet.sources.generic_rule import PREFIX
+from crewlet.sources.generic.rule import PREFIX
 from crewlet.sources.registry import contact_kind
 
 _GETS = {"all": "{}", "insiders": "the reading {}", "read": "the reading {}"}

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from crewlet.sources.body import RULE
-from crewlet.sources.generic_rule import written
+from crewlet.sources.generic.rule import written
 from tests.features.knowledge.learning.school import COMPANY, attend, calls
 from tests.features.outbound.scene import slack
 from tests.features.outbound.vendors import TOKENS

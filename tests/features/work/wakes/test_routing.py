@@ -16,7 +16,7 @@ from crewlet.features.knowledge.pages.arguments import CreatePage
 from crewlet.features.work.tracker.arguments import ListEdit
 from crewlet.node.console.start_files import company_file
 from crewlet.sources import Notification
-from crewlet.sources.generic import Generic
+from crewlet.sources.generic.source import Generic
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.position import Position
 from crewlet.web import make_app

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from crewlet.sources import fields, gitlab_text
-from crewlet.sources import gitlab_rules as rules
+from crewlet.sources import fields
 from crewlet.sources.body import RECEIVED, header
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
 from crewlet.sources.event_facts import with_facts
 from crewlet.sources.fields import MAX_TEXT, first
+from crewlet.sources.gitlab import rules
+from crewlet.sources.gitlab import text as gitlab_text
 from crewlet.sources.notification import Parsed
 from crewlet.sources.signatures import is_token, signed_standard
 from crewlet.sources.source import Source

@@ -6,9 +6,10 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from crewlet.sources import fields, mattermost_posts
+from crewlet.sources import fields
 from crewlet.sources.body import Unreadable, decode, decode_form, header, is_form
-from crewlet.sources.mattermost_posts import PostReading
+from crewlet.sources.mattermost import posts as mattermost_posts
+from crewlet.sources.mattermost.posts import PostReading
 from crewlet.sources.notification import Notification, Parsed, Reply, Skip, Verdict
 from crewlet.sources.signatures import is_token, without_tokens
 from crewlet.sources.skip_reasons import PARSER_REFUSED

@@ -10,7 +10,7 @@ import msgspec
 
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
-from crewlet.sources.github_rules import THREADS
+from crewlet.sources.github.rules import THREADS
 
 _OPENING: Final = timedelta(seconds=2)
 """A change by the author within this time of an item's creation is part of opening it."""

@@ -6,11 +6,14 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from crewlet.sources import fields, github_acts, github_rules, github_text
+from crewlet.sources import fields
 from crewlet.sources.body import header
 from crewlet.sources.compose import UNKNOWN, bounded, each_once, kind_of, refused
 from crewlet.sources.event_facts import with_facts
 from crewlet.sources.fields import Payload
+from crewlet.sources.github import acts as github_acts
+from crewlet.sources.github import rules as github_rules
+from crewlet.sources.github import text as github_text
 from crewlet.sources.mentions import Names
 from crewlet.sources.notification import Notification, Parsed, Verdict
 from crewlet.sources.signatures import signed

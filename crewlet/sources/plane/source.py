@@ -7,14 +7,15 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from crewlet.sources import fields, plane_html
-from crewlet.sources import plane_rules as rules
+from crewlet.sources import fields
 from crewlet.sources.body import header
 from crewlet.sources.changes import is_bookkeeping, lasting_change, spoken
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
 from crewlet.sources.event_facts import with_facts
 from crewlet.sources.fields import Payload
 from crewlet.sources.notification import Parsed
+from crewlet.sources.plane import html as plane_html
+from crewlet.sources.plane import rules
 from crewlet.sources.quoting import TEACHES_NOTHING
 from crewlet.sources.signatures import signed
 from crewlet.sources.source import Source

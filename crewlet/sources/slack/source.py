@@ -6,14 +6,16 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from crewlet.sources import fields, slack_actions, slack_events
+from crewlet.sources import fields
 from crewlet.sources.body import RECEIVED, decode, decode_form, header, is_form
 from crewlet.sources.event_facts import with_facts
 from crewlet.sources.fields import Payload
 from crewlet.sources.notification import Notification, Parsed, Reply, Skip, Verdict
 from crewlet.sources.signatures import signed, without_tokens
 from crewlet.sources.skip_reasons import PARSER_REFUSED
-from crewlet.sources.slack_events import SlackReading
+from crewlet.sources.slack import actions as slack_actions
+from crewlet.sources.slack import events as slack_events
+from crewlet.sources.slack.events import SlackReading
 from crewlet.sources.source import Source, Unverified
 
 WINDOW_S: Final = 300

@@ -16,8 +16,8 @@ from crewlet.sources.body import RULE, header
 from crewlet.sources.chat import distinct
 from crewlet.sources.compose import bounded
 from crewlet.sources.event_facts import with_left_out
-from crewlet.sources.generic_rule import ANYBODY, PATHS, PREFIX, Rule, rule_of
-from crewlet.sources.json_path import BadPath, parse_path, values
+from crewlet.sources.generic.json_path import BadPath, parse_path, values
+from crewlet.sources.generic.rule import ANYBODY, PATHS, PREFIX, Rule, rule_of
 from crewlet.sources.notification import Notification, Parsed, Skip
 from crewlet.sources.signatures import is_token, signed
 from crewlet.sources.skip_reasons import PARSER_REFUSED

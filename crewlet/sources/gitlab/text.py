@@ -6,9 +6,10 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from crewlet.sources import fields, gitlab_changes
-from crewlet.sources import gitlab_rules as rules
+from crewlet.sources import fields
 from crewlet.sources.fields import Payload
+from crewlet.sources.gitlab import changes as gitlab_changes
+from crewlet.sources.gitlab import rules
 
 _LISTED_COMMITS: Final = 20
 MAX_JOBS: Final = 20

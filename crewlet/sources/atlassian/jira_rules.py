@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from crewlet.sources import adf, fields
-from crewlet.sources.atlassian import person
+from crewlet.sources.atlassian.shared import person
 from crewlet.sources.fields import Payload
 from crewlet.sources.mentions import MAX_MENTIONS, MAX_SCANNED, without_between
 

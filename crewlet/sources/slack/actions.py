@@ -7,7 +7,7 @@ from typing import Any, Final
 from crewlet.sources import fields
 from crewlet.sources.chat import ChatPlace, distinct, moment
 from crewlet.sources.fields import Payload
-from crewlet.sources.slack_events import UNKNOWN, SlackReading, identifier, is_direct, stamp
+from crewlet.sources.slack.events import UNKNOWN, SlackReading, identifier, is_direct, stamp
 from crewlet.sources.slack_text import called, plain
 
 SLASH_COMMAND: Final = "slash_command"

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from crewlet.sources import adf, fields
-from crewlet.sources import jira_rules as rules
-from crewlet.sources.atlassian import person
+from crewlet.sources.atlassian import jira_rules as rules
+from crewlet.sources.atlassian.shared import person
 from crewlet.sources.changes import NOTHING, change, lasting_change
 from crewlet.sources.fields import Payload
 from crewlet.sources.jira_fields import SIDE_FIELDS, side_fields

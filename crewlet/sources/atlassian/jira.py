@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from crewlet.sources import atlassian, jira_forge, jira_text
-from crewlet.sources import jira_rules as rules
+from crewlet.sources.atlassian import jira_forge, jira_text
+from crewlet.sources.atlassian import jira_rules as rules
+from crewlet.sources.atlassian import shared as atlassian
 from crewlet.sources.body import header
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
 from crewlet.sources.event_facts import with_facts

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from crewlet.sources import fields, gitlab_rules
+from crewlet.sources import fields
 from crewlet.sources.body import Unreadable, field_of, header, is_form
 from crewlet.sources.fields import Payload
-from crewlet.sources.github import GitHub
+from crewlet.sources.github.source import GitHub
+from crewlet.sources.gitlab import rules as gitlab_rules
 from crewlet.sources.mentions import Names
 from crewlet.sources.signatures import signed
 

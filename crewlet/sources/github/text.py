@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from crewlet.sources import fields
-from crewlet.sources import github_rules as rules
 from crewlet.sources.fields import Payload
+from crewlet.sources.github import rules
 
 _LISTED_COMMITS: Final = 20
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from crewlet.sources import atlassian, fields
-from crewlet.sources import confluence_rules as rules
+from crewlet.sources import fields
+from crewlet.sources.atlassian import confluence_rules as rules
+from crewlet.sources.atlassian import shared as atlassian
 from crewlet.sources.body import PATH_EVENT, header
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
 from crewlet.sources.event_facts import with_facts

@@ -1,0 +1,4 @@
+"""The webhooks of Jira and Confluence.
+
+Of `sources`, it may import the files beside it.
+"""

@@ -1,0 +1,4 @@
+"""The webhooks of GitHub, Gitea and Forgejo.
+
+Of `sources`, it may import `gitlab` and the files beside it.
+"""

@@ -1,0 +1,4 @@
+"""The webhooks and posts of Mattermost.
+
+Of `sources`, it may import the files beside it.
+"""
