@@ -15,7 +15,7 @@ from nats.aio.client import Client
 from actors.delivery import Mailbox
 from crewlet.broker.factory import EmbeddedBroker
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import StreamSettings, Sync
 from crewlet.broker.subjects import is_seat_mailbox

@@ -23,7 +23,7 @@ from benchmarks.report import OURS, Report
 from benchmarks.rounds import compare, in_turns
 from crewlet import topics
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.settings import Sync
 
 LIMIT: Final = "nats-py request, no message id"

@@ -32,7 +32,7 @@ from benchmarks.rows import percentile
 from benchmarks.statelog_rates import AUTHOR, SQLITE, Recording
 from crewlet import logs, topics
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.logs import LogEntry
 from crewlet.features.work.tracker.domain import TRACKER
 from crewlet.features.work.tracker.records import (
@@ -45,10 +45,11 @@ from crewlet.features.work.tracker.records import (
 )
 from crewlet.node.garbage import collected_seldom
 from crewlet.storage import sqlite
-from crewlet.storage.statelog import envelope, fold, schema
+from crewlet.storage.statelog import envelope, schema
+from crewlet.storage.statelog.copy import fold
+from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.operation_id import lowest_since
 from crewlet.storage.statelog.position import NEVER
-from crewlet.storage.statelog.replica import Replica
 
 COMMAND: Final = (sys.executable, "-m", "benchmarks.statelog_catch_up")
 

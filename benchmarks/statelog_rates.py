@@ -24,16 +24,16 @@ from benchmarks.peers import etcd, redis_server
 from benchmarks.report import OURS, Report
 from benchmarks.rounds import compare, in_turns
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.features.work.tracker.commands import CREATE, UPDATE, CreateItem, UpdateItem
 from crewlet.features.work.tracker.domain import TRACKER
 from crewlet.features.work.tracker.queries import OneItem, Show
 from crewlet.features.work.tracker.questions import COST, SHOW
 from crewlet.node.garbage import collected_seldom
 from crewlet.storage.statelog.answers import Freshness
-from crewlet.storage.statelog.appender import BARRIER_BODY
+from crewlet.storage.statelog.copy.appender import BARRIER_BODY
+from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.envelope import OPERATOR, Author
-from crewlet.storage.statelog.replica import Replica
 
 LIMIT: Final = "bare append"
 SQLITE: Final = "bare SQLite"

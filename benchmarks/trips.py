@@ -16,7 +16,7 @@ from unittest.mock import patch
 from benchmarks.mailboxes import company_of
 from benchmarks.report import Report
 from crewlet import Node, Turn
-from crewlet.broker.jetstream.connection import NatsConnection
+from crewlet.broker.jetstream.wire.connection import NatsConnection
 from crewlet.company import NodeSettings
 
 HOLD_S: Final = 0.1

@@ -23,7 +23,7 @@ LOOPS_OF_THEIR_OWN = {
     "crewlet/node/tasks/timers.py": "the round of an endless chore",
     "crewlet/storage/event_store/custody.py": "the round of an endless chore",
     "crewlet/storage/event_store/refill.py": "the round of an endless chore",
-    "crewlet/storage/statelog/applier.py": "it survives any error, and has alarms of its own",
+    "crewlet/storage/statelog/copy/applier.py": "it survives any error, and has alarms of its own",
     "crewlet/web/mattermost_socket.py": "it reconnects after any error, and `status` shows that",
     "crewlet/web/slack_socket.py": "it reconnects after any error, and `status` shows that",
     "crewlet/broker/jetstream/copies.py": "the broker starts it, before a node has chores",

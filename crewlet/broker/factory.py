@@ -19,8 +19,8 @@ from crewlet.broker.coordination.protocol import DEFAULT_TTL_S
 from crewlet.broker.delayed_events import DelayedEvents, LossRecord
 from crewlet.broker.health import Trouble
 from crewlet.broker.jetstream.client import JetStreamBroker, wait_for_cluster
-from crewlet.broker.jetstream.connection import DOMAIN, NoResponders
-from crewlet.broker.jetstream.credentials import address_of
+from crewlet.broker.jetstream.wire.connection import DOMAIN, NoResponders
+from crewlet.broker.jetstream.wire.credentials import address_of
 from crewlet.broker.logs import LogRefused
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.replication import Replication

@@ -10,7 +10,7 @@ from crewlet.storage.statelog.domain import Wake
 from crewlet.storage.statelog.refusals import LogRefusal
 
 if TYPE_CHECKING:
-    from crewlet.storage.statelog.replica import Replica
+    from crewlet.storage.statelog.copy.replica import Replica
 
 
 async def show_changes(replica: Replica, show: Callable[[str, str], None]) -> None:

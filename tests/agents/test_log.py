@@ -14,7 +14,7 @@ from crewlet.agents.conversation.memory.log_state import KEPT_TURNS
 from crewlet.broker.coordination.archive import OPEN_TURNS, TRANSCRIPTS
 from crewlet.broker.coordination.store import CONVERSATIONS
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.errors import StoreUnavailable
 from tests.agents.sessions import Seat, call, calling, on_seat
 from tests.end_to_end.commands import nats_server

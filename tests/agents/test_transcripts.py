@@ -24,7 +24,7 @@ from crewlet.agents.conversation.transcripts.upgrade import MOVE_LOGS
 from crewlet.broker.coordination.archive import OPEN_TURNS, TRANSCRIPTS
 from crewlet.broker.coordination.store import CONVERSATIONS
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.errors import StoreUnavailable
 from tests.agents.sessions import Seat, call, on_seat
 from tests.agents.test_log import said, shown

@@ -12,7 +12,7 @@ from pathlib import Path
 from actors.delivery import Mailbox
 from actors.ports import Unavailable
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import ClusterSettings, TlsSettings, membership
 from tests.broker.ports import free_ports

@@ -18,7 +18,7 @@ from actors.ports import Attachment
 from crewlet import topics
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.server.embedded import EmbeddedServer
 
 SOON_S = 10.0

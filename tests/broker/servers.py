@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from actors.ports import Unavailable
 from crewlet.broker.jetstream.client import PROBE_S, JetStreamBroker
-from crewlet.broker.jetstream.connection import NatsConnection
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.connection import NatsConnection
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.server import files as server_files
 from tests.broker.real import started, until
 

@@ -6,7 +6,7 @@ import asyncio
 import sys
 
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.server.embedded import USER
 from tests.broker.real import shared
 

@@ -9,7 +9,7 @@ import pytest
 
 from actors.delivery import Done, Requeue, Retry, Verdict
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from tests.broker.real import Real, bodies, eventually, send, serving, shared, until
 from tests.broker.servers import Proxy
 

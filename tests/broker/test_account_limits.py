@@ -12,12 +12,12 @@ from actors.delivery import Dead, Mailbox, Requeue
 from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.jetstream import dead_letters, names, pull
-from crewlet.broker.jetstream.api import Api, timestamp
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.connection import NatsConnection, NoResponders
-from crewlet.broker.jetstream.nats_client import SUBSCRIPTIONS
 from crewlet.broker.jetstream.receipts import HAND_BACK
-from crewlet.broker.jetstream.subscription import NatsMessage
+from crewlet.broker.jetstream.wire.api import Api, timestamp
+from crewlet.broker.jetstream.wire.connection import NatsConnection, NoResponders
+from crewlet.broker.jetstream.wire.nats_client import SUBSCRIPTIONS
+from crewlet.broker.jetstream.wire.subscription import NatsMessage
 from crewlet.errors import BrokerRefused
 from tests.broker.real import bodies, box, connected, send, shared, started, until, work
 from tests.broker.servers import JETSTREAM, plain_server

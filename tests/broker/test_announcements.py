@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from crewlet.broker.jetstream import announcements, names, receipts
+from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.subscription import NatsMessage
+from crewlet.broker.jetstream.seats import announcements
+from crewlet.broker.jetstream.wire.subscription import NatsMessage
 from tests.broker.real import SOON_S, Real, box, send, serving, started, until, work
 from tests.broker.servers import Proxy, proxied
 

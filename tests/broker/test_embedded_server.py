@@ -17,8 +17,8 @@ import pytest
 
 from actors.ports import Unavailable
 from crewlet.broker.factory import open_broker
-from crewlet.broker.jetstream.connection import NatsConnection
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.connection import NatsConnection
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.server import embedded, progress
 from crewlet.broker.server import files as server_files
 from crewlet.broker.server.config import ServerPlan, configuration

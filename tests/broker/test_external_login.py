@@ -9,9 +9,9 @@ import pytest
 from actors.ports import Unavailable
 from crewlet.broker.coordination.store import LEASES
 from crewlet.broker.factory import open_broker
-from crewlet.broker.jetstream import dial
-from crewlet.broker.jetstream.connection import NatsConnection
-from crewlet.broker.jetstream.credentials import address_of
+from crewlet.broker.jetstream.wire import dial
+from crewlet.broker.jetstream.wire.connection import NatsConnection
+from crewlet.broker.jetstream.wire.credentials import address_of
 from crewlet.broker.settings import StreamSettings, checked
 from crewlet.company.node_file import load_node_settings
 from crewlet.errors import BrokerRefused, ConfigError

@@ -13,7 +13,7 @@ from crewlet import topics
 from crewlet.broker.factory import open_broker
 from crewlet.broker.jetstream import dead_letters
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import RECORD_BYTES, Address
+from crewlet.broker.jetstream.wire.dial import RECORD_BYTES, Address
 from crewlet.broker.settings import StreamSettings
 from tests.broker.real import (
     Real,

@@ -16,9 +16,9 @@ from crewlet.broker.coordination.store import CLAIMS
 from crewlet.broker.factory import open_broker
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream import streams as topology
-from crewlet.broker.jetstream.api import Api
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.streams import SECOND
+from crewlet.broker.jetstream.wire.api import Api
 from crewlet.broker.settings import ClusterSettings, LeafSettings, StreamSettings, checked
 from crewlet.errors import BrokerRefused, ConfigError
 from tests.broker.real import box, connected, eventually, send, serving, shared

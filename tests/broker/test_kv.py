@@ -13,9 +13,9 @@ from actors.ports import Unavailable
 from crewlet.broker.coordination.store import CHANNELS, CLAIMS, LEDGER, Bucket, Conflict, Entry
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream import store as kv
-from crewlet.broker.jetstream.api import Api
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.store import JetStreamStore
+from crewlet.broker.jetstream.wire.api import Api
 from crewlet.errors import StoreUnavailable
 from tests.broker.real import connected, freeze, serving, until
 

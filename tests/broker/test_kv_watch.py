@@ -10,8 +10,8 @@ import pytest
 from crewlet.broker.coordination.store import LEASES, Entry
 from crewlet.broker.jetstream import names, watch
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
 from crewlet.broker.jetstream.watch import JetStreamWatch
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.errors import StoreUnavailable
 from tests.broker.real import connected, eventually, freeze, serving, until
 from tests.broker.servers import Proxy

@@ -16,7 +16,7 @@ from actors.delivery import Mailbox, Requeue
 from actors.ports import Unavailable
 from crewlet.broker import factory as opening
 from crewlet.broker.coordination.store import LEASES, Conflict
-from crewlet.broker.jetstream.dial import RECORD_BYTES
+from crewlet.broker.jetstream.wire.dial import RECORD_BYTES
 from crewlet.broker.server import files as server_files
 from tests.broker.cluster import SECRET, answered
 from tests.broker.leaves import LEAF_SECRET, Hub, hub_with

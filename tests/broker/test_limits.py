@@ -13,8 +13,8 @@ from actors.ports import TooLarge, Unavailable
 from crewlet import topics
 from crewlet.broker.jetstream import dead_letters
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import HEADROOM_BYTES, RECORD_BYTES
 from crewlet.broker.jetstream.streams import MAX_ACK_PENDING
+from crewlet.broker.jetstream.wire.dial import HEADROOM_BYTES, RECORD_BYTES
 from crewlet.broker.server import files as server_files
 from tests.broker.real import both_kinds, box, done, send, serving, shared, until
 from tests.broker.servers import plain_server

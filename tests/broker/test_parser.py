@@ -8,9 +8,9 @@ import pytest
 from nats.aio.client import Client
 from nats.aio.subscription import Subscription
 
-from crewlet.broker.jetstream.nats_client import NatsClient
-from crewlet.broker.jetstream.parser import LARGE_BYTES
-from crewlet.broker.jetstream.subscription import Deliver, NatsMessage, Route, read_headers
+from crewlet.broker.jetstream.wire.nats_client import NatsClient
+from crewlet.broker.jetstream.wire.parser import LARGE_BYTES
+from crewlet.broker.jetstream.wire.subscription import Deliver, NatsMessage, Route, read_headers
 
 
 def parsed(deliver: Deliver, *bodies: bytes) -> NatsClient:

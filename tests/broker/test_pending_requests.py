@@ -6,7 +6,7 @@ import pytest
 
 from actors.ports import Unavailable
 from actors.system import run_virtual
-from crewlet.broker.jetstream.connection import PendingRequests
+from crewlet.broker.jetstream.wire.connection import PendingRequests
 
 
 def test_each_request_gets_an_error_of_its_own():

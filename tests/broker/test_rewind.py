@@ -9,10 +9,10 @@ from actors.fleet.lease import Fence, Fenced, era_of
 from actors.system import run_virtual
 from crewlet.broker import JetStreamBroker
 from crewlet.broker.coordination.store import LEASES, LEDGER, Conflict
-from crewlet.broker.jetstream.api import STREAM_MISSING, ApiError, Stored
-from crewlet.broker.jetstream.dial import Address
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.rewind import Seen, is_lost
+from crewlet.broker.jetstream.wire.api import STREAM_MISSING, ApiError, Stored
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.errors import StoreUnavailable
 from tests.broker.real import started
 from tests.chaos.link import Link

@@ -16,7 +16,7 @@ from actors.delivery import Mailbox, Requeue
 from crewlet import topics
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import RECORD_BYTES
+from crewlet.broker.jetstream.wire.dial import RECORD_BYTES
 from tests.broker.cluster import Cluster, answered, leader_in, publish_all
 from tests.broker.real import box, emptied, eventually, freeze, send, started, until, work
 

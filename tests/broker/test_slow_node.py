@@ -11,7 +11,7 @@ import pytest
 from actors.consumer.leased_mailbox import MAX_FETCH_BYTES
 from actors.ports import Attachment
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import RECORD_BYTES
+from crewlet.broker.jetstream.wire.dial import RECORD_BYTES
 from tests.broker.real import box, done, send, started, work
 from tests.broker.servers import JETSTREAM, plain_server, proxied
 

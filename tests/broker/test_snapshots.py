@@ -15,9 +15,10 @@ from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker import open_broker
 from crewlet.broker.coordination.store import PAUSES, RUNS, TOKENS, TOOL_LOGINS
-from crewlet.broker.jetstream import names, restore, snapshots
-from crewlet.broker.jetstream.api import Api
-from crewlet.broker.jetstream.snapshot_file import Chunk
+from crewlet.broker.jetstream import names
+from crewlet.broker.jetstream.backups import restore, snapshots
+from crewlet.broker.jetstream.backups.snapshot_file import Chunk
+from crewlet.broker.jetstream.wire.api import Api
 from crewlet.broker.settings import StreamSettings
 from crewlet.broker.snapshots import PLAN, STAGED, Plan
 from crewlet.errors import BrokerRefused

@@ -9,9 +9,9 @@ import pytest
 from actors.delivery import Mailbox
 from crewlet import topics
 from crewlet.broker.factory import open_broker
-from crewlet.broker.jetstream import state_log_follower
-from crewlet.broker.jetstream.api import ApiError
-from crewlet.broker.jetstream.state_log_requests import append_refusal
+from crewlet.broker.jetstream.state_logs import follower as state_log_follower
+from crewlet.broker.jetstream.state_logs.requests import append_refusal
+from crewlet.broker.jetstream.wire.api import ApiError
 from crewlet.broker.logs import (
     Appended,
     LogMissing,

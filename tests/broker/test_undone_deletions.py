@@ -18,7 +18,7 @@ from actors.delivery import Dead, Delivery, Done, Retry
 from crewlet.broker.coordination.store import MEMORY, PAUSES, TOKENS, TOOL_LOGINS
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.seat_cleanup import SeatCleanup
+from crewlet.broker.jetstream.seats.cleanup import SeatCleanup
 from crewlet.broker.logs import LogSpec
 from tests.broker.cluster import Cluster, answered, publish_all
 from tests.broker.real import (

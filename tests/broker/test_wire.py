@@ -11,9 +11,9 @@ from collections.abc import AsyncIterator
 import pytest
 
 from actors.ports import Unavailable
-from crewlet.broker.jetstream.connection import NatsConnection
-from crewlet.broker.jetstream.dial import PENDING_BYTES, Address
-from crewlet.broker.jetstream.subscription import NatsMessage
+from crewlet.broker.jetstream.wire.connection import NatsConnection
+from crewlet.broker.jetstream.wire.dial import PENDING_BYTES, Address
+from crewlet.broker.jetstream.wire.subscription import NatsMessage
 from tests.broker.real import until
 
 pytestmark = pytest.mark.real

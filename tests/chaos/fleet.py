@@ -21,7 +21,7 @@ from actors.system import SystemClock
 from crewlet import topics
 from crewlet.broker import JetStreamBroker
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.errors import CrewletError
 from crewlet.events import Event, Trace, types
 from crewlet.queue import Publisher

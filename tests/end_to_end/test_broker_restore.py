@@ -9,7 +9,7 @@ from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.broker import JetStreamBroker
 from crewlet.broker.coordination.leases import BucketLeases
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.company import NodeSettings, parse_company
 from crewlet.company.node_file import NodeIdentity
 from crewlet.errors import CrewletError

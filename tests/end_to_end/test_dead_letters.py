@@ -18,7 +18,7 @@ import pytest
 from actors.delivery import MAX_DELIVERIES, Requeue
 from crewlet import topics
 from crewlet.broker import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.events import Event, Trace, encode, types
 from crewlet.events.bodies import TaskAssigned
 from tests.end_to_end.commands import crewlet, nats_server, node_file

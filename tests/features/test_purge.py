@@ -11,9 +11,9 @@ from crewlet.features.knowledge.pages import commands as pages
 from crewlet.features.knowledge.pages.domain import PAGES
 from crewlet.features.work.tracker import commands as work
 from crewlet.features.work.tracker.domain import TRACKER
+from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.position import NEVER
-from crewlet.storage.statelog.replica import Replica
 
 pytestmark = pytest.mark.real
 

@@ -10,8 +10,8 @@ import pytest
 from actors.delivery import Mailbox
 from actors.ports import NotLive, Unavailable
 from crewlet import topics
-from crewlet.broker.jetstream.api import ApiError
-from crewlet.broker.jetstream.seat_cleanup import SeatCleanup
+from crewlet.broker.jetstream.seats.cleanup import SeatCleanup
+from crewlet.broker.jetstream.wire.api import ApiError
 from tests.guards.virtual import now, virtual
 
 INBOX = topics.inbox_of("dev")

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import apsw
 import pytest
 
-from crewlet.storage.statelog import upgrade as migration
-from crewlet.storage.statelog.upgrade import Migration
+from crewlet.storage.statelog.copy import upgrade as migration
+from crewlet.storage.statelog.copy.upgrade import Migration
 
 
 @pytest.fixture

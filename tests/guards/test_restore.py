@@ -15,12 +15,17 @@ import pytest
 from structlog.testing import capture_logs
 
 from actors.ports import Unavailable
-from crewlet.broker.jetstream import restore, snapshot_file
-from crewlet.broker.jetstream.api import MAILBOX_MISSING, STREAM_MISSING, WRONG_SEQUENCE, ApiError
-from crewlet.broker.jetstream.connection import NoResponders
+from crewlet.broker.jetstream.backups import restore, snapshot_file
+from crewlet.broker.jetstream.backups.restore import CLAIMS, MARKER, OWNERSHIP, PROBE, Restore
+from crewlet.broker.jetstream.backups.snapshot_file import Chunk, Head, Late, Reached
 from crewlet.broker.jetstream.names import AGENT
-from crewlet.broker.jetstream.restore import CLAIMS, MARKER, OWNERSHIP, PROBE, Restore
-from crewlet.broker.jetstream.snapshot_file import Chunk, Head, Late, Reached
+from crewlet.broker.jetstream.wire.api import (
+    MAILBOX_MISSING,
+    STREAM_MISSING,
+    WRONG_SEQUENCE,
+    ApiError,
+)
+from crewlet.broker.jetstream.wire.connection import NoResponders
 from crewlet.broker.snapshots import PLAN, Plan, StreamCopy, file_of
 from crewlet.errors import BrokerRefused
 from tests.guards.virtual import now, virtual

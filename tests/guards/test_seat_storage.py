@@ -15,17 +15,17 @@ from actors.delivery import Delivery, Mailbox
 from actors.machines.mailbox_order import Removal
 from actors.ports import StoredMessage, Unavailable
 from crewlet import topics
-from crewlet.broker.jetstream import seat_stream
-from crewlet.broker.jetstream.api import (
+from crewlet.broker.jetstream.batch_write import EXPECT
+from crewlet.broker.jetstream.dead_letters import DeadLetters
+from crewlet.broker.jetstream.seats import stream as seat_stream
+from crewlet.broker.jetstream.seats.attempt_rows import Settled
+from crewlet.broker.jetstream.wire.api import (
     MEETS_ANOTHER,
     STREAM_MISSING,
     WRONG_SEQUENCE,
     ApiError,
     Stored,
 )
-from crewlet.broker.jetstream.attempt_rows import Settled
-from crewlet.broker.jetstream.batch_write import EXPECT
-from crewlet.broker.jetstream.dead_letters import DeadLetters
 from tests.guards.virtual import virtual
 
 DEV = topics.inbox_of("dev")

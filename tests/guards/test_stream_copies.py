@@ -9,9 +9,9 @@ from types import SimpleNamespace
 import pytest
 
 from actors.ports import Unavailable
-from crewlet.broker.jetstream import snapshots
+from crewlet.broker.jetstream.backups import snapshots
+from crewlet.broker.jetstream.backups.snapshots import OWNERSHIP
 from crewlet.broker.jetstream.names import AGENT
-from crewlet.broker.jetstream.snapshots import OWNERSHIP
 from crewlet.broker.snapshots import file_of
 from crewlet.node.tables import all_tables
 from tests.guards.virtual import virtual

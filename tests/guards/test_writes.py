@@ -8,10 +8,11 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.broker.logs import Appended, LogFull, LogUnreachable, WrongSequence
-from crewlet.storage.statelog import store, writer
+from crewlet.storage.statelog.copy import writer
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.storage.statelog.refusals import BadParams
+from crewlet.storage.statelog.sqlite import store
 from crewlet.testing.statelog.registers import ADD, BUMP, SET
 from tests.storage.statelog.replicas import BARRIER, STREAM, refused, settle, with_fleet
 

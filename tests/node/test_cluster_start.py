@@ -12,7 +12,7 @@ from actors.ports import Unavailable
 from crewlet import Node, topics
 from crewlet.broker import factory
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.connection import NatsConnection
+from crewlet.broker.jetstream.wire.connection import NatsConnection
 from crewlet.broker.settings import StreamSettings
 from crewlet.company import NodeSettings, parse_company
 from tests.broker.cluster import SECRET, Cluster

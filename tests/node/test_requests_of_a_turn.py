@@ -17,8 +17,8 @@ import pytest
 from actors.consumer import leased_mailbox
 from crewlet import Node, topics
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.connection import NatsConnection
 from crewlet.broker.jetstream.publish import NOT_STORED
+from crewlet.broker.jetstream.wire.connection import NatsConnection
 from crewlet.broker.settings import StreamSettings
 from crewlet.company import NodeSettings, parse_company
 from crewlet.events import Event, Trace, types

@@ -16,7 +16,7 @@ from crewlet import topics
 from crewlet.broker import JetStreamBroker
 
 try:
-    from crewlet.broker.jetstream.dial import Address
+    from crewlet.broker.jetstream.wire.dial import Address
 except ImportError:  # release 0.1.0
     from crewlet.broker.dial import Address
 

@@ -10,10 +10,10 @@ from pathlib import Path
 from actors.delivery import Done, Mailbox
 from crewlet import topics
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.api import Api
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.connection import NatsConnection
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.api import Api
+from crewlet.broker.jetstream.wire.connection import NatsConnection
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.server.embedded import EmbeddedServer
 from tests.broker.cluster import Cluster, answered
 from tests.released.checkout import environment

@@ -21,7 +21,7 @@ from crewlet.agents.conversation.transcripts.upgrade import MOVE_LOGS
 from crewlet.broker import open_broker
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.batch_write import TTL
-from crewlet.broker.jetstream.connection import NatsConnection
+from crewlet.broker.jetstream.wire.connection import NatsConnection
 from crewlet.broker.settings import StreamSettings
 from crewlet.broker.upgrade import Step
 from crewlet.broker.upgrade.claim import FLEET, MIGRATION

@@ -15,7 +15,7 @@ from actors.machines.mailbox_order import OwnerRecord
 from actors.machines.ranges import Ranges
 from crewlet import topics
 from crewlet.broker import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from tests.broker.real import started
 from tests.end_to_end.commands import nats_server
 from tests.features.landing.checks.reviewing import Pair, approves

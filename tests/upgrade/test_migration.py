@@ -13,8 +13,8 @@ from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.coordination.leases import BucketLeases
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.api import as_port_errors
 from crewlet.broker.jetstream.streams import Topology
+from crewlet.broker.jetstream.wire.api import as_port_errors
 from crewlet.errors import BrokerRefused
 from tests.broker.cluster import answered
 from tests.upgrade.formats import FORMATS

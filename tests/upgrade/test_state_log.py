@@ -15,9 +15,11 @@ from crewlet.features.knowledge.pages import questions as pages
 from crewlet.features.knowledge.pages.domain import PAGES
 from crewlet.features.work.tracker import questions as work
 from crewlet.features.work.tracker.domain import TRACKER
-from crewlet.storage.statelog import envelope, fold, schema, store
+from crewlet.storage.statelog import envelope, schema
+from crewlet.storage.statelog.copy import fold
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import WriteRefused
+from crewlet.storage.statelog.sqlite import store
 from crewlet.testing.statelog import DomainTester
 from crewlet.testing.statelog.registers import BUMP, LIMIT, LIST, REGISTERS, SET, Amount, Under
 

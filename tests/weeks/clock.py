@@ -8,10 +8,12 @@ import time
 from bisect import bisect_right
 from datetime import UTC, datetime, timedelta
 
-from crewlet.broker.jetstream import api, receipts, seat_stream, stream_reader
+from crewlet.broker.jetstream import receipts, stream_reader
 from crewlet.broker.jetstream.batch_write import TTL
-from crewlet.broker.jetstream.connection import NatsConnection
+from crewlet.broker.jetstream.seats import stream as seat_stream
 from crewlet.broker.jetstream.streams import SECOND, Topology
+from crewlet.broker.jetstream.wire import api
+from crewlet.broker.jetstream.wire.connection import NatsConnection
 from crewlet.node.tasks import owner
 
 try:

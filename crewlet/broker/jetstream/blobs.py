@@ -10,8 +10,8 @@ import structlog
 
 from crewlet import topics
 from crewlet.broker.blobs import MAX_BLOB_BYTES, STREAM, check_blob
-from crewlet.broker.jetstream.api import WAIT_S, Api
-from crewlet.broker.jetstream.state_log_requests import LogRequests, NotYet
+from crewlet.broker.jetstream.state_logs.requests import LogRequests, NotYet
+from crewlet.broker.jetstream.wire.api import WAIT_S, Api
 from crewlet.broker.logs import LogRefused, LogSpec, StateLogs
 
 log = structlog.get_logger(__name__)

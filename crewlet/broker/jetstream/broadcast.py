@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import structlog
 
-from crewlet.broker.jetstream.connection import NatsConnection
-from crewlet.broker.jetstream.subscription import NatsMessage
+from crewlet.broker.jetstream.wire.connection import NatsConnection
+from crewlet.broker.jetstream.wire.subscription import NatsMessage
 from crewlet.broker.port import Listen
 from crewlet.broker.subjects import namespace_of
 

@@ -18,7 +18,9 @@ from actors.machines.retry_policy import Backoff
 from actors.ports import NotLive, Unavailable
 from crewlet import topics
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.api import (
+from crewlet.broker.jetstream.shared_mailboxes import Mailboxes
+from crewlet.broker.jetstream.streams import SECOND, Topology
+from crewlet.broker.jetstream.wire.api import (
     MAILBOX_EXISTS,
     MAILBOX_MISSING,
     STREAM_MISSING,
@@ -27,8 +29,6 @@ from crewlet.broker.jetstream.api import (
     ApiError,
     as_port_errors,
 )
-from crewlet.broker.jetstream.shared_mailboxes import Mailboxes
-from crewlet.broker.jetstream.streams import SECOND, Topology
 
 POLL_S: Final = (0.002, 0.25)
 """First and longest pause between two requests for the progress of a copy."""

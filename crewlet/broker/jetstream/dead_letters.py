@@ -15,10 +15,10 @@ from actors.delivery import Delivery, Mailbox
 from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.api import Api, ApiError, Stored, timestamp
 from crewlet.broker.jetstream.header_reader import SIZE, HeaderReader
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.stream_reader import History
+from crewlet.broker.jetstream.wire.api import Api, ApiError, Stored, timestamp
 from crewlet.broker.letter_reads import (
     Counts,
     EventHead,

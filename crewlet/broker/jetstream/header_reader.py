@@ -11,8 +11,8 @@ import msgspec
 
 from actors.ports import Unavailable
 from crewlet.broker.jetstream import receipts
-from crewlet.broker.jetstream.api import WAIT_S, Api, ApiError, Stored
-from crewlet.broker.jetstream.subscription import NatsMessage
+from crewlet.broker.jetstream.wire.api import WAIT_S, Api, ApiError, Stored
+from crewlet.broker.jetstream.wire.subscription import NatsMessage
 
 SIZE: Final = "Nats-Msg-Size"
 """The header in which the server gives the size of the body that it has left out."""

@@ -8,11 +8,11 @@ from contextlib import suppress
 from typing import Final
 
 from actors.ports import NotLive, Receipt, StoredMessage, TooLarge, Unavailable
-from crewlet.broker.jetstream.api import Api
-from crewlet.broker.jetstream.connection import NoResponders
 from crewlet.broker.jetstream.pull import ID_HEADER
-from crewlet.broker.jetstream.seat_stream import SeatStream
+from crewlet.broker.jetstream.seats.stream import SeatStream
 from crewlet.broker.jetstream.streams import Topology
+from crewlet.broker.jetstream.wire.api import Api
+from crewlet.broker.jetstream.wire.connection import NoResponders
 from crewlet.broker.subjects import mailbox_of, no_mailbox
 
 NOT_STORED: Final = {"Nats-Expected-Stream": "none"}

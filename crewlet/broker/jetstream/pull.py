@@ -17,10 +17,10 @@ from actors.delivery import Delivery, Mailbox
 from actors.ports import PULL_LIFETIME_S, NoMailbox, NotLive, Unavailable
 from crewlet import topics
 from crewlet.broker.jetstream import names, receipts
-from crewlet.broker.jetstream.connection import NatsConnection
 from crewlet.broker.jetstream.pull_budget import BACKLOG_BYTES, PullBudget
 from crewlet.broker.jetstream.streams import SECOND
-from crewlet.broker.jetstream.subscription import NatsMessage, Route, status
+from crewlet.broker.jetstream.wire.connection import NatsConnection
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, Route, status
 
 log = structlog.get_logger(__name__)
 

@@ -10,12 +10,12 @@ import structlog
 
 from actors.delivery import Delivery, Mailbox, Verdict
 from actors.ports import Unavailable
-from crewlet.broker.jetstream.api import ApiError
-from crewlet.broker.jetstream.connection import NatsConnection
 from crewlet.broker.jetstream.pull import Pull, Pulls
 from crewlet.broker.jetstream.settle import DeliveryLog
 from crewlet.broker.jetstream.shared_mailboxes import Mailboxes
-from crewlet.broker.jetstream.subscription import NatsMessage
+from crewlet.broker.jetstream.wire.api import ApiError
+from crewlet.broker.jetstream.wire.connection import NatsConnection
+from crewlet.broker.jetstream.wire.subscription import NatsMessage
 from crewlet.broker.subjects import is_seat_mailbox
 
 ELECTED: Final = "$JS.EVENT.ADVISORY.CONSUMER.LEADER_ELECTED"

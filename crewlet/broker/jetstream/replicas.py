@@ -11,9 +11,9 @@ from typing import Any, Final
 
 from actors.ports import Unavailable
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.api import WAIT_S, Api, ApiError
-from crewlet.broker.jetstream.snapshots import OURS
+from crewlet.broker.jetstream.backups.snapshots import OURS
 from crewlet.broker.jetstream.streams import SECOND
+from crewlet.broker.jetstream.wire.api import WAIT_S, Api, ApiError
 from crewlet.broker.replication import Replica, Replication, peer_id
 
 POLL_S: Final = 0.05

@@ -8,8 +8,8 @@ from typing import Final
 
 from actors.ports import Unavailable
 from crewlet import topics
-from crewlet.broker.jetstream.connection import NatsConnection
-from crewlet.broker.jetstream.subscription import NatsMessage, Route, status
+from crewlet.broker.jetstream.wire.connection import NatsConnection
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, Route, status
 from crewlet.broker.port import Answer
 from crewlet.broker.request_server import ReplyCollector, RequestServer
 

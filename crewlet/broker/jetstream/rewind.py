@@ -21,10 +21,10 @@ import structlog
 from actors.ports import NotLive, Unavailable
 from crewlet.broker.coordination.store import OWNERSHIP
 from crewlet.broker.jetstream import names, receipts
-from crewlet.broker.jetstream.api import STREAM_MISSING, WAIT_S, Api, ApiError
 from crewlet.broker.jetstream.batch_write import TTL
 from crewlet.broker.jetstream.pull import ID_HEADER
-from crewlet.broker.jetstream.subscription import NatsMessage
+from crewlet.broker.jetstream.wire.api import STREAM_MISSING, WAIT_S, Api, ApiError
+from crewlet.broker.jetstream.wire.subscription import NatsMessage
 from crewlet.errors import StoreUnavailable
 
 STREAM: Final = names.bucket(OWNERSHIP)

@@ -11,10 +11,10 @@ import msgspec
 
 from actors.delivery import Dead, Delivery, Done, Requeue, Retry, Verdict
 from actors.failpoints import reached
-from crewlet.broker.jetstream.connection import NatsConnection
 from crewlet.broker.jetstream.dead_letters import DeadLetters
 from crewlet.broker.jetstream.receipts import HAND_BACK
 from crewlet.broker.jetstream.streams import SECOND
+from crewlet.broker.jetstream.wire.connection import NatsConnection
 
 CONFIRM_S: Final = 5.0
 

@@ -18,11 +18,18 @@ import structlog
 from actors.delivery import Delivery, Mailbox
 from actors.ports import Unavailable
 from crewlet.broker.jetstream import names, receipts
-from crewlet.broker.jetstream.api import STREAM_MISSING, WAIT_S, Api, ApiError, Stored, timestamp
-from crewlet.broker.jetstream.connection import NatsConnection
 from crewlet.broker.jetstream.pull import ID_HEADER, MOST_BYTES
 from crewlet.broker.jetstream.streams import MAX_DELIVER
-from crewlet.broker.jetstream.subscription import NatsMessage, status
+from crewlet.broker.jetstream.wire.api import (
+    STREAM_MISSING,
+    WAIT_S,
+    Api,
+    ApiError,
+    Stored,
+    timestamp,
+)
+from crewlet.broker.jetstream.wire.connection import NatsConnection
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, status
 from crewlet.broker.port import Waiting
 
 MOST: Final = 10_000

@@ -9,7 +9,7 @@ from typing import Final
 from actors.delivery import Mailbox
 from actors.ports import BrokerError
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.api import Api, ApiError
+from crewlet.broker.jetstream.wire.api import Api, ApiError
 
 CREATED: Final = f"$JS.EVENT.ADVISORY.CONSUMER.CREATED.{names.NOTIFICATIONS}.*"
 

@@ -20,8 +20,8 @@ from actors.tasks import cancel_and_wait
 from crewlet.broker.coordination.reported import Reported
 from crewlet.broker.coordination.store import Bucket, Entry, Heard
 from crewlet.broker.jetstream import names, receipts
-from crewlet.broker.jetstream.api import Api, ApiError
-from crewlet.broker.jetstream.subscription import NatsMessage, Route, status
+from crewlet.broker.jetstream.wire.api import Api, ApiError
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, Route, status
 from crewlet.errors import StoreUnavailable
 
 log = structlog.get_logger(__name__)

@@ -10,8 +10,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.broker.jetstream.connection import DOMAIN
-from crewlet.broker.jetstream.dial import HEADROOM_BYTES, RECORD_BYTES
+from crewlet.broker.jetstream.wire.connection import DOMAIN
+from crewlet.broker.jetstream.wire.dial import HEADROOM_BYTES, RECORD_BYTES
 from crewlet.broker.server.files import LOG, RUN, SCRATCH
 from crewlet.broker.settings import CA, CERT, KEY, LEAF, MEMBER, ClusterMember, LeafLink, Sync
 

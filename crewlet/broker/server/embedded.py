@@ -24,7 +24,7 @@ from actors.machines.retry_policy import Backoff
 from actors.ports import Unavailable
 from actors.tasks import cancel_and_wait
 from crewlet.broker.health import SERVER_DOWN, Trouble
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.server import files as server_files
 from crewlet.broker.server import launch, store_mark
 from crewlet.broker.server.config import ServerPlan, configuration

@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from actors.ports import NotLive, Unavailable
 from actors.tasks import cancel_and_wait
-from crewlet.broker.jetstream.api import Api, ApiError
+from crewlet.broker.jetstream.wire.api import Api, ApiError
 from crewlet.broker.server.log_monitor import LogTail
 
 log = structlog.get_logger(__name__)

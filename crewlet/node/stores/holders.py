@@ -8,8 +8,8 @@ from actors.tasks import cancel_and_wait
 from crewlet.broker.port import CompanyBroker, Subscription
 from crewlet.common.chores import Chore
 from crewlet.storage.statelog.holder_server import HolderServer
-from crewlet.storage.statelog.holder_wire import subject_of
-from crewlet.storage.statelog.holders import Holders
+from crewlet.storage.statelog.holders.client import Holders
+from crewlet.storage.statelog.holders.wire import subject_of
 from crewlet.storage.statelog.retention.rows import RetentionRows
 from crewlet.storage.statelog.service import StateLogService
 

@@ -30,7 +30,7 @@ from crewlet.storage.statelog.service import StateLogService
 
 if TYPE_CHECKING:
     from crewlet.node.stores.holders import HolderLink
-    from crewlet.storage.statelog.replica import Replica
+    from crewlet.storage.statelog.copy.replica import Replica
 
 FOLDER: Final = "state"
 """The copies' folder inside the data folder."""
@@ -110,7 +110,7 @@ class StateLogRunner:
         await self.service.stop()
 
     def _replica(self, domain: Domain) -> Replica:
-        from crewlet.storage.statelog.replica import (
+        from crewlet.storage.statelog.copy.replica import (
             Replica,  # most companies never need SQLite's driver
         )
 

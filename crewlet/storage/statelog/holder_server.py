@@ -10,14 +10,14 @@ import structlog
 from msgspec import Struct
 
 from actors.ports import Clock
-from crewlet.storage.statelog import holder_wire as wire
 from crewlet.storage.statelog.answers import Freshness
+from crewlet.storage.statelog.copy.supervisor import ReplicaSlot
 from crewlet.storage.statelog.domain import Command, Question, Rejected
 from crewlet.storage.statelog.envelope import Author
+from crewlet.storage.statelog.holders import wire
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal, ReadRefused, WriteRefused
 from crewlet.storage.statelog.service import START_S
-from crewlet.storage.statelog.supervisor import ReplicaSlot
 
 log = structlog.get_logger(__name__)
 

@@ -16,6 +16,12 @@ from crewlet.broker.logs import LogRefused, LogUnreachable, NoQuorum
 from crewlet.common.chores import Chores
 from crewlet.errors import NodeRefused
 from crewlet.storage.statelog.answers import Answer, Freshness, Surface, Written
+from crewlet.storage.statelog.copy.supervisor import (
+    RESTARTS,
+    CompanionFactory,
+    ReplicaSlot,
+    ReplicaSupervisor,
+)
 from crewlet.storage.statelog.domain import Command, Domain, Question, Rejected
 from crewlet.storage.statelog.envelope import Author
 from crewlet.storage.statelog.floors import Floors
@@ -23,17 +29,11 @@ from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.refusals import BadParams, LogRefusal, ReadRefused, WriteRefused
 from crewlet.storage.statelog.register import DomainSpec, checked_register
 from crewlet.storage.statelog.status import CopyStatus, status_of
-from crewlet.storage.statelog.supervisor import (
-    RESTARTS,
-    CompanionFactory,
-    ReplicaSlot,
-    ReplicaSupervisor,
-)
 from crewlet.storage.statelog.surfaces import resolve
 
 if TYPE_CHECKING:
-    from crewlet.storage.statelog.holders import Holders
-    from crewlet.storage.statelog.replica import Replica
+    from crewlet.storage.statelog.copy.replica import Replica
+    from crewlet.storage.statelog.holders.client import Holders
 
 
 START_S: Final = 2.0

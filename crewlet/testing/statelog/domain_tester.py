@@ -11,9 +11,10 @@ from msgspec import Struct
 
 from actors.system.clock import EPOCH
 from crewlet.broker.logs import LogEntry
-from crewlet.storage.statelog import decisions, envelope, fold, questions, schema
+from crewlet.storage.statelog import envelope, schema
 from crewlet.storage.statelog.answers import Answer, Lag, Written
-from crewlet.storage.statelog.decisions import NoChange, Proposal
+from crewlet.storage.statelog.copy import decisions, fold, questions
+from crewlet.storage.statelog.copy.decisions import NoChange, Proposal
 from crewlet.storage.statelog.domain import Command, Domain, Question, Wake
 from crewlet.storage.statelog.envelope import OPERATOR, Author, Envelope
 from crewlet.storage.statelog.operation_id import derived_op_id

@@ -13,7 +13,7 @@ from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.memory import MemoryBroker
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.broker.port import CompanyBroker

@@ -31,7 +31,7 @@ roles:
 
 PLANTS = {
     "no-barrier": """
-from crewlet.storage.statelog.appender import Appender
+from crewlet.storage.statelog.copy.appender import Appender
 
 async def _no_barrier(self):
     return (0, 0)

@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.cli.app import run
 from crewlet.features.artifacts.files.domain import ARTIFACTS
 from crewlet.storage.statelog.broker_time import moment

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from crewlet.broker.jetstream import announcements, receipts
-from crewlet.broker.jetstream.announcements import Announcements
+from crewlet.broker.jetstream import receipts
 from crewlet.broker.jetstream.copies import Copies
-from crewlet.broker.jetstream.seat_stream import SeatStream
-from crewlet.broker.jetstream.subscription import NatsMessage, status
+from crewlet.broker.jetstream.seats import announcements
+from crewlet.broker.jetstream.seats.announcements import Announcements
+from crewlet.broker.jetstream.seats.stream import SeatStream
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, status
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("jetstream")

@@ -11,8 +11,8 @@ from crewlet.inbound.direct import QueuedKeys
 from crewlet.inbound.followers import Followers
 from crewlet.inbound.recent_deliveries import RecentDeliveries
 from crewlet.storage.event_store import backlog
-from crewlet.storage.statelog.applier import Applier
-from crewlet.storage.statelog.store import Store
+from crewlet.storage.statelog.copy.applier import Applier
+from crewlet.storage.statelog.sqlite.store import Store
 from crewlet.turns.ledger.keys import LedgerKeys
 from tests.mutants.catalogue.cases import node
 from tests.mutants.mutant import Patches, Tier

@@ -10,15 +10,16 @@ import msgspec
 from msgspec.structs import replace
 
 from crewlet.broker.logs import LogError
-from crewlet.storage.statelog import holder_wire, schema, verdicts
-from crewlet.storage.statelog.appender import Appender
-from crewlet.storage.statelog.applier import Applier
-from crewlet.storage.statelog.fold import Fold
-from crewlet.storage.statelog.holders import Holders
+from crewlet.storage.statelog import schema, verdicts
+from crewlet.storage.statelog.copy.appender import Appender
+from crewlet.storage.statelog.copy.applier import Applier
+from crewlet.storage.statelog.copy.fold import Fold
+from crewlet.storage.statelog.copy.reader import Reader
+from crewlet.storage.statelog.copy.replica import Replica
+from crewlet.storage.statelog.holders import wire as holder_wire
+from crewlet.storage.statelog.holders.client import Holders
 from crewlet.storage.statelog.operation_id import lowest_since
-from crewlet.storage.statelog.reader import Reader
 from crewlet.storage.statelog.reads import Refuse
-from crewlet.storage.statelog.replica import Replica
 from crewlet.storage.statelog.retention.rows import now_us
 from crewlet.storage.statelog.retention.trimmer import Trimmer
 from tests.mutants.mutant import Patches, Plant, Tier

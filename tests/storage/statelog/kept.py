@@ -6,12 +6,12 @@ import inspect
 from dataclasses import dataclass
 
 from actors.system import run_virtual
-from crewlet.storage.statelog.replica import Replica
+from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.retention import re_anchor
 from crewlet.storage.statelog.retention.keeper import LogKeeper
 from crewlet.storage.statelog.retention.rows import RetentionRows
 from crewlet.storage.statelog.retention.trimmer import Trimmer
-from crewlet.storage.statelog.store import MemoryFile
+from crewlet.storage.statelog.sqlite.store import MemoryFile
 from crewlet.testing.statelog.domain_tester import TESTER
 from crewlet.testing.statelog.registers import ADD, NAME, REGISTERS
 from tests.storage.statelog import replicas

@@ -12,10 +12,10 @@ from actors.system.clock import LoopClock
 from crewlet import topics
 from crewlet.broker.logs import LogUnreachable
 from crewlet.storage.statelog.answers import Freshness
+from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.operation_id import new_op_id
 from crewlet.storage.statelog.refusals import LogRefusal
-from crewlet.storage.statelog.replica import Replica
-from crewlet.storage.statelog.store import MemoryFile
+from crewlet.storage.statelog.sqlite.store import MemoryFile
 from crewlet.testing import MemoryBroker, run_virtual
 from crewlet.testing.statelog.domain_tester import TESTER
 from crewlet.testing.statelog.registers import GET, REGISTERS, Key

@@ -7,9 +7,10 @@ from msgspec.structs import replace
 
 from crewlet import topics
 from crewlet.errors import NodeRefused
-from crewlet.storage.statelog import applier, reads
+from crewlet.storage.statelog import reads
+from crewlet.storage.statelog.copy import applier
+from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.refusals import ReadRefused
-from crewlet.storage.statelog.replica import Replica
 from crewlet.storage.statelog.retention import files, re_anchor
 from crewlet.testing.statelog.domain_tester import TESTER
 from crewlet.testing.statelog.registers import NAME, OLD_REGISTERS, SET

@@ -8,7 +8,8 @@ import apsw
 import pytest
 
 from crewlet.storage import sqlite
-from crewlet.storage.statelog import schema, store
+from crewlet.storage.statelog import schema
+from crewlet.storage.statelog.sqlite import store
 from crewlet.testing.statelog.registers import REGISTERS
 from tests.end_to_end.harness import until
 
@@ -17,7 +18,7 @@ ROWS = 100_000
 ADOPT = """
 import asyncio, pathlib, sys
 from actors.system import SystemClock
-from crewlet.storage.statelog.store import Store
+from crewlet.storage.statelog.sqlite.store import Store
 from crewlet.testing.statelog.registers import REGISTERS
 
 async def main(own, snapshot):

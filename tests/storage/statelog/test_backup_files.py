@@ -9,10 +9,10 @@ from click.testing import CliRunner
 from crewlet.broker import snapshots
 from crewlet.cli.fleet.backup import restore
 from crewlet.errors import NodeRefused
-from crewlet.storage.statelog import store
 from crewlet.storage.statelog.retention import backup, files
 from crewlet.storage.statelog.retention.backup import BackedUpLog, BadBackup, Manifest
 from crewlet.storage.statelog.schema import UnusableFile
+from crewlet.storage.statelog.sqlite import store
 from crewlet.testing.statelog.registers import NAME, REGISTERS
 from tests.storage.statelog.kept import with_keepers
 

@@ -10,8 +10,9 @@ import pytest
 from msgspec import Raw
 from msgspec.structs import replace
 
-from crewlet.storage.statelog import envelope, fold, schema, scope
-from crewlet.storage.statelog.decisions import EVICT
+from crewlet.storage.statelog import envelope, schema, scope
+from crewlet.storage.statelog.copy import fold
+from crewlet.storage.statelog.copy.decisions import EVICT
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.operation_id import age, derived_op_id, lowest_since, new_op_id, parse
 from crewlet.storage.statelog.own_records import Eviction, Generation

@@ -13,15 +13,15 @@ from actors.system.clock import LoopClock
 from crewlet import topics
 from crewlet.broker.memory import MemoryBroker
 from crewlet.node.stores.holders import HolderLink
-from crewlet.storage.statelog import holder_wire as wire
 from crewlet.storage.statelog.answers import Freshness
+from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SEAT, Author
-from crewlet.storage.statelog.holders import EXPIRES_S, READ_S
+from crewlet.storage.statelog.holders import wire
+from crewlet.storage.statelog.holders.client import EXPIRES_S, READ_S
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.refusals import BadParams, ReadRefused, WriteRefused
 from crewlet.storage.statelog.register import DomainSpec
-from crewlet.storage.statelog.replica import Replica
 from crewlet.storage.statelog.retention.rows import RetentionRows
 from crewlet.storage.statelog.service import StateLogService
 from crewlet.storage.statelog.trim import NodePosition

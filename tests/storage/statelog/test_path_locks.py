@@ -2,7 +2,7 @@
 
 import asyncio
 
-from crewlet.storage.statelog.path_locks import PathLocks
+from crewlet.storage.statelog.copy.path_locks import PathLocks
 from crewlet.testing import run_virtual
 
 

@@ -9,11 +9,12 @@ import pytest
 from msgspec.structs import replace
 
 from actors.system.clock import SystemClock
-from crewlet.storage.statelog import applier, store
 from crewlet.storage.statelog.answers import Freshness
+from crewlet.storage.statelog.copy import applier
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.position import NEVER
 from crewlet.storage.statelog.schema import UnusableFile
+from crewlet.storage.statelog.sqlite import store
 from crewlet.testing.statelog.registers import (
     ADD,
     BUMP,

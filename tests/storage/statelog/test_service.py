@@ -23,8 +23,8 @@ from crewlet.node import Node
 from crewlet.node.features import logs_of
 from crewlet.node.revisions.difference import difference
 from crewlet.node.stores.state_logs import check_state_logs, log_trouble
-from crewlet.storage.statelog.replica import Replica
-from crewlet.storage.statelog.supervisor import MAX_BUGS
+from crewlet.storage.statelog.copy.replica import Replica
+from crewlet.storage.statelog.copy.supervisor import MAX_BUGS
 from tests.agents.sessions import call, calling, on_seat
 from tests.node.operated import COMPANY
 from tests.storage.statelog.served import LOG, USING, on_fleet
@@ -88,7 +88,7 @@ def test_a_node_without_a_domain_imports_none():
     names = {
         "crewlet.features.work.tracker.domain",
         "crewlet.features.knowledge.pages.domain",
-        "crewlet.storage.statelog.replica",
+        "crewlet.storage.statelog.copy.replica",
     }
     assert all(map(find_spec, names))
     program = (

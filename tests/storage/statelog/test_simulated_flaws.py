@@ -6,8 +6,8 @@ from datetime import timedelta
 import pytest
 from msgspec.structs import replace
 
-from crewlet.storage.statelog import fold
-from crewlet.storage.statelog.decisions import EVICT
+from crewlet.storage.statelog.copy import fold
+from crewlet.storage.statelog.copy.decisions import EVICT
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.own_records import Eviction, Generation
 from crewlet.storage.statelog.position import NEVER

@@ -9,10 +9,10 @@ import apsw
 import pytest
 
 from actors.system import SystemClock
-from crewlet.storage.statelog import store as store_module
 from crewlet.storage.statelog.answers import Freshness
-from crewlet.storage.statelog.group_commit import OPEN_S
-from crewlet.storage.statelog.store import Store
+from crewlet.storage.statelog.sqlite import store as store_module
+from crewlet.storage.statelog.sqlite.group_commit import OPEN_S
+from crewlet.storage.statelog.sqlite.store import Store
 from crewlet.testing.statelog.registers import ADD, BUMP, LIST, REGISTERS, Under
 from tests.storage.statelog.replicas import refused, with_fleet
 

@@ -7,7 +7,7 @@ import pytest
 import uvloop
 
 from actors.system.virtual import run_virtual
-from crewlet.storage.statelog.writer_thread import WriterThread
+from crewlet.storage.statelog.sqlite.writer_thread import WriterThread
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import asyncio
 from pathlib import Path
 
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.testing.conformance.queue import QueueCase

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from crewlet.broker.coordination.archive import OPEN_TURNS, TRANSCRIPTS, newest_first
 from crewlet.broker.coordination.store import LEDGER, Conflict
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.memory import MemoryBroker
 from tests.end_to_end.commands import nats_server
 

@@ -15,7 +15,7 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.connection import DOMAIN
+from crewlet.broker.jetstream.wire.connection import DOMAIN
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import LeafSettings, leaf_link

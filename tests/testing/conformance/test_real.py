@@ -12,7 +12,7 @@ import psutil
 import pytest
 
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.testing.conformance import Case, broker_cases, leased_cases, store_cases

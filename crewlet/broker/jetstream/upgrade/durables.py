@@ -21,10 +21,10 @@ from msgspec import Struct
 from actors.delivery import Mailbox
 from actors.ports import Unavailable
 from crewlet.broker.jetstream import names, receipts
-from crewlet.broker.jetstream.api import WAIT_S, Api
 from crewlet.broker.jetstream.shared_mailboxes import Mailboxes
 from crewlet.broker.jetstream.streams import MAX_DELIVER
-from crewlet.broker.jetstream.subscription import NatsMessage
+from crewlet.broker.jetstream.wire.api import WAIT_S, Api
+from crewlet.broker.jetstream.wire.subscription import NatsMessage
 
 NAKED: Final = "$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED"
 

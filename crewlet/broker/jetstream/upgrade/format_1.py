@@ -31,18 +31,10 @@ from actors.machines.mailbox_order import MAX_RECORDED, Attempts
 from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.api import (
-    MAILBOX_MISSING,
-    STREAM_MISSING,
-    WRONG_SEQUENCE,
-    Api,
-    ApiError,
-    as_port_errors,
-)
 from crewlet.broker.jetstream.batch_write import EXPECT
 from crewlet.broker.jetstream.copies import Copies
 from crewlet.broker.jetstream.replicas import check_replicas, wait_until_applied
-from crewlet.broker.jetstream.seat_stream import SeatStream
+from crewlet.broker.jetstream.seats.stream import SeatStream
 from crewlet.broker.jetstream.shared_mailboxes import Mailboxes
 from crewlet.broker.jetstream.streams import (
     FORMAT,
@@ -54,6 +46,14 @@ from crewlet.broker.jetstream.streams import (
 from crewlet.broker.jetstream.upgrade.durables import Durable, DurableDeleted, OldDurables
 from crewlet.broker.jetstream.upgrade.format_4 import PURGED, RESHAPED
 from crewlet.broker.jetstream.upgrade.permissions import check_permissions
+from crewlet.broker.jetstream.wire.api import (
+    MAILBOX_MISSING,
+    STREAM_MISSING,
+    WRONG_SEQUENCE,
+    Api,
+    ApiError,
+    as_port_errors,
+)
 from crewlet.broker.subjects import is_seat_mailbox, mailbox_of
 from crewlet.errors import BrokerRefused, StoreUnavailable
 

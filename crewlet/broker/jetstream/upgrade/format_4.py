@@ -8,9 +8,9 @@ from typing import Final
 from crewlet.broker.coordination.archive import TRANSCRIPTS
 from crewlet.broker.coordination.store import BUCKETS, LEASES
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.api import Api
 from crewlet.broker.jetstream.streams import FORMAT, FORMAT_KEY, Config, Topology
 from crewlet.broker.jetstream.upgrade.permissions import check_permissions
+from crewlet.broker.jetstream.wire.api import Api
 
 RESHAPED: Final[Mapping[str, tuple[str, ...]]] = {names.DLQ: ("max_age",)}
 """For a stream's name, the fields of its configuration that take today's values."""

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from crewlet.broker.coordination.store import Bucket
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.api import WAIT_S, Api, ApiError
+from crewlet.broker.jetstream.wire.api import WAIT_S, Api, ApiError
 from crewlet.errors import BrokerRefused
 
 _NO_STREAM: Final = {"name": "not.a.name"}

@@ -27,7 +27,7 @@ from crewlet.storage.statelog.derived import DerivedLog
 
 if TYPE_CHECKING:  # a company without embeddings needs no numpy
     from crewlet.features.knowledge.vectors.meaning import Meaning
-    from crewlet.storage.statelog.replica import Replica
+    from crewlet.storage.statelog.copy.replica import Replica
     from crewlet.storage.statelog.search.indexer import Indexer
     from crewlet.storage.statelog.search.meaning import Similarities
 

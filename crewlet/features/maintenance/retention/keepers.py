@@ -21,7 +21,7 @@ from crewlet.storage.statelog.service import StateLogService
 from crewlet.storage.statelog.writes import ceiling
 
 if TYPE_CHECKING:
-    from crewlet.storage.statelog.replica import Replica
+    from crewlet.storage.statelog.copy.replica import Replica
     from crewlet.storage.statelog.retention.keeper import LogKeeper
 
 

@@ -15,7 +15,7 @@ from crewlet.features.people.identity.leaving import disabled_seats
 from crewlet.framework.feature import Host
 
 if TYPE_CHECKING:
-    from crewlet.storage.statelog.replica import Replica
+    from crewlet.storage.statelog.copy.replica import Replica
 
 POLL_S: Final = 5.0
 """For a node that has no copy of the log, or could not read it."""

@@ -34,8 +34,8 @@ from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.position import NEVER, Mark, Position
 
 if TYPE_CHECKING:
+    from crewlet.storage.statelog.copy.replica import Replica
     from crewlet.storage.statelog.domain import Tables
-    from crewlet.storage.statelog.replica import Replica
     from crewlet.storage.statelog.schema import StoredWakes
 
 Amend: TypeAlias = "Callable[[Delivery, StoredWakes, Tables], Delivery]"

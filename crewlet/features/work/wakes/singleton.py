@@ -21,7 +21,7 @@ from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.service import StateLogService
 
 if TYPE_CHECKING:
-    from crewlet.storage.statelog.replica import Replica
+    from crewlet.storage.statelog.copy.replica import Replica
 
 CHECK_S: Final = 15.0
 """A copy that does not follow its log at two checks in a row makes the singleton move."""

@@ -13,13 +13,14 @@ import structlog
 from actors.ports import BrokerError, Clock
 from crewlet.broker.port import CompanyBroker
 from crewlet.errors import CrewletError
-from crewlet.storage.statelog import store, trim
-from crewlet.storage.statelog.fold import FAULTS
-from crewlet.storage.statelog.replica import Replica
+from crewlet.storage.statelog import trim
+from crewlet.storage.statelog.copy.fold import FAULTS
+from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.retention.files import Scratch
 from crewlet.storage.statelog.retention.inspection import inspect_log
 from crewlet.storage.statelog.retention.rows import Hold, RetentionRows, now_us
 from crewlet.storage.statelog.retention.transfer import Offer, SnapshotClient, TransferFailed
+from crewlet.storage.statelog.sqlite import store
 
 HOLD_US: Final = 600 * 10**6
 FAILURES: Final = (CrewletError, BrokerError, *FAULTS)

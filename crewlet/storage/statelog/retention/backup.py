@@ -19,12 +19,12 @@ from crewlet.common import disk
 from crewlet.errors import CrewletError, NodeRefused
 from crewlet.storage.event_store import copies
 from crewlet.storage.sqlite import CORRUPT
-from crewlet.storage.statelog import store
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.retention import files
 from crewlet.storage.statelog.schema import UnusableFile
+from crewlet.storage.statelog.sqlite import store
 
 if TYPE_CHECKING:
     from crewlet.storage.statelog.retention.keeper import LogKeeper

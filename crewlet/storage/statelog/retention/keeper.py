@@ -17,9 +17,9 @@ from crewlet.broker.logs import LogError, LogMissing
 from crewlet.broker.port import CompanyBroker, Subscription
 from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError, StoreUnavailable
+from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.identity import Verdict, after_finding, is_unused
 from crewlet.storage.statelog.reads import Mode
-from crewlet.storage.statelog.replica import Replica
 from crewlet.storage.statelog.retention.adoption import Adoption
 from crewlet.storage.statelog.retention.files import Scratch
 from crewlet.storage.statelog.retention.inspection import Inspection, inspect_log

@@ -17,7 +17,7 @@ from crewlet.storage.statelog.corpus import Found
 from crewlet.storage.statelog.domain import Question, Row, Tables
 from crewlet.storage.statelog.search.index import SearchIndex
 from crewlet.storage.statelog.search.meaning import Indexed, Similarities
-from crewlet.storage.statelog.store import Store
+from crewlet.storage.statelog.sqlite.store import Store
 
 log = structlog.get_logger(__name__)
 

@@ -10,7 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from crewlet.storage.statelog.answers import Answer, Freshness, Lag, Written
-from crewlet.storage.statelog.decisions import EVICT, Operation
+from crewlet.storage.statelog.copy.decisions import EVICT, Operation
 from crewlet.storage.statelog.position import Mark
 from crewlet.storage.statelog.trim import Floor, NodePosition
 from crewlet.testing.statelog import linearizability

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from crewlet.storage.statelog import decisions
 from crewlet.storage.statelog.answers import Freshness
-from crewlet.storage.statelog.decisions import EVICT, Operation
+from crewlet.storage.statelog.copy import decisions
+from crewlet.storage.statelog.copy.decisions import EVICT, Operation
 from crewlet.storage.statelog.domain import Command, Rejected
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.operation_id import new_op_id

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from crewlet.storage.statelog import writes
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
-from crewlet.storage.statelog.decisions import Operation
+from crewlet.storage.statelog.copy.decisions import Operation
 from crewlet.storage.statelog.reads import Health
 from crewlet.testing.statelog.registers import REGISTERS
 from crewlet.testing.statelog.simulation.audit import Audit

@@ -14,23 +14,24 @@ import apsw
 from crewlet import topics
 from crewlet.broker.port import CompanyBroker
 from crewlet.errors import CrewletError
-from crewlet.storage.statelog import holder_wire, schema
+from crewlet.storage.statelog import schema
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
-from crewlet.storage.statelog.decisions import EVICT, Operation
+from crewlet.storage.statelog.copy.decisions import EVICT, Operation
+from crewlet.storage.statelog.copy.fold import Batch
+from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.domain import Domain
-from crewlet.storage.statelog.fold import Batch
 from crewlet.storage.statelog.holder_server import HolderServer
-from crewlet.storage.statelog.holders import Holders
+from crewlet.storage.statelog.holders import wire as holder_wire
+from crewlet.storage.statelog.holders.client import Holders
 from crewlet.storage.statelog.position import Mark
 from crewlet.storage.statelog.reads import Health
 from crewlet.storage.statelog.refusals import WriteRefused
 from crewlet.storage.statelog.register import DomainSpec
-from crewlet.storage.statelog.replica import Replica
 from crewlet.storage.statelog.retention import re_anchor
 from crewlet.storage.statelog.retention.keeper import LogKeeper
 from crewlet.storage.statelog.retention.rows import RetentionRows
 from crewlet.storage.statelog.service import StateLogService
-from crewlet.storage.statelog.store import MemoryFile
+from crewlet.storage.statelog.sqlite.store import MemoryFile
 from crewlet.testing.statelog.registers import GET, LIST, NAME, OLD_REGISTERS, REGISTERS, Key, Under
 from crewlet.testing.statelog.simulation.audit import Audit
 from crewlet.testing.statelog.simulation.machine import Machine

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from crewlet.broker.logs import LogEntry
 from crewlet.storage.statelog import own_records
-from crewlet.storage.statelog.decisions import Operation
+from crewlet.storage.statelog.copy.decisions import Operation
 from crewlet.storage.statelog.envelope import OPERATOR, Author, Envelope
 from crewlet.storage.statelog.position import Mark
 from crewlet.testing.statelog.registers import REGISTERS, Amount, Swap

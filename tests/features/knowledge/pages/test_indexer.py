@@ -13,7 +13,7 @@ from crewlet.features.knowledge.pages import commands, questions
 from crewlet.features.knowledge.pages.arguments import ChangePage, CreatePage, SearchPages, SetSpace
 from crewlet.features.knowledge.pages.domain import PAGES
 from crewlet.storage.statelog.answers import Freshness
-from crewlet.storage.statelog.replica import Replica
+from crewlet.storage.statelog.copy.replica import Replica
 from tests.features.knowledge.pages.wiki import DEV
 
 pytestmark = pytest.mark.certifies(277)

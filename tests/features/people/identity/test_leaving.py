@@ -19,9 +19,9 @@ from crewlet.features.people.identity.leaving import disabled_seats
 from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.features.work.tracker.requesters import people_to_ask
 from crewlet.sources import sample_headers, samples
+from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.envelope import SEAT, Author
 from crewlet.storage.statelog.refusals import ReadRefused
-from crewlet.storage.statelog.replica import Replica
 from tests.features.approvals import test_acts
 from tests.features.approvals.office import in_office
 from tests.features.approvals.test_conversation import posts  # noqa: F401

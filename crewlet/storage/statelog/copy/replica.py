@@ -13,24 +13,25 @@ from actors.ports import Clock
 from crewlet import topics
 from crewlet.broker.logs import LogEntry, LogSpec, LogState, StateLogs
 from crewlet.common.chores import Chores
-from crewlet.storage.statelog import decisions, identity, operation_id, schema
+from crewlet.storage.statelog import identity, operation_id, schema
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
-from crewlet.storage.statelog.appender import Appender
-from crewlet.storage.statelog.applier import Applier
+from crewlet.storage.statelog.copy import decisions
+from crewlet.storage.statelog.copy.appender import Appender
+from crewlet.storage.statelog.copy.applier import Applier
+from crewlet.storage.statelog.copy.reader import Reader
+from crewlet.storage.statelog.copy.writer import Writer
 from crewlet.storage.statelog.domain import Command, Domain, Question, Tables
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.operation_id import RandomBits
 from crewlet.storage.statelog.own_records import Eviction
 from crewlet.storage.statelog.position import Mark
-from crewlet.storage.statelog.reader import Reader
 from crewlet.storage.statelog.reads import Health, Mode
 from crewlet.storage.statelog.refusals import BadParams
 from crewlet.storage.statelog.schema import Checkpoint, WakePage
 from crewlet.storage.statelog.search.index import SearchIndex
 from crewlet.storage.statelog.search.indexer import Indexer
-from crewlet.storage.statelog.store import MemoryFile, Store
+from crewlet.storage.statelog.sqlite.store import MemoryFile, Store
 from crewlet.storage.statelog.trim import Floor
-from crewlet.storage.statelog.writer import Writer
 from crewlet.storage.statelog.writes import ceiling
 
 MAX_BYTES: Final = 2**30

@@ -15,8 +15,8 @@ import msgspec
 
 from actors.ports import Unavailable
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.connection import NatsConnection, NoResponders
-from crewlet.broker.jetstream.subscription import NatsMessage, read_headers
+from crewlet.broker.jetstream.wire.connection import NatsConnection, NoResponders
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, read_headers
 
 WAIT_S: Final = 5.0
 """The deadline of a call: longer than a step-down of a leader (0.5 s), shorter than a lease."""

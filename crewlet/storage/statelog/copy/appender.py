@@ -20,7 +20,7 @@ from crewlet.broker.logs import (
     StateLogs,
 )
 from crewlet.storage.statelog import barrier, writes
-from crewlet.storage.statelog.applier import Applier
+from crewlet.storage.statelog.copy.applier import Applier
 from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.position import Mark
 from crewlet.storage.statelog.progress import size_of

@@ -18,13 +18,14 @@ import msgspec
 
 from actors.ports import Unavailable
 from crewlet.broker.coordination.table import StoreTable
-from crewlet.broker.jetstream import names, receipts, snapshot_file
-from crewlet.broker.jetstream.api import Api, ApiError, as_port_errors
+from crewlet.broker.jetstream import names, receipts
+from crewlet.broker.jetstream.backups import snapshot_file
+from crewlet.broker.jetstream.backups.snapshot_file import Chunk, Frame, Head, Late, Reached
 from crewlet.broker.jetstream.rewind import STREAM as OWNERSHIP
-from crewlet.broker.jetstream.snapshot_file import Chunk, Frame, Head, Late, Reached
-from crewlet.broker.jetstream.state_log_follower import EARLY_PAUSE_S, EARLY_PULLS
+from crewlet.broker.jetstream.state_logs.follower import EARLY_PAUSE_S, EARLY_PULLS
 from crewlet.broker.jetstream.streams import SECOND
-from crewlet.broker.jetstream.subscription import NatsMessage, status
+from crewlet.broker.jetstream.wire.api import Api, ApiError, as_port_errors
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, status
 from crewlet.broker.snapshots import StreamCopy, file_of
 
 OURS: Final = ("CREWLET_", "KV_crewlet_")

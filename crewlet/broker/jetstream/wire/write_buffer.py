@@ -9,7 +9,7 @@ from typing import Final
 from nats.aio.client import Client
 
 from actors.ports import Unavailable
-from crewlet.broker.jetstream.dial import PENDING_BYTES
+from crewlet.broker.jetstream.wire.dial import PENDING_BYTES
 
 ROOM_BYTES: Final = 64 * 1024
 """Unsent bytes in the socket above which writing waits: asyncio's high-water mark."""

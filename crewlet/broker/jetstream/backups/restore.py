@@ -21,8 +21,17 @@ import msgspec
 import structlog
 
 from actors.ports import Unavailable
-from crewlet.broker.jetstream import names, snapshot_file
-from crewlet.broker.jetstream.api import (
+from crewlet.broker.jetstream import names
+from crewlet.broker.jetstream.backups import snapshot_file
+from crewlet.broker.jetstream.backups.snapshot_file import Chunk, Head, Late, Reached
+from crewlet.broker.jetstream.backups.snapshots import OURS, our_streams
+from crewlet.broker.jetstream.batch_write import TTL
+from crewlet.broker.jetstream.pull import ID_HEADER
+from crewlet.broker.jetstream.rewind import PROBE
+from crewlet.broker.jetstream.rewind import STREAM as OWNERSHIP
+from crewlet.broker.jetstream.state_logs.streams import IDENTITY_KEY
+from crewlet.broker.jetstream.streams import Topology
+from crewlet.broker.jetstream.wire.api import (
     MEETS_ANOTHER,
     STREAM_MISSING,
     WRONG_SEQUENCE,
@@ -31,16 +40,8 @@ from crewlet.broker.jetstream.api import (
     decoded,
     timestamp,
 )
-from crewlet.broker.jetstream.batch_write import TTL
-from crewlet.broker.jetstream.connection import NoResponders
-from crewlet.broker.jetstream.pull import ID_HEADER
-from crewlet.broker.jetstream.rewind import PROBE
-from crewlet.broker.jetstream.rewind import STREAM as OWNERSHIP
-from crewlet.broker.jetstream.snapshot_file import Chunk, Head, Late, Reached
-from crewlet.broker.jetstream.snapshots import OURS, our_streams
-from crewlet.broker.jetstream.state_log_streams import IDENTITY_KEY
-from crewlet.broker.jetstream.streams import Topology
-from crewlet.broker.jetstream.subscription import NatsMessage, Route
+from crewlet.broker.jetstream.wire.connection import NoResponders
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, Route
 from crewlet.broker.snapshots import PLAN, Plan, file_of
 from crewlet.errors import BrokerRefused
 

@@ -8,7 +8,7 @@ import ssl
 from pathlib import Path
 from typing import Final
 
-from crewlet.broker.jetstream.dial import Address
+from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.settings import StreamSettings, check_pem, check_private, read_private, servers
 from crewlet.common.extras import extra_command
 from crewlet.errors import ConfigError

@@ -12,7 +12,23 @@ from typing import Any, Final
 import structlog
 
 from actors.ports import Unavailable
-from crewlet.broker.jetstream.api import (
+from crewlet.broker.jetstream.names import FOLLOWER_PREFIX
+from crewlet.broker.jetstream.pull import ID_HEADER
+from crewlet.broker.jetstream.state_logs.follower import JetStreamFollower, consumer_config
+from crewlet.broker.jetstream.state_logs.requests import (
+    LogRequests,
+    NotYet,
+    Unanswered,
+    append_refusal,
+)
+from crewlet.broker.jetstream.state_logs.streams import (
+    capacities,
+    check_config,
+    log_config,
+    state_of,
+)
+from crewlet.broker.jetstream.streams import Config, Topology, with_shorter_window
+from crewlet.broker.jetstream.wire.api import (
     NOT_YET,
     STREAM_EXISTS,
     STREAM_MISSING,
@@ -22,23 +38,7 @@ from crewlet.broker.jetstream.api import (
     ApiError,
     decoded,
 )
-from crewlet.broker.jetstream.connection import NoResponders
-from crewlet.broker.jetstream.names import FOLLOWER_PREFIX
-from crewlet.broker.jetstream.pull import ID_HEADER
-from crewlet.broker.jetstream.state_log_follower import JetStreamFollower, consumer_config
-from crewlet.broker.jetstream.state_log_requests import (
-    LogRequests,
-    NotYet,
-    Unanswered,
-    append_refusal,
-)
-from crewlet.broker.jetstream.state_log_streams import (
-    capacities,
-    check_config,
-    log_config,
-    state_of,
-)
-from crewlet.broker.jetstream.streams import Config, Topology, with_shorter_window
+from crewlet.broker.jetstream.wire.connection import NoResponders
 from crewlet.broker.logs import (
     Appended,
     Heard,

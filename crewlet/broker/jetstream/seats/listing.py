@@ -10,9 +10,9 @@ from actors.delivery import Mailbox
 from actors.ports import MailboxState
 from crewlet import topics
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.api import WAIT_S, Api
-from crewlet.broker.jetstream.seat_stream import SeatStream, marked
+from crewlet.broker.jetstream.seats.stream import SeatStream, marked
 from crewlet.broker.jetstream.stream_reader import peek_from
+from crewlet.broker.jetstream.wire.api import WAIT_S, Api
 from crewlet.broker.port import Waiting
 from crewlet.broker.subjects import mailbox_of
 

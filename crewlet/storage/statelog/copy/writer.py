@@ -11,19 +11,20 @@ from typing import Final, NoReturn
 from actors.machines.retry_policy import Backoff
 from actors.ports import Clock
 from crewlet.broker.logs import LogError, StateLogs, WrongSequence
-from crewlet.storage.statelog import decisions, operation_id, reads, writes
+from crewlet.storage.statelog import operation_id, reads, writes
 from crewlet.storage.statelog.answers import Written
-from crewlet.storage.statelog.appender import Appender
-from crewlet.storage.statelog.applier import Applier
-from crewlet.storage.statelog.decisions import Decision, NoChange, Operation, Proposal
+from crewlet.storage.statelog.copy import decisions
+from crewlet.storage.statelog.copy.appender import Appender
+from crewlet.storage.statelog.copy.applier import Applier
+from crewlet.storage.statelog.copy.decisions import Decision, NoChange, Operation, Proposal
+from crewlet.storage.statelog.copy.fold import FAULTS, Outcome
+from crewlet.storage.statelog.copy.path_locks import PathLocks
 from crewlet.storage.statelog.domain import Domain
-from crewlet.storage.statelog.fold import FAULTS, Outcome
-from crewlet.storage.statelog.path_locks import PathLocks
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.reads import Refuse
 from crewlet.storage.statelog.refusals import TWINS, BadParams, WriteRefused
 from crewlet.storage.statelog.schema import Reading
-from crewlet.storage.statelog.store import Store
+from crewlet.storage.statelog.sqlite.store import Store
 from crewlet.storage.statelog.verdicts import DROPS
 from crewlet.storage.statelog.writes import DecideAfter, Resend
 

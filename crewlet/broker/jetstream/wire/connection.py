@@ -28,7 +28,7 @@ from nats.aio.subscription import Subscription
 from nats.protocol import command
 
 from actors.ports import NotLive, TooLarge, Unavailable
-from crewlet.broker.jetstream.dial import (
+from crewlet.broker.jetstream.wire.dial import (
     HEADROOM_BYTES,
     RECORD_BYTES,
     Address,
@@ -36,10 +36,16 @@ from crewlet.broker.jetstream.dial import (
     dial,
     hang_up,
 )
-from crewlet.broker.jetstream.nats_client import TOO_MANY_SUBSCRIPTIONS, NatsClient
-from crewlet.broker.jetstream.parser import CountingParser
-from crewlet.broker.jetstream.subscription import Deliver, NatsMessage, Route, header_block, status
-from crewlet.broker.jetstream.write_buffer import (
+from crewlet.broker.jetstream.wire.nats_client import TOO_MANY_SUBSCRIPTIONS, NatsClient
+from crewlet.broker.jetstream.wire.parser import CountingParser
+from crewlet.broker.jetstream.wire.subscription import (
+    Deliver,
+    NatsMessage,
+    Route,
+    header_block,
+    status,
+)
+from crewlet.broker.jetstream.wire.write_buffer import (
     queue,
     take_back,
     take_back_all,

@@ -19,10 +19,10 @@ from msgspec.structs import replace
 from actors.ports import Clock
 from crewlet.broker.ask_node import Asking, NoReply, ask_node
 from crewlet.errors import StoreUnavailable
-from crewlet.storage.statelog import holder_wire as wire
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
 from crewlet.storage.statelog.domain import Command, Question
 from crewlet.storage.statelog.envelope import Author
+from crewlet.storage.statelog.holders import wire
 from crewlet.storage.statelog.operation_id import RandomBits, new_op_id
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.refusals import (

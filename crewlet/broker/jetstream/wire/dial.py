@@ -15,7 +15,7 @@ from nats import errors as nats_errors
 from nats.aio.client import Client, RawCredentials, Server
 
 from actors.ports import Unavailable
-from crewlet.broker.jetstream.nats_client import NatsClient
+from crewlet.broker.jetstream.wire.nats_client import NatsClient
 from crewlet.errors import BrokerRefused
 
 log = structlog.get_logger(__name__)

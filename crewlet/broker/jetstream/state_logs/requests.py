@@ -11,14 +11,14 @@ from typing import Final
 
 from actors.ports import BrokerError, TooLarge
 from actors.tasks import Tasks
-from crewlet.broker.jetstream.api import (
+from crewlet.broker.jetstream.wire.api import (
     AGAIN_S,
     MEETS_ANOTHER,
     STREAM_MISSING,
     WRONG_SEQUENCE,
     ApiError,
 )
-from crewlet.broker.jetstream.connection import NatsConnection, NoResponders
+from crewlet.broker.jetstream.wire.connection import NatsConnection, NoResponders
 from crewlet.broker.logs import (
     LogError,
     LogFull,

@@ -21,8 +21,15 @@ from actors.machines.ranges import Range, Ranges
 from actors.ports import LogState, StoredMessage, Unavailable
 from crewlet import topics
 from crewlet.broker.jetstream import names, receipts
-from crewlet.broker.jetstream.announcements import Announcements
-from crewlet.broker.jetstream.api import (
+from crewlet.broker.jetstream.batch_write import EXPECT
+from crewlet.broker.jetstream.copies import Copies
+from crewlet.broker.jetstream.dead_letters import DeadLetters
+from crewlet.broker.jetstream.pull import ID_HEADER
+from crewlet.broker.jetstream.seats.announcements import Announcements
+from crewlet.broker.jetstream.seats.attempt_rows import AttemptRows, Settled
+from crewlet.broker.jetstream.seats.paced_reads import LONGEST_S, PAGE_BYTES, PacedReads
+from crewlet.broker.jetstream.stream_reader import History
+from crewlet.broker.jetstream.wire.api import (
     MEETS_ANOTHER,
     STREAM_MISSING,
     WAIT_S,
@@ -33,13 +40,6 @@ from crewlet.broker.jetstream.api import (
     as_port_errors,
     timestamp,
 )
-from crewlet.broker.jetstream.attempt_rows import AttemptRows, Settled
-from crewlet.broker.jetstream.batch_write import EXPECT
-from crewlet.broker.jetstream.copies import Copies
-from crewlet.broker.jetstream.dead_letters import DeadLetters
-from crewlet.broker.jetstream.paced_reads import LONGEST_S, PAGE_BYTES, PacedReads
-from crewlet.broker.jetstream.pull import ID_HEADER
-from crewlet.broker.jetstream.stream_reader import History
 from crewlet.broker.subjects import is_seat_mailbox, mailbox_of
 
 PARALLEL: Final = 64

@@ -7,17 +7,18 @@ from typing import NoReturn
 
 from msgspec import Struct
 
-from crewlet.storage.statelog import questions, reads, schema
+from crewlet.storage.statelog import reads, schema
 from crewlet.storage.statelog.answers import Answer, Freshness
-from crewlet.storage.statelog.appender import Appender
-from crewlet.storage.statelog.applier import Applier
+from crewlet.storage.statelog.copy import questions
+from crewlet.storage.statelog.copy.appender import Appender
+from crewlet.storage.statelog.copy.applier import Applier
+from crewlet.storage.statelog.copy.fold import FAULTS
 from crewlet.storage.statelog.domain import Question
-from crewlet.storage.statelog.fold import FAULTS
 from crewlet.storage.statelog.position import Mark, Position
 from crewlet.storage.statelog.reads import Barrier, Health, Refuse, Serve, Wait
 from crewlet.storage.statelog.refusals import BadParams, ReadRefused
 from crewlet.storage.statelog.schema import Reading
-from crewlet.storage.statelog.store import Store
+from crewlet.storage.statelog.sqlite.store import Store
 
 
 class Reader:

@@ -11,8 +11,8 @@ from urllib.parse import unquote
 import structlog
 from nats.aio.client import Client
 
-from crewlet.broker.jetstream.parser import CountingParser
-from crewlet.broker.jetstream.subscription import read_headers
+from crewlet.broker.jetstream.wire.parser import CountingParser
+from crewlet.broker.jetstream.wire.subscription import read_headers
 
 log = structlog.get_logger(__name__)
 

@@ -19,10 +19,10 @@ import structlog
 
 from actors.ports import NotLive, Unavailable
 from crewlet.broker.jetstream import names, receipts
-from crewlet.broker.jetstream.api import Api, ApiError
-from crewlet.broker.jetstream.parser import LARGE_BYTES
 from crewlet.broker.jetstream.streams import SECOND
-from crewlet.broker.jetstream.subscription import NatsMessage, Route, status
+from crewlet.broker.jetstream.wire.api import Api, ApiError
+from crewlet.broker.jetstream.wire.parser import LARGE_BYTES
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, Route, status
 
 BATCH: Final = 1024
 """Announcements of one pull. This bounds what is on its way to a slow node: about 250 KiB."""

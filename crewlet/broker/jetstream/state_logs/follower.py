@@ -17,10 +17,10 @@ import structlog
 
 from actors.ports import BrokerError
 from crewlet.broker.jetstream import receipts
-from crewlet.broker.jetstream.connection import NatsConnection
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.streams import SECOND
-from crewlet.broker.jetstream.subscription import NatsMessage, status
+from crewlet.broker.jetstream.wire.connection import NatsConnection
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, status
 from crewlet.broker.logs import Heard, LogEntry
 
 log = structlog.get_logger(__name__)

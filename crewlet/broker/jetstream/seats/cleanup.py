@@ -18,8 +18,8 @@ from actors.delivery import Mailbox
 from actors.machines.mailbox_order import Removal
 from actors.ports import NotLive, Unavailable
 from crewlet import topics
-from crewlet.broker.jetstream.api import ApiError
-from crewlet.broker.jetstream.seat_stream import SeatStream
+from crewlet.broker.jetstream.seats.stream import SeatStream
+from crewlet.broker.jetstream.wire.api import ApiError
 from crewlet.broker.subjects import is_seat_mailbox, mailbox_of
 
 MAX_PENDING: Final = 1000

@@ -24,15 +24,15 @@ from actors.machines.ranges import Range
 from actors.ports import BrokerError
 from actors.tasks import Tasks
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.api import (
+from crewlet.broker.jetstream.batch_write import EXPECT, EXPECT_OF
+from crewlet.broker.jetstream.wire.api import (
     MEETS_ANOTHER,
     WRONG_SEQUENCE,
     Api,
     ApiError,
     as_port_errors,
 )
-from crewlet.broker.jetstream.batch_write import EXPECT, EXPECT_OF
-from crewlet.broker.jetstream.subscription import NatsMessage
+from crewlet.broker.jetstream.wire.subscription import NatsMessage
 
 SETTLED: Final = "Crewlet-Settled"
 

@@ -14,7 +14,7 @@ from crewlet.errors import CrewletError
 from crewlet.storage.statelog.domain import Domain
 
 if TYPE_CHECKING:
-    from crewlet.storage.statelog.replica import Replica
+    from crewlet.storage.statelog.copy.replica import Replica
 
 RESTARTS: Final = Supervision(most=1000, within_s=300.0, backoff_s=0.25, backoff_cap_s=15.0)
 """`most` cannot be reached at this backoff: `ReplicaSlot` decides when to halt."""

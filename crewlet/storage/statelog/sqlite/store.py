@@ -16,9 +16,9 @@ from actors.syscalls import flush_to_disk
 from crewlet.storage import sqlite
 from crewlet.storage.statelog import schema
 from crewlet.storage.statelog.domain import Domain, Rejected
-from crewlet.storage.statelog.group_commit import GroupCommit
 from crewlet.storage.statelog.schema import Checkpoint, Reading, UnusableFile
-from crewlet.storage.statelog.writer_thread import WriterThread
+from crewlet.storage.statelog.sqlite.group_commit import GroupCommit
+from crewlet.storage.statelog.sqlite.writer_thread import WriterThread
 from crewlet.storage.threads import run_in
 
 READ_S: Final = 2.0

@@ -28,16 +28,17 @@ from crewlet.broker.logs import (
 )
 from crewlet.errors import CrewletError
 from crewlet.storage.sqlite import CORRUPT
-from crewlet.storage.statelog import fold, schema
+from crewlet.storage.statelog import schema
+from crewlet.storage.statelog.copy import fold
+from crewlet.storage.statelog.copy.fold import Batch, Outcome
+from crewlet.storage.statelog.copy.upgrade import Migration
+from crewlet.storage.statelog.copy.waiters import Waiters
 from crewlet.storage.statelog.domain import Domain
-from crewlet.storage.statelog.fold import Batch, Outcome
 from crewlet.storage.statelog.position import Mark, Position
 from crewlet.storage.statelog.progress import Progress
 from crewlet.storage.statelog.reads import Health, Mode
 from crewlet.storage.statelog.schema import Checkpoint, Reading, UnusableFile
-from crewlet.storage.statelog.store import Store
-from crewlet.storage.statelog.upgrade import Migration
-from crewlet.storage.statelog.waiters import Waiters
+from crewlet.storage.statelog.sqlite.store import Store
 
 log = structlog.get_logger(__name__)
 

@@ -11,8 +11,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from actors.ports import Unavailable
-from crewlet.broker.jetstream.api import Stored
-from crewlet.broker.jetstream.connection import NatsConnection
+from crewlet.broker.jetstream.wire.api import Stored
+from crewlet.broker.jetstream.wire.connection import NatsConnection
 
 PAGE_BYTES: Final = 1024 * 1024
 """A read ends with the message that reaches this size."""

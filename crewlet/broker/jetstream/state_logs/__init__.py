@@ -1,0 +1,4 @@
+"""State logs on JetStream.
+
+Of `jetstream`, it may import `wire` and the files beside it.
+"""

@@ -1,0 +1,4 @@
+"""Reads and writes through the copies of other nodes.
+
+Of `statelog`, it may import the files beside it.
+"""
