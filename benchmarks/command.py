@@ -21,7 +21,7 @@ import crewlet
 from benchmarks.report import Report
 from benchmarks.rounds import compare, in_turns
 from crewlet.company import parse_company
-from crewlet.features.work.tracker import commands
+from crewlet.features.work.tracker.writes import commands
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 
 COMPANY: Final = "name: Bench\nproject: ENG\nroles: [{name: dev}]\n"

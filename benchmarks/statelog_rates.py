@@ -25,10 +25,10 @@ from benchmarks.report import OURS, Report
 from benchmarks.rounds import compare, in_turns
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.wire.dial import Address
-from crewlet.features.work.tracker.commands import CREATE, UPDATE, CreateItem, UpdateItem
 from crewlet.features.work.tracker.domain import TRACKER
 from crewlet.features.work.tracker.queries import OneItem, Show
-from crewlet.features.work.tracker.questions import COST, SHOW
+from crewlet.features.work.tracker.reads.questions import COST, SHOW
+from crewlet.features.work.tracker.writes.commands import CREATE, UPDATE, CreateItem, UpdateItem
 from crewlet.node.garbage import collected_seldom
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.copy.appender import BARRIER_BODY

@@ -15,7 +15,7 @@ from benchmarks.rows import percentile
 from benchmarks.statelog_rates import AUTHOR
 from crewlet import Node, Turn
 from crewlet.company import parse_company
-from crewlet.features.work.tracker.commands import CREATE, CreateItem
+from crewlet.features.work.tracker.writes.commands import CREATE, CreateItem
 
 LIMIT: Final = "a message to the seat"
 ITEM: Final = "an item for the seat"

@@ -85,7 +85,7 @@ def with_coder(company: str, data: Path) -> str:
 
 async def file_item(logs: StateLogService, data: Path) -> None:
     """Make the repository and file its item, unless an earlier run has."""
-    from crewlet.features.work.tracker.commands import CREATE, CreateItem
+    from crewlet.features.work.tracker.writes.commands import CREATE, CreateItem
 
     with suppress(CrewletError, OSError, subprocess.SubprocessError):  # the other story goes on
         await asyncio.to_thread(_make_repository, data / REPOSITORY)

@@ -41,7 +41,8 @@ async def ran_elsewhere(logs: StateLogService, data: Path) -> bool:
     """Whether the tracker has the story's item, although this folder's board has no story.
 
     The board is a file, so neither a backup nor another member of a fleet has it."""
-    from crewlet.features.work.tracker import queries, questions
+    from crewlet.features.work.tracker import queries
+    from crewlet.features.work.tracker.reads import questions
 
     if Board(data / BOARD).actions() or all(domain.name != TRACKER for domain in logs.domains()):
         return False

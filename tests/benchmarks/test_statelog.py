@@ -9,7 +9,7 @@ from benchmarks.peers import etcd, redis_server
 from benchmarks.report import OURS, Report
 from crewlet.features.work.tracker.domain import TRACKER
 from crewlet.features.work.tracker.queries import Show
-from crewlet.features.work.tracker.questions import SHOW
+from crewlet.features.work.tracker.reads.questions import SHOW
 from crewlet.testing.statelog import DomainTester
 
 SHORT = statelog_rates.Rounds(count=1, span_s=0.002)

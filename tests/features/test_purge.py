@@ -9,8 +9,8 @@ from actors.system import SystemClock
 from crewlet.broker.memory import MemoryBroker
 from crewlet.features.knowledge.pages import commands as pages
 from crewlet.features.knowledge.pages.domain import PAGES
-from crewlet.features.work.tracker import commands as work
 from crewlet.features.work.tracker.domain import TRACKER
+from crewlet.features.work.tracker.writes import commands as work
 from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 from crewlet.storage.statelog.position import NEVER

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from actors.system.clock import SystemClock
 from crewlet.company.sections.forge import address_of
 from crewlet.features.landing.checks.machine.pull import Review
-from crewlet.features.landing.forge.connection import connect
-from crewlet.features.landing.forge.facts import Protection, Repository
+from crewlet.features.landing.forge.vendors.connection import connect
+from crewlet.features.landing.forge.vendors.facts import Protection, Repository
 from crewlet.features.outbound.failure import PostFailed
 from tests.end_to_end.harness import until
 from tests.features.landing.forge import description

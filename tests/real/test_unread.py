@@ -8,7 +8,7 @@ import pytest
 
 from actors.system.clock import SystemClock
 from crewlet.company.sections.forge import address_of
-from crewlet.features.landing.forge.connection import connect
+from crewlet.features.landing.forge.vendors.connection import connect
 from crewlet.features.landing.polling.history import Histories
 from crewlet.features.outbound.failure import PostFailed
 from tests.features.landing.checks.shop import claim, work

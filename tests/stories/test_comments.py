@@ -9,7 +9,7 @@ from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals import answers
 from crewlet.features.landing.checks import lander
 from crewlet.features.landing.checks.machine.hint import BY_COMMENT, BY_REVIEW, NOT_YET
-from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
+from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.framework.domains.calls import operator
 from tests.agents.workspaces.conftest import sh
 from tests.features.landing.checks.embedded import embedded

@@ -6,7 +6,7 @@ import time
 import httpx2
 import pytest
 
-from crewlet.features.landing.forge import times
+from crewlet.features.landing.forge.vendors import times
 from tests.features.landing.checks.shop import claim, finished, unclaimed, work
 from tests.features.landing.forge.team import working
 from tests.stories.test_pull_requests import forge, stays_open

@@ -6,7 +6,7 @@ import httpx2
 import pytest
 
 from crewlet.features.landing.checks.machine import snapshot
-from crewlet.features.landing.forge import times
+from crewlet.features.landing.forge.vendors import times
 from tests.features.landing.checks.embedded import EmbeddedShop
 from tests.features.landing.checks.shop import work
 from tests.features.landing.forge.rig import on_github

@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from crewlet.features.work.tracker.progress import CHASE
+from crewlet.features.work.tracker.reads.progress import CHASE
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.shop import WITHIN_S, claim, mend, unclaimed, work
 from tests.features.landing.forge.team import working

@@ -13,8 +13,8 @@ import pytest
 from crewlet.broker.logs import LogEntry
 from crewlet.features.knowledge.pages import questions as pages
 from crewlet.features.knowledge.pages.domain import PAGES
-from crewlet.features.work.tracker import questions as work
 from crewlet.features.work.tracker.domain import TRACKER
+from crewlet.features.work.tracker.reads import questions as work
 from crewlet.storage.statelog import envelope, schema
 from crewlet.storage.statelog.copy import fold
 from crewlet.storage.statelog.domain import Rejected

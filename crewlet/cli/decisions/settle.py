@@ -200,7 +200,7 @@ def _is_yes(text: str) -> bool:
 
 def _choice(row: Row, text: str) -> str:
     """A reason may follow the option, after a colon."""
-    from crewlet.features.work.tracker.comments import option_in
+    from crewlet.features.work.tracker.writes.comments import option_in
 
     options = row.get("options") or ()
     return option_in(text, options) or option_in(text.partition(":")[0], options)

@@ -13,10 +13,6 @@ from crewlet.company import Company, Seat
 from crewlet.company.environment import APP_REFERENCE
 from crewlet.company.sections.forge import address_of
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.landing.forge.client import Forge
-from crewlet.features.landing.forge.connection import connect
-from crewlet.features.landing.forge.detection import detect
-from crewlet.features.landing.forge.facts import Repository
 from crewlet.features.landing.forge.missing_roles import (
     contact_of,
     how_to_add,
@@ -24,7 +20,11 @@ from crewlet.features.landing.forge.missing_roles import (
     is_namesake,
 )
 from crewlet.features.landing.forge.people import People
-from crewlet.features.landing.forge.workflows import may_stay_silent
+from crewlet.features.landing.forge.vendors.client import Forge
+from crewlet.features.landing.forge.vendors.connection import connect
+from crewlet.features.landing.forge.vendors.detection import detect
+from crewlet.features.landing.forge.vendors.facts import Repository
+from crewlet.features.landing.forge.vendors.workflows import may_stay_silent
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.node.doctor.connections import Line
 

@@ -36,9 +36,9 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.company.starter import scalar
 from crewlet.company.templates import LABEL, Team
 from crewlet.errors import SeatBlocked
-from crewlet.features.landing.forge.connection import connect
-from crewlet.features.landing.forge.detection import detect
 from crewlet.features.landing.forge.missing_roles import contact_of
+from crewlet.features.landing.forge.vendors.connection import connect
+from crewlet.features.landing.forge.vendors.detection import detect
 from crewlet.features.outbound.failure import PostFailed
 
 _CI_WARNING: Final = (

@@ -8,9 +8,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.features.outbound import markdown
-from crewlet.features.outbound.markup import Jira, Markup, Slack
-from crewlet.features.outbound.splitting import Block, Size, joined, packed
+from crewlet.features.outbound.formatting import markdown
+from crewlet.features.outbound.formatting.markup import Jira, Markup, Slack
+from crewlet.features.outbound.formatting.splitting import Block, Size, joined, packed
 from crewlet.sources.chats import CHATS
 
 LIMITS: Final = {

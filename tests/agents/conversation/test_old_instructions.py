@@ -5,7 +5,7 @@ import pytest
 from crewlet.agents.conversation.memory.history import request_messages
 from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.agents.conversation.rows import End, Said
-from crewlet.features.work.tracker.commands import UPDATE, UpdateItem
+from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
 from crewlet.storage.statelog.envelope import SEAT, Author
 from tests.agents.conversation.talks import play
 from tests.agents.conversation.test_kept import HOUR, NOW, answer, turn

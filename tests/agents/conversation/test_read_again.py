@@ -8,7 +8,7 @@ import pytest
 from crewlet.agents.conversation.memory import orders
 from crewlet.agents.conversation.transcripts.service import logs_of
 from crewlet.agents.trust.threads import Thread
-from crewlet.features.work.tracker.commands import (
+from crewlet.features.work.tracker.writes.commands import (
     ADD_COMMENT,
     CREATE,
     UPDATE,

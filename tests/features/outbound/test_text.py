@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from crewlet.features.outbound.markdown import structure
+from crewlet.features.outbound.formatting.markdown import structure
 from crewlet.features.outbound.text import LIMITS, MAX_POSTS, fitted, posts_for, split_markdown
 from crewlet.features.outbound.thread import marked
 

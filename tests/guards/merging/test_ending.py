@@ -12,7 +12,7 @@ from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.machine.pull import Comparison, PullRequest
 from crewlet.features.landing.checks.machine.pull_inputs import Ended
 from crewlet.features.landing.checks.machine.snapshot import with_pull
-from crewlet.features.landing.forge.ending import ending_of
+from crewlet.features.landing.forge.pulls.ending import ending_of
 from tests.features.landing.checks.exploration import work
 from tests.guards.merging.rows import SUBMITTED, at
 from tests.guards.test_after_a_merge import History

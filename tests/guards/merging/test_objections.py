@@ -9,7 +9,7 @@ from crewlet.features.landing.checks.machine.pull import Objections, PullRequest
 from crewlet.features.landing.checks.machine.pull_inputs import Seen
 from crewlet.features.landing.checks.machine.snapshot import with_needs, with_pull
 from crewlet.features.landing.checks.machine.yes import Yes
-from crewlet.features.landing.forge.reviewers import Wanted, wanted_for
+from crewlet.features.landing.forge.pulls.reviewers import Wanted, wanted_for
 from tests.guards.merging.rows import SUBMITTED, WAITING, YES, at, expect, remark
 from tests.guards.merging.test_reviews import ADAS, BOBS, REVIEWED, read
 

@@ -19,11 +19,12 @@ from crewlet.company import templates
 from crewlet.company.sections import approvals
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks.git import trial
-from crewlet.features.landing.forge import client, reading
+from crewlet.features.landing.forge.pulls import reading
+from crewlet.features.landing.forge.vendors import client
 from crewlet.features.spending.budgets.account import Account
 from crewlet.features.supervision.board.rules import Rules
 from crewlet.features.supervision.report import needs
-from crewlet.features.work.tracker import commands
+from crewlet.features.work.tracker.writes import commands
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("defaults")

@@ -8,20 +8,11 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import approvals, queue, snapshot
 from crewlet.features.landing.checks.people import holds
-from crewlet.features.landing.forge import (
-    api,
-    client,
-    copying,
-    feature,
-    filing,
-    inert,
-    intake,
-    opening,
-    people,
-    posts,
-    status,
-    threads,
-)
+from crewlet.features.landing.forge import copying, feature, inert, people, posts, status, threads
+from crewlet.features.landing.forge.intake import filing
+from crewlet.features.landing.forge.intake import reading as intake
+from crewlet.features.landing.forge.pulls import opening
+from crewlet.features.landing.forge.vendors import api, client
 from crewlet.features.landing.polling import history
 from tests.mutants.mutant import Patches, Tier
 

@@ -6,15 +6,8 @@ from datetime import timedelta
 from typing import Any
 
 from crewlet.agents.conversation.memory.log_state import LogState
-from crewlet.features.outbound import (
-    answers,
-    api,
-    connection,
-    github_apps,
-    place,
-    spans,
-    unanswered,
-)
+from crewlet.features.outbound import answers, api, connection, github_apps, place, unanswered
+from crewlet.features.outbound.formatting import spans
 from crewlet.features.outbound.post_tool import PostTool
 from crewlet.features.supervision.report import endings
 from tests.mutants.mutant import Patches, Tier

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from crewlet.features.landing.checks.machine import bots, queue
-from crewlet.features.landing.forge import results
+from crewlet.features.landing.forge.vendors import results
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("pull_queue")

@@ -9,7 +9,7 @@ from crewlet.features.landing.checks.git import trial
 from crewlet.features.landing.checks.judging import judge
 from crewlet.features.landing.checks.machine import inputs, reason, sentences
 from crewlet.features.landing.checks.turn import checked_turn, review, start
-from crewlet.features.landing.forge import reading
+from crewlet.features.landing.forge.pulls import reading
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("stories")

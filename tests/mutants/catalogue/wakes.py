@@ -7,7 +7,8 @@ from typing import Any
 from crewlet.events.ids import new_id
 from crewlet.features.supervision.board import parts
 from crewlet.features.supervision.board.watch import Watch
-from crewlet.features.work.tracker import delivery, operations
+from crewlet.features.work.tracker import operations
+from crewlet.features.work.tracker.writes import delivery
 from crewlet.inbound import router
 from crewlet.storage.statelog.service import StateLogService
 from crewlet.turns.context import NodeTurnContext

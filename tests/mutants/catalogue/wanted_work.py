@@ -12,7 +12,8 @@ from crewlet.features.landing.checks.machine import pull_rules, sentences, stops
 from crewlet.features.landing.checks.turn import claims
 from crewlet.features.landing.forge import posts
 from crewlet.features.landing.polling import other_posts
-from crewlet.features.work.tracker import lineage, standing
+from crewlet.features.work.tracker import standing
+from crewlet.features.work.tracker.writes import lineage
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("wanted_work")

@@ -9,7 +9,7 @@ import pytest
 from crewlet.agents.programs.prompt import role_text
 from crewlet.company import parse_company
 from crewlet.features.supervision.board.wording import result_of
-from crewlet.features.work.tracker.briefing import item_told
+from crewlet.features.work.tracker.agents.briefing import item_told
 from crewlet.features.work.tracker.results import CommentView
 from crewlet.testing import Step
 from tests.features.landing.checks.embedded import embedded

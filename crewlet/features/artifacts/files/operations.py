@@ -153,7 +153,7 @@ async def _item(access: Access, key: str) -> tuple[str, str]:
     if not access.company.projects:
         raise Rejected("unknown_item", f"there is no item {key}: the company has no `project`")
     from crewlet.features.work.tracker import queries
-    from crewlet.features.work.tracker import questions as tracker
+    from crewlet.features.work.tracker.reads import questions as tracker
 
     try:
         asked = queries.Show(key=key, comments=1)

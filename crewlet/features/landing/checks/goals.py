@@ -21,8 +21,8 @@ from crewlet.features.landing.checks.people.items import ItemWriter
 from crewlet.features.landing.checks.people.threads import TASK_FIELDS
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.work.tracker.queries import start_of
+from crewlet.features.work.tracker.reads.surroundings import GOAL_STEP, GOAL_YES
 from crewlet.features.work.tracker.results import Detail
-from crewlet.features.work.tracker.surroundings import GOAL_STEP, GOAL_YES
 from crewlet.framework.feature import Host
 from crewlet.sources.native import NAMESAKE_OF, NODE, TRACKER, Change, Delivery
 from crewlet.storage.statelog.domain import Rejected

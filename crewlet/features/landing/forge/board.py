@@ -9,12 +9,17 @@ from typing import Any
 
 from crewlet.errors import StoreUnavailable
 from crewlet.features.landing.forge import ages
-from crewlet.features.work.tracker.commands import ADD_COMMENT, CREATE, AddComment, CreateItem
 from crewlet.features.work.tracker.fields import MAX_TITLE
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.features.work.tracker.queries import Filter, ItemHistory, start_of
-from crewlet.features.work.tracker.questions import HISTORY, LIST
+from crewlet.features.work.tracker.reads.questions import HISTORY, LIST
 from crewlet.features.work.tracker.results import Detail, Entry
+from crewlet.features.work.tracker.writes.commands import (
+    ADD_COMMENT,
+    CREATE,
+    AddComment,
+    CreateItem,
+)
 from crewlet.framework.feature import Host
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.domain import Command, Rejected

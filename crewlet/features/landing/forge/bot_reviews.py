@@ -11,13 +11,13 @@ from crewlet.common.redaction import redacted
 from crewlet.features.landing.checks.machine.pull import BotReview
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.machine.snapshot import pull_of
-from crewlet.features.landing.forge.client import Forge
 from crewlet.features.landing.forge.description import Subject
 from crewlet.features.landing.forge.issues import line_of
 from crewlet.features.landing.forge.links import Links
 from crewlet.features.landing.forge.markup import within
 from crewlet.features.landing.forge.people import People
 from crewlet.features.landing.forge.shown import as_shown
+from crewlet.features.landing.forge.vendors.client import Forge
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 

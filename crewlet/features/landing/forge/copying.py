@@ -17,12 +17,12 @@ from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.landing.forge import issues
 from crewlet.features.landing.forge.ages import Timing
 from crewlet.features.landing.forge.board import Board
-from crewlet.features.landing.forge.client import Forge, unless_refused
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.links import Copy, Link
 from crewlet.features.landing.forge.ordering import most_ahead
 from crewlet.features.landing.forge.people import People
 from crewlet.features.landing.forge.posts import post_of
+from crewlet.features.landing.forge.vendors.client import Forge, unless_refused
 from crewlet.features.landing.polling.deliveries import Delivery
 from crewlet.features.landing.polling.other_posts import DISMISSAL
 from crewlet.features.work.tracker.queries import start_of

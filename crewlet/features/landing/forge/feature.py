@@ -16,9 +16,9 @@ from crewlet.company.sections.forge import FORGES
 from crewlet.errors import CrewletError
 from crewlet.events import Event, types
 from crewlet.features.landing.checks.keeper import Keepers
-from crewlet.features.landing.forge import times
 from crewlet.features.landing.forge.forges import Forges, address_for, reason_of, seats_by_place
 from crewlet.features.landing.forge.threads import LinkedThreads
+from crewlet.features.landing.forge.vendors import times
 from crewlet.features.monitoring.alarms.feature import NodeAlarms
 from crewlet.features.monitoring.alarms.lasting import Lasting
 from crewlet.features.outbound.failure import PostFailed
@@ -58,7 +58,7 @@ def _has_forge(host: Host, handle: str) -> bool:
 
 
 async def _follow(forges: Forges, handle: str, lease: SeatLease) -> None:
-    from crewlet.features.landing.forge.follower import Follower
+    from crewlet.features.landing.forge.pulls.follower import Follower
 
     keepers = forges.host.find(Keepers)
     assert keepers is not None
@@ -87,7 +87,7 @@ async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
 async def _poll(forges: Forges, seat: str, lease: SeatLease) -> str:
     """Return why it failed, or ''."""
     from crewlet.features.landing.forge.hints import Hints
-    from crewlet.features.landing.forge.intake import Intake
+    from crewlet.features.landing.forge.intake.reading import Intake
     from crewlet.features.landing.forge.replies import post_replies
     from crewlet.features.landing.forge.status import Statuses
     from crewlet.features.landing.polling.failures import ThreadFailures

@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING
 
 from crewlet.company import Company
 from crewlet.company.sections.forge import Address, address_of
-from crewlet.features.landing.forge import times
 from crewlet.features.landing.forge.links import Links, place_of
+from crewlet.features.landing.forge.vendors import times
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.poster import Poster
 from crewlet.framework.feature import Host
 
 if TYPE_CHECKING:
-    from crewlet.features.landing.forge.api import Memory
-    from crewlet.features.landing.forge.client import Forge
+    from crewlet.features.landing.forge.vendors.api import Memory
+    from crewlet.features.landing.forge.vendors.client import Forge
 
 
 def address_for(company: Company, handle: str) -> Address | None:
@@ -59,8 +59,8 @@ class Forges:
     @asynccontextmanager
     async def of(self, handle: str) -> AsyncIterator[Forge]:
         """Connect with the seat's token. Raises PostFailed and SeatBlocked."""
-        from crewlet.features.landing.forge.api import Memory
-        from crewlet.features.landing.forge.connection import connect
+        from crewlet.features.landing.forge.vendors.api import Memory
+        from crewlet.features.landing.forge.vendors.connection import connect
 
         company = self.host.company()
         address = address_for(company, handle)

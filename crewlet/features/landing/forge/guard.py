@@ -11,7 +11,7 @@ from crewlet.events import types
 from crewlet.features.landing.forge.blockers import ask_if_dropped
 from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.forges import Forges
-from crewlet.features.landing.forge.resuming import resume
+from crewlet.features.landing.forge.pulls.resuming import resume
 from crewlet.framework.skipping import skip_message
 from crewlet.sources import Notification
 from crewlet.sources.native import TRACKER

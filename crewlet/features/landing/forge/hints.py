@@ -16,10 +16,10 @@ from crewlet.features.landing.checks.machine.snapshot import pull_of
 from crewlet.features.landing.checks.machine.thread import is_waiting
 from crewlet.features.landing.checks.people.threads import Record
 from crewlet.features.landing.checks.store import LandingStore
-from crewlet.features.landing.forge.client import Forge, unless_refused
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.links import place_of
 from crewlet.features.landing.forge.people import logins_of
+from crewlet.features.landing.forge.vendors.client import Forge, unless_refused
 from crewlet.features.landing.polling.failures import NO_POSTS, ThreadFailures
 from crewlet.features.work.tracker.queries import start_of
 from crewlet.storage.statelog.domain import Rejected

@@ -13,8 +13,13 @@ from typing import Final
 from markdown_it.token import Token
 
 from crewlet.features.landing.forge.markup import closed_by, closing_nothing
-from crewlet.features.outbound.markdown import MAX_DEPTH, fenced_if_costly, parser, structure
-from crewlet.features.outbound.markdown import ZERO_WIDTH_SPACE as BREAK
+from crewlet.features.outbound.formatting.markdown import (
+    MAX_DEPTH,
+    fenced_if_costly,
+    parser,
+    structure,
+)
+from crewlet.features.outbound.formatting.markdown import ZERO_WIDTH_SPACE as BREAK
 
 _ACTIVE: Final = re.compile(
     r"@(?!\s)(?!(?<=[a-z]@)[a-z0-9-]+\.[a-z])"  # a mention, but no e-mail address

@@ -8,8 +8,8 @@ from crewlet.agents.conversation.log_store import digest_of
 from crewlet.company import Company, Seat
 from crewlet.company.starter import handles_for, scalar
 from crewlet.features.landing.forge.board import Board
-from crewlet.features.landing.forge.client import Forge, unless_refused
 from crewlet.features.landing.forge.copying import number_of, sender_of
+from crewlet.features.landing.forge.vendors.client import Forge, unless_refused
 from crewlet.features.landing.polling.deliveries import Delivery
 
 NOT_TAKEN: Final = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Literal, TypeAlias
 
 from crewlet.company import Company, Seat
-from crewlet.features.landing.forge.client import Forge
+from crewlet.features.landing.forge.vendors.client import Forge
 from crewlet.inbound.disabled import DisabledSeats
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 

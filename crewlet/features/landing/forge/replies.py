@@ -11,18 +11,18 @@ from msgspec.structs import replace
 from crewlet.features.landing.checks.machine.hint import without_hint
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.store import LandingStore
-from crewlet.features.landing.forge.client import Forge
 from crewlet.features.landing.forge.description import verdict_of
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.hints import Hints
 from crewlet.features.landing.forge.inert import as_markdown
 from crewlet.features.landing.forge.links import Link, place_of
 from crewlet.features.landing.forge.markup import within
+from crewlet.features.landing.forge.vendors.client import Forge
 from crewlet.features.landing.polling.failures import NO_POSTS, ThreadFailures
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.queries import Changes, Show
-from crewlet.features.work.tracker.questions import CHANGES, SHOW
+from crewlet.features.work.tracker.reads.questions import CHANGES, SHOW
 from crewlet.features.work.tracker.results import CommentView, Detail, Entry
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.answers import Freshness

@@ -9,14 +9,14 @@ from crewlet.features.landing.checks.machine.thread import is_waiting
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.landing.forge import status_text
 from crewlet.features.landing.forge.board import Board
-from crewlet.features.landing.forge.client import Forge, unless_refused
 from crewlet.features.landing.forge.forges import Forges, seats_by_place
 from crewlet.features.landing.forge.links import Shown, place_of
 from crewlet.features.landing.forge.people import logins_of
+from crewlet.features.landing.forge.vendors.client import Forge, unless_refused
 from crewlet.features.landing.polling.failures import NO_POSTS, ThreadFailures
 from crewlet.features.landing.stalls import rules, survey
 from crewlet.features.work.tracker.items import OPEN_STATES
-from crewlet.features.work.tracker.progress import OpenItem
+from crewlet.features.work.tracker.reads.progress import OpenItem
 
 
 class Statuses:

@@ -16,8 +16,8 @@ from crewlet.agents.conversation.transcripts.listing import turns_back
 from crewlet.agents.conversation.transcripts.service import Transcripts
 from crewlet.features.landing.stalls import questions, rules, survey
 from crewlet.features.landing.stalls.rules import Chase
-from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
-from crewlet.features.work.tracker.progress import CHASE, CHASE_MARK, OpenItem
+from crewlet.features.work.tracker.reads.progress import CHASE, CHASE_MARK, OpenItem
+from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.framework.feature import Host
 from crewlet.sources.native import NODE, TRACKER
 from crewlet.storage.history.arguments import EventsArgs

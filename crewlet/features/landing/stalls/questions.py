@@ -6,7 +6,7 @@ from functools import partial
 
 from crewlet.company import Company
 from crewlet.features.work.tracker.items import OPEN_STATES
-from crewlet.features.work.tracker.progress import CHASE_MARK, OpenItem
+from crewlet.features.work.tracker.reads.progress import CHASE_MARK, OpenItem
 from crewlet.features.work.tracker.results import OpenQuestion
 from crewlet.features.work.tracker.standing import Act
 from crewlet.framework.domains.seats import is_agent, is_agent_or_program, is_person

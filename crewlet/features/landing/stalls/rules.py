@@ -16,7 +16,7 @@ from msgspec import Struct
 from crewlet.common.display_names import word
 from crewlet.company import Company
 from crewlet.features.landing.stalls.seats import SeatState
-from crewlet.features.work.tracker.progress import OpenItem
+from crewlet.features.work.tracker.reads.progress import OpenItem
 from crewlet.framework.domains.seats import is_agent, is_agent_or_program
 from crewlet.inbound.disabled import whom_to_ask
 from crewlet.sources.native import TRACKER

@@ -5,7 +5,7 @@ from __future__ import annotations
 from crewlet.agents.stops import safety_stop
 from crewlet.common.wording import argument
 from crewlet.features.landing.checks.people.items import ItemWriter
-from crewlet.features.work.tracker.progress import CHASE_MARK
+from crewlet.features.work.tracker.reads.progress import CHASE_MARK
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.operation_id import derived_op_id

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from crewlet.features.work.tracker.statuses import Statuses
+from crewlet.features.work.tracker.agents.statuses import Statuses
 from crewlet.framework.feature import Host
 
 READ_S: Final = 5.0
@@ -19,7 +19,7 @@ class ItemStatuses(Statuses):
 
     async def of(self, keys: Sequence[str]) -> dict[str, str]:
         from crewlet.features.landing.stalls import rules, survey  # they import the tracker
-        from crewlet.features.work.tracker.progress import OPEN_AMONG, Among
+        from crewlet.features.work.tracker.reads.progress import OPEN_AMONG, Among
 
         with suppress(*survey.UNREADABLE):
             async with asyncio.timeout(READ_S):

@@ -25,7 +25,7 @@ from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.landing.stalls.rules import Facts, Wait
 from crewlet.features.landing.stalls.seats import states_of
 from crewlet.features.work.tracker.arguments import Arguments
-from crewlet.features.work.tracker.progress import OPEN, OpenItem, OpenItems
+from crewlet.features.work.tracker.reads.progress import OPEN, OpenItem, OpenItems
 from crewlet.framework.feature import Host
 from crewlet.framework.todo import as_shown, failure_row
 from crewlet.sources.native import TRACKER

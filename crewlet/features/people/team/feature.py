@@ -47,7 +47,8 @@ class Service:
 async def _items_left_by(host: Host, handle: str) -> str:
     if not host.company().projects:
         return ""
-    from crewlet.features.work.tracker import queries, questions  # only with a `project`
+    from crewlet.features.work.tracker import queries  # only with a `project`
+    from crewlet.features.work.tracker.reads import questions  # only with a `project`
 
     wanted = queries.Filter(assignee=handle, limit=NAMED_ITEMS)
     try:

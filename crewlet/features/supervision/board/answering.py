@@ -32,7 +32,7 @@ class Answering(ItemQuestions):
         return max(own, default=None)
 
     async def answer(self, key: str, comment: int, text: str, caller: Caller) -> None:
-        from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
+        from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 
         by = author_of(self._host.company(), caller)
         try:
@@ -46,7 +46,7 @@ class Answering(ItemQuestions):
             raise Refused("not_so", f"the broker did not confirm the answer; look at {key}")
 
     async def note(self, handle: str, key: str, text: str) -> bool:
-        from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
+        from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 
         by = Author(name=NODE, role=SYSTEM, seat=handle)  # so the comment does not wake that seat
         try:

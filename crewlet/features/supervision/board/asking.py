@@ -6,8 +6,8 @@ from crewlet.agents.trust.insiders import from_insiders
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.errors import AskRefused, StoreUnavailable
 from crewlet.features.supervision.board.board import Board
-from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.features.work.tracker.requesters import people_to_ask
+from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.framework.feature import Host
 from crewlet.sources.native import ASK_PERSON
 from crewlet.storage.statelog.domain import Rejected

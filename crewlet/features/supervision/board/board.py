@@ -17,13 +17,13 @@ from crewlet.features.knowledge.learning.teaching import may_teach
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.supervision.board.rules import PURGED, ROUTE, Cause, Rules, sentence_of
 from crewlet.features.work.tracker.answers import ItemComments
-from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.features.work.tracker.lookup import note_id
 from crewlet.features.work.tracker.queries import Show
-from crewlet.features.work.tracker.questions import SHOW
+from crewlet.features.work.tracker.reads.questions import SHOW
 from crewlet.features.work.tracker.results import Detail
 from crewlet.features.work.tracker.schema import STREAM, packed
 from crewlet.features.work.tracker.standing import STANDING, Act, OfSeat, Standing
+from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.framework.domains.seats import is_agent
 from crewlet.framework.feature import Host
 from crewlet.framework.skipping import skip_message

@@ -14,7 +14,7 @@ from crewlet.features.supervision.board import wording
 from crewlet.features.supervision.board.board import Board
 from crewlet.features.work.tracker.lookup import read_surroundings
 from crewlet.features.work.tracker.queries import Show
-from crewlet.features.work.tracker.questions import SHOW
+from crewlet.features.work.tracker.reads.questions import SHOW
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.domain import Rejected

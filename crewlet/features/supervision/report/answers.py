@@ -8,7 +8,7 @@ from datetime import datetime
 from crewlet.features.supervision.report.results import LastAnswer
 from crewlet.features.work.schedule.results import LastResults
 from crewlet.features.work.schedule.state import ScheduleStateStore
-from crewlet.features.work.tracker.progress import Closed
+from crewlet.features.work.tracker.reads.progress import Closed
 from crewlet.framework.feature import Host
 
 

@@ -14,7 +14,7 @@ from crewlet.events.bodies import WorkChecked
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.supervision.report.results import Finished, Merge
 from crewlet.features.work.tracker.items import OPEN_STATES
-from crewlet.features.work.tracker.progress import Closed
+from crewlet.features.work.tracker.reads.progress import Closed
 
 _VERDICTS: Final = {
     "merged": "merged {}",

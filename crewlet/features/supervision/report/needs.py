@@ -15,7 +15,7 @@ from crewlet.features.landing.stalls import questions, rules
 from crewlet.features.monitoring.alarms import Alarm
 from crewlet.features.supervision.report.results import Need
 from crewlet.features.work.tracker.items import OPEN_STATES
-from crewlet.features.work.tracker.progress import OpenItem
+from crewlet.features.work.tracker.reads.progress import OpenItem
 from crewlet.framework.todo import Todo, command_of
 from crewlet.sources.native import TRACKER
 

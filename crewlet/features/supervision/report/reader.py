@@ -32,7 +32,7 @@ from crewlet.features.supervision.report.results import CompanyReport, Need, Rep
 from crewlet.features.work.schedule.events import MISSED, count_missed
 from crewlet.features.work.schedule.guard import count_skipped
 from crewlet.features.work.tracker.items import OPEN_STATES
-from crewlet.features.work.tracker.progress import (
+from crewlet.features.work.tracker.reads.progress import (
     CLOSED,
     MAX_CLOSED,
     Closed,

@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.approvals.reminders import wait_after
 from crewlet.features.landing.stalls import questions, survey
-from crewlet.features.work.tracker.progress import OpenItem
+from crewlet.features.work.tracker.reads.progress import OpenItem
 from crewlet.features.work.tracker.results import OpenQuestion
 from crewlet.framework.feature import Host
 from crewlet.framework.todo import command_of

@@ -156,7 +156,7 @@ class ItemBudgets:
 
     async def _raise(self, turn: Turn, asked: Raise, by: str) -> None:
         """A budget that a person has changed since the question stays as it is."""
-        from crewlet.features.work.tracker import commands
+        from crewlet.features.work.tracker.writes import commands
 
         if await self._ceiling(asked.item) != round(asked.from_usd * MICRO):
             return

@@ -41,8 +41,9 @@ class ItemComments:
     async def answer(
         self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
     ) -> bool:
-        from crewlet.features.work.tracker import colleagues, queries, questions, reviews
-        from crewlet.features.work.tracker.comments import option_in
+        from crewlet.features.work.tracker import colleagues, queries, reviews
+        from crewlet.features.work.tracker.reads import questions
+        from crewlet.features.work.tracker.writes.comments import option_in
 
         with _as_post_failure():
             shown = await self._service.read(questions.SHOW, queries.Show(key=key), surface="seat")
@@ -81,8 +82,9 @@ class ItemComments:
     async def result(
         self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
     ) -> bool:
-        from crewlet.features.work.tracker import queries, questions
+        from crewlet.features.work.tracker import queries
         from crewlet.features.work.tracker.items import OPEN_STATES
+        from crewlet.features.work.tracker.reads import questions
 
         with _as_post_failure():
             shown = await self._service.read(questions.SHOW, queries.Show(key=key), surface="seat")
@@ -122,7 +124,7 @@ class ItemComments:
         answers: int | None = None,
         mentions: tuple[str, ...] = (),
     ) -> None:
-        from crewlet.features.work.tracker import commands
+        from crewlet.features.work.tracker.writes import commands
 
         try:
             with _as_post_failure():

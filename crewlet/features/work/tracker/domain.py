@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from crewlet.features.work.tracker.apply import apply
 from crewlet.features.work.tracker.attachments import UNSHARED
-from crewlet.features.work.tracker.commands import COMMANDS
-from crewlet.features.work.tracker.progress import CLOSED, OPEN, OPEN_AMONG
-from crewlet.features.work.tracker.questions import QUESTIONS
+from crewlet.features.work.tracker.reads.progress import CLOSED, OPEN, OPEN_AMONG
+from crewlet.features.work.tracker.reads.questions import QUESTIONS
+from crewlet.features.work.tracker.reads.surroundings import SURROUNDINGS
+from crewlet.features.work.tracker.reads.trail import TRAIL_QUESTIONS
 from crewlet.features.work.tracker.schema import CORPUS, NAME, SCHEMA, STREAM
-from crewlet.features.work.tracker.surroundings import SURROUNDINGS
-from crewlet.features.work.tracker.trail import TRAIL_QUESTIONS
+from crewlet.features.work.tracker.writes.apply import apply
+from crewlet.features.work.tracker.writes.commands import COMMANDS
 from crewlet.storage.statelog.domain import Domain
 
 TRACKER: Final = Domain(

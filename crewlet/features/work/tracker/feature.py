@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Final
 from actors.delivery import ReceivedMessage
 from crewlet.agents.prompt import Told
 from crewlet.errors import CrewletError, StoreUnavailable
+from crewlet.features.work.tracker.agents.briefing import item_told
+from crewlet.features.work.tracker.agents.earlier_comments import earlier_comments
 from crewlet.features.work.tracker.answers import ItemComments
-from crewlet.features.work.tracker.briefing import item_told
-from crewlet.features.work.tracker.costs import ItemCosts
-from crewlet.features.work.tracker.earlier_comments import earlier_comments
+from crewlet.features.work.tracker.costs.lost_costs import SWEEP_S, LostCosts
+from crewlet.features.work.tracker.costs.recording import ItemCosts
 from crewlet.features.work.tracker.lookup import item_of, read_surroundings
-from crewlet.features.work.tracker.lost_costs import SWEEP_S, LostCosts
 from crewlet.features.work.tracker.requesters import people_to_ask
 from crewlet.features.work.wakes.singleton import WakeSingleton
 from crewlet.framework.domains.parts import DomainParts
@@ -57,7 +57,7 @@ async def setup(host: Host) -> Parts:
     host.use(WakeSingleton).tasks.append(sweep)
 
     def amend(delivery: Delivery, row: StoredWakes, tables: Tables) -> Delivery:
-        from crewlet.features.work.tracker.delivery import amended  # only with a `project`
+        from crewlet.features.work.tracker.writes.delivery import amended  # only with a `project`
 
         return amended(delivery, row, tables, host.company(), host.has_model, host.disabled.known)
 

@@ -8,7 +8,7 @@ from functools import partial
 from crewlet.company import Company
 from crewlet.features.approvals.grammar import read_comment
 from crewlet.features.approvals.names import own_names
-from crewlet.features.work.tracker.surroundings import Addition
+from crewlet.features.work.tracker.reads.surroundings import Addition
 from crewlet.framework.domains.seats import is_agent
 
 

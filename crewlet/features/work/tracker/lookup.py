@@ -15,8 +15,8 @@ from crewlet.storage.statelog.service import StateLogService
 from crewlet.turns.contract.turn import Turn
 
 if TYPE_CHECKING:
+    from crewlet.features.work.tracker.reads.surroundings import Surroundings
     from crewlet.features.work.tracker.results import Detail
-    from crewlet.features.work.tracker.surroundings import Surroundings
 
 
 def item_of(turn: Turn) -> str:
@@ -34,7 +34,8 @@ async def read_item(logs: StateLogService, key: str, *, stale: bool = False) -> 
     """The read includes every confirmed write, or with `stale` those that this node knows of.
 
     Raises LogRefusal."""
-    from crewlet.features.work.tracker import queries, questions
+    from crewlet.features.work.tracker import queries
+    from crewlet.features.work.tracker.reads import questions
 
     if all(domain.name != TRACKER for domain in logs.domains()):
         return None
@@ -74,7 +75,7 @@ async def read_surroundings(logs: StateLogService, key: str) -> Surroundings | N
 
     Raises StoreUnavailable."""
     from crewlet.features.work.tracker.queries import OneItem
-    from crewlet.features.work.tracker.surroundings import SURROUNDINGS
+    from crewlet.features.work.tracker.reads.surroundings import SURROUNDINGS
 
     if all(domain.name != TRACKER for domain in logs.domains()):
         return None

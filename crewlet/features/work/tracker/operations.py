@@ -26,17 +26,7 @@ from crewlet.features.work.tracker.colleagues import (
     mentioned,
     no_project,
 )
-from crewlet.features.work.tracker.commands import (
-    ADD_COMMENT,
-    CREATE,
-    PURGE_ITEM,
-    UPDATE,
-    AddComment,
-    CreateItem,
-    UpdateItem,
-)
 from crewlet.features.work.tracker.gate import UNFINISHED, StateGate
-from crewlet.features.work.tracker.lineage import about_open_parts, for_new_item
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.features.work.tracker.queries import (
     Changes,
@@ -46,7 +36,7 @@ from crewlet.features.work.tracker.queries import (
     LoadOf,
     Show,
 )
-from crewlet.features.work.tracker.questions import (
+from crewlet.features.work.tracker.reads.questions import (
     CHANGES,
     HISTORY,
     LIST,
@@ -66,6 +56,16 @@ from crewlet.features.work.tracker.results import (
 )
 from crewlet.features.work.tracker.reviews import is_review
 from crewlet.features.work.tracker.schema import STREAM, packed
+from crewlet.features.work.tracker.writes.commands import (
+    ADD_COMMENT,
+    CREATE,
+    PURGE_ITEM,
+    UPDATE,
+    AddComment,
+    CreateItem,
+    UpdateItem,
+)
+from crewlet.features.work.tracker.writes.lineage import about_open_parts, for_new_item
 from crewlet.framework.consent import consents_among
 from crewlet.framework.domains.parts import Access
 from crewlet.framework.domains.seats import (

@@ -8,7 +8,7 @@ from typing import Final
 from crewlet.agents.tools.limits import cut
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.features.work.tracker.queries import ItemHistory
-from crewlet.features.work.tracker.questions import HISTORY
+from crewlet.features.work.tracker.reads.questions import HISTORY
 from crewlet.features.work.tracker.results import Detail, Entry
 from crewlet.storage.statelog.service import StateLogService
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from crewlet.features.work.tracker import operations
+from crewlet.features.work.tracker.agents.tools import TOOLS
 from crewlet.features.work.tracker.arguments import (
     Arguments,
     CommentByPerson,
@@ -15,9 +16,8 @@ from crewlet.features.work.tracker.arguments import (
 )
 from crewlet.features.work.tracker.domain import TRACKER
 from crewlet.features.work.tracker.queries import Changes, ItemHistory, ListItems, LoadOf, Show
-from crewlet.features.work.tracker.questions import LABELS
+from crewlet.features.work.tracker.reads.questions import LABELS
 from crewlet.features.work.tracker.results import Detail, History, Listing, Load, Projects
-from crewlet.features.work.tracker.tools import TOOLS
 from crewlet.framework.domains.parts import DomainParts, Run, read_verb
 from crewlet.framework.operation import Operation
 

@@ -3,7 +3,7 @@
 import pytest
 
 from actors.admin import Caller
-from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
+from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.framework.domains.calls import author_of
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.shop import work

@@ -10,7 +10,8 @@ from actors.system import LoopClock, run_virtual
 from crewlet.agents.models.scripted import standing_in
 from crewlet.company import parse_company
 from crewlet.features.outbound.poster import Poster
-from crewlet.features.work.tracker import queries, questions
+from crewlet.features.work.tracker import queries
+from crewlet.features.work.tracker.reads import questions
 from crewlet.framework.feature import Parts
 from crewlet.turns.contract.tool import Tool
 from tests.features.landing.forge.github import TOKENS, GitHub

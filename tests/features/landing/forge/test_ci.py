@@ -9,9 +9,9 @@ from actors.system import LoopClock, run_virtual
 from crewlet.company.sections.forge import address_of
 from crewlet.features.landing.checks.machine.pull import Job
 from crewlet.features.landing.checks.machine.row import Ask, Wake
-from crewlet.features.landing.forge import results
-from crewlet.features.landing.forge.api import Memory
-from crewlet.features.landing.forge.connection import connect
+from crewlet.features.landing.forge.vendors import results
+from crewlet.features.landing.forge.vendors.api import Memory
+from crewlet.features.landing.forge.vendors.connection import connect
 from tests.features.landing.forge.actions import ALLOWED, NO_MINUTES, Event, Workflow
 from tests.features.landing.forge.github import TOKENS
 from tests.features.landing.forge.scene import VirtualRig, played

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from crewlet.agents.models.scripted import Step
 from crewlet.features.landing.checks.machine.row import Source
-from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
+from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.sources.native import TRACKER
 from crewlet.turns.runs.state_machine import Origin
 from tests.features.landing.forge.github import PERMISSIONS

@@ -9,9 +9,9 @@ import pytest
 
 from actors.system import run_virtual
 from crewlet.features.landing.checks.machine.pull import Pull
-from crewlet.features.landing.forge.client import Forge
 from crewlet.features.landing.forge.posts import unread
-from crewlet.features.landing.forge.reading import _past_approvals
+from crewlet.features.landing.forge.pulls.reading import _past_approvals
+from crewlet.features.landing.forge.vendors.client import Forge
 from crewlet.features.landing.polling.deliveries import of_gitea
 from crewlet.features.landing.polling.history import Histories
 

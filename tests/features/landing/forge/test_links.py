@@ -7,9 +7,9 @@ from unittest.mock import AsyncMock
 import pytest
 
 from crewlet.errors import StoreUnavailable
-from crewlet.features.landing.forge import times
 from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.links import LINKS, Links
+from crewlet.features.landing.forge.vendors import times
 from tests.features.landing.forge.scene import played
 from tests.features.landing.forge.test_following import submit
 from tests.features.landing.forge.test_long_pauses import (

@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from crewlet.company import parse_company
 from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.forges import Forges
-from crewlet.features.landing.forge.intake import Intake
+from crewlet.features.landing.forge.intake.reading import Intake
 from crewlet.features.landing.forge.links import LINKS
 from crewlet.features.landing.polling.failures import ThreadFailures
 from tests.features.landing.forge.scene import COMPANY, TOKENS, played

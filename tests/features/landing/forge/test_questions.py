@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.links import Links
-from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.features.work.tracker.requesters import people_to_ask
+from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.storage.statelog.envelope import SEAT, Author
 from tests.features.landing.forge.scene import played
 

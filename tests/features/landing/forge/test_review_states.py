@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet.features.landing.forge.client import Forge
+from crewlet.features.landing.forge.vendors.client import Forge
 
 
 @pytest.mark.parametrize(

@@ -3,8 +3,8 @@
 import pytest
 
 from crewlet.company import parse_company
-from crewlet.features.landing.forge.comparison import is_agents
-from crewlet.features.landing.forge.workflows import always_starts
+from crewlet.features.landing.forge.pulls.comparison import is_agents
+from crewlet.features.landing.forge.vendors.workflows import always_starts
 
 
 @pytest.mark.parametrize(

@@ -16,8 +16,8 @@ from crewlet.features.landing.forge.board import Board
 from crewlet.features.people.identity import domain
 from crewlet.features.people.identity.arguments import HeldSeats
 from crewlet.features.people.identity.leaving import disabled_seats
-from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
 from crewlet.features.work.tracker.requesters import people_to_ask
+from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.sources import sample_headers, samples
 from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.envelope import SEAT, Author

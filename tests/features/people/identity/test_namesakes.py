@@ -9,7 +9,12 @@ import pytest
 from actors.admin import Caller
 from crewlet.company import parse_company
 from crewlet.features.approvals.answers import _may_answer
-from crewlet.features.work.tracker.commands import ADD_COMMENT, CREATE, AddComment, CreateItem
+from crewlet.features.work.tracker.writes.commands import (
+    ADD_COMMENT,
+    CREATE,
+    AddComment,
+    CreateItem,
+)
 from crewlet.framework.domains.calls import author_of
 from tests.features.supervision.board.team import COMPANY, in_team
 from tests.features.work.wakes.scene import in_scene

@@ -21,7 +21,7 @@ from crewlet.features.supervision.report.results import (
     Need,
     ReportCoverage,
 )
-from crewlet.features.work.tracker.progress import Closed
+from crewlet.features.work.tracker.reads.progress import Closed
 from tests.features.supervision.report.night import COMPANY, play
 from tests.features.supervision.report.test_report import EVERY_FIVE, checked, worded
 from tests.features.work.wakes.scene import seat

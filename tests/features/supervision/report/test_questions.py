@@ -4,7 +4,7 @@ from asyncio import sleep
 
 import pytest
 
-from crewlet.features.work.tracker import wakes
+from crewlet.features.work.tracker.writes import wakes
 from tests.features.supervision.report.night import NOTIFY, play
 from tests.features.work.wakes.scene import ADA, seat
 

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import astuple, replace
 
 from crewlet.features.work.tracker.queries import Filter
-from crewlet.features.work.tracker.questions import LIST
+from crewlet.features.work.tracker.reads.questions import LIST
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import ReadRefused
 

@@ -6,7 +6,8 @@ import asyncio
 
 from actors.system import run_virtual
 from crewlet.events import types
-from crewlet.features.work.tracker import arguments, operations, queries, questions
+from crewlet.features.work.tracker import arguments, operations, queries
+from crewlet.features.work.tracker.reads import questions
 from crewlet.framework.domains.parts import Access
 from crewlet.storage.statelog.envelope import OPERATOR, SEAT, Author
 from tests.features.approvals.office import Office

@@ -12,7 +12,7 @@ from actors.system import run_virtual
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.broker.memory import MemoryBroker
 from crewlet.errors import CrewletError
-from crewlet.features.work.tracker import comments
+from crewlet.features.work.tracker.writes import comments
 from crewlet.features.work.wakes import feed
 from crewlet.features.work.wakes.cursor import Cursor, Superseded, read_cursor
 from crewlet.storage.statelog.position import NEVER

@@ -15,8 +15,8 @@ from crewlet.features.landing.checks.machine.thread import Post
 from crewlet.features.landing.checks.marks import declared
 from crewlet.features.landing.checks.marks.messages import person_named
 from crewlet.features.landing.checks.people.elsewhere import OnForge
+from crewlet.features.work.tracker.reads.trail import Blocking, Change
 from crewlet.features.work.tracker.standing import STOPPED, Act
-from crewlet.features.work.tracker.trail import Blocking, Change
 from crewlet.framework.domains.seats import is_agent, is_person
 from crewlet.sources.native import NODE
 

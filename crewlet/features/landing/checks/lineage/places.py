@@ -13,7 +13,7 @@ from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.features.landing.checks.lineage import upgrade
 from crewlet.features.landing.checks.machine.row import NEVER, Landing
 from crewlet.features.landing.checks.marks.store import ORIGINS, Origin, key_of, was_asked
-from crewlet.features.work.tracker.trail import Traced, Trail
+from crewlet.features.work.tracker.reads.trail import Traced, Trail
 from crewlet.framework.domains.seats import is_person
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER

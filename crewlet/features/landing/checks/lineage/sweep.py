@@ -19,7 +19,7 @@ from crewlet.features.landing.checks.marks.store import (
 )
 from crewlet.features.landing.checks.people.holds import Holds
 from crewlet.features.landing.checks.store import LandingStore
-from crewlet.features.work.tracker.trail import open_filings
+from crewlet.features.work.tracker.reads.trail import open_filings
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import log_of_event

@@ -7,7 +7,7 @@ from datetime import datetime
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.marks.store import Origin
 from crewlet.features.landing.checks.people.colleagues import questions_behind
-from crewlet.features.work.tracker.trail import Traced
+from crewlet.features.work.tracker.reads.trail import Traced
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import log_of_event

@@ -56,7 +56,7 @@ async def open_among(host: Host, turn: Turn, tasks: Sequence[OpenTask]) -> tuple
 
 
 async def _with_open_items(host: Host, turns: Sequence[str]) -> set[str]:
-    from crewlet.features.work.tracker.trail import open_filings  # it imports the tracker
+    from crewlet.features.work.tracker.reads.trail import open_filings  # it imports the tracker
 
     return set((await open_filings(host.state_logs, turns)).values())
 

@@ -28,13 +28,13 @@ from crewlet.features.landing.checks.people.threads import (
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.work.tracker.lookup import item_of, note_id, read_item
 from crewlet.features.work.tracker.queries import MAX_PAGE, ItemHistory, OneItem, Show, start_of
-from crewlet.features.work.tracker.questions import HISTORY, SHOW
+from crewlet.features.work.tracker.reads.questions import HISTORY, SHOW
+from crewlet.features.work.tracker.reads.surroundings import SURROUNDINGS, Surroundings
+from crewlet.features.work.tracker.reads.trail import LAST_ACT, TRAIL, Names, Trail
 from crewlet.features.work.tracker.results import CommentView, Detail, Entry
 from crewlet.features.work.tracker.reviews import for_the_node
 from crewlet.features.work.tracker.schema import STREAM, token
 from crewlet.features.work.tracker.standing import STANDING, DroppedGoal, OfSeat, Standing
-from crewlet.features.work.tracker.surroundings import SURROUNDINGS, Surroundings
-from crewlet.features.work.tracker.trail import LAST_ACT, TRAIL, Names, Trail
 from crewlet.framework.feature import Host
 from crewlet.sources.mentions import mentions
 from crewlet.sources.native import NODE, POSITION, TRACKER

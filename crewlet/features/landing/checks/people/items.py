@@ -66,7 +66,7 @@ class ItemWriter:
 
     async def set_state(self, key: str, state: str) -> None:
         """The write is conditional, so that it never undoes what a person has just decided."""
-        from crewlet.features.work.tracker.commands import UPDATE, UpdateItem
+        from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
 
         for _ in range(TRIES):
             if (item := await self.own(key)) is None or item.state == state:
@@ -79,7 +79,7 @@ class ItemWriter:
 
     async def take_back(self, key: str) -> bool:
         """Make an open item the seat's again, in `review`. False if it is closed or gone."""
-        from crewlet.features.work.tracker.commands import UPDATE, UpdateItem
+        from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
 
         for _ in range(TRIES):
             item = await read_item(self._logs, key)
@@ -94,7 +94,7 @@ class ItemWriter:
         raise StoreUnavailable(f"could not change {key}: too many concurrent changes")
 
     async def reopen(self, key: str) -> None:
-        from crewlet.features.work.tracker.commands import UPDATE, UpdateItem
+        from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
 
         if (item := await read_item(self._logs, key)) and may_reopen(item, self._handle):
             await self._write(UPDATE, UpdateItem(key=key, state="doing", if_match=item.version))
@@ -115,7 +115,7 @@ class ItemWriter:
             await self.comment("", key=key, text=text, answers=number)
 
     async def comment(self, op_id: str, **fields: Any) -> None:
-        from crewlet.features.work.tracker.commands import ADD_COMMENT, AddComment
+        from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 
         try:
             # A person has just answered or purged the item, or the node was down for weeks.

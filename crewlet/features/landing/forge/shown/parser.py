@@ -10,8 +10,8 @@ from markdown_it import MarkdownIt
 from markdown_it.rules_block import StateBlock, table
 from markdown_it.rules_inline import StateInline, backtick
 
-from crewlet.features.outbound.markdown import html_comment
-from crewlet.features.outbound.meter import add_meter
+from crewlet.features.outbound.formatting.markdown import html_comment
+from crewlet.features.outbound.formatting.meter import add_meter
 
 MAX_DEPTH: Final = 20
 

@@ -13,7 +13,7 @@ from markdown_it.token import Token
 from crewlet.features.landing.forge.shown import doubts
 from crewlet.features.landing.forge.shown.page import BLOCK, LEFT_OUT
 from crewlet.features.landing.forge.shown.parser import MAX_DEPTH, parser
-from crewlet.features.outbound.meter import TooCostlyError
+from crewlet.features.outbound.formatting.meter import TooCostlyError
 
 _LABEL: Final = re.compile(r"\[([^\[\]]{1,999})\]:")
 _FOOTNOTE: Final = re.compile(r"\[\^[^\[\]\s]{1,999}\]")

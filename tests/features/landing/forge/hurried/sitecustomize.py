@@ -6,7 +6,8 @@ from datetime import timedelta
 
 if "up" in sys.orig_argv:
     from crewlet.features.landing.checks.machine import pull_rules, snapshot
-    from crewlet.features.landing.forge import ages, times
+    from crewlet.features.landing.forge import ages
+    from crewlet.features.landing.forge.vendors import times
     from crewlet.features.landing.polling import poller
 
     poller.OVERLAP_S = float(os.environ.get("FORGE_OVERLAP_S", poller.OVERLAP_S))

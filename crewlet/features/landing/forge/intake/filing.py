@@ -1,0 +1,276 @@
+"""Files, reassigns, drops and reopens the item of an issue, as people ask on the forge."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from itertools import takewhile
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine.row import SetState
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.forge import issues, missing_roles
+from crewlet.features.landing.forge.copying import number_of, sender_of
+from crewlet.features.landing.forge.intake import hand_over
+from crewlet.features.landing.forge.intake.round import Round
+from crewlet.features.landing.forge.links import Quoted, place_of
+from crewlet.features.landing.forge.posts import post_of, wordings_of
+from crewlet.features.landing.forge.vendors.client import if_allowed
+from crewlet.features.landing.polling.deliveries import AT_ONCE_S, Delivery
+from crewlet.features.landing.polling.poller import NotYet
+from crewlet.features.work.tracker.items import OPEN_STATES
+from crewlet.features.work.tracker.results import Detail, Entry
+from crewlet.features.work.tracker.writes.commands import UPDATE, CreateItem, UpdateItem
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+HAND_OVERS: Final = ("labeled", "assigned", "reopened")
+ENDINGS: Final = ("unlabeled", "unassigned", "closed")
+
+
+class Filing:
+    """Methods raise PostFailed, Rejected and CrewletError."""
+
+    def __init__(self, round: Round) -> None:
+        self._round = round
+        self._forge = round.forge
+        self._address = round.forge.address
+        self._links = round.links
+        self._board = round.board
+        self._people = round.people
+        self._company = round.company
+
+    async def take(self, event: Delivery, item: Detail | None) -> None:
+        action = event.payload["action"]
+        if event.event == "issues" and action in HAND_OVERS:
+            await self._begin(event, item)
+        elif event.event == "issues" and action in ENDINGS and item:
+            await self._end(event, item)
+        elif event.event == "pull_request" and action == "reopened" and item:
+            await self._resume(event, item)
+
+    async def expect_pull_followed(self, item: Detail) -> None:
+        """Raise NotYet if the item's pull request has ended, and the item does not show that yet.
+
+        A hand-over then waits for the follower, so that the two are taken in one order."""
+        for row in await LandingStore(self._round.host.store).of_item(item.id):
+            if row.pull is None or not row.is_for_forge(self._company.workspaces.get(row.seat)):
+                continue
+            if row.pull.state == "merged":
+                has_ended = any(isinstance(one, SetState) for one in row.effects)
+            elif row.pull.state == "open":
+                found = await if_allowed(self._forge.pull(row.pull.number))
+                has_ended = found is not None and found.state != "open"
+            else:
+                has_ended = False
+            if has_ended:
+                raise NotYet
+
+    # -- an issue begins ----------------------------------------------------------------
+
+    async def _begin(self, event: Delivery, item: Detail | None) -> None:
+        is_reopening = event.payload["action"] == "reopened"
+        seat = (item and item.assignee) if is_reopening else self._seat_for(event.payload)
+        if not seat or seat not in (wanted := await self._wanted(event)):
+            return
+        if await self._is_overruled(event, item):
+            return
+        if not await self._round.is_writers(event):
+            is_taken = item is not None and item.state in OPEN_STATES
+            if not is_taken and await self._round.needs_role(sender_of(event)):
+                await missing_roles.say_not_taken(self._forge, event)
+            return
+        if not is_reopening and await self._is_superseded(event, wanted):
+            return
+        if item is None:
+            await self._file(event, seat)
+            return
+        await self._links.change(item.id, lambda link: replace(link, handed_by=sender_of(event)))
+        if item.state not in OPEN_STATES:
+            await self._reopen(event, item, seat)
+        elif item.assignee != seat:
+            await self._change(event, item, assignee=seat)
+
+    async def _is_overruled(self, event: Delivery, item: Detail | None) -> bool:
+        """Whether a close, a reassignment or a purge has followed the hand-over."""
+        ages = self._round.ages
+        if item is None:
+            had_item = await self._links.key_of(self._address, number_of(event))
+            return bool(had_item) and ages.is_old(event.at)
+        ended_at = await self._end_of_pull(item) if ages.node_has_closed(item, event.at) else None
+        return ages.overrules_hand_over(event.at, item, ended_at)
+
+    async def _end_of_pull(self, item: Detail) -> float | None:
+        history = await self._round.history((await self._links.of_item(item.id)).pull)
+        return max((one.at for one in history if one.payload["action"] == "closed"), default=None)
+
+    async def _is_superseded(self, event: Delivery, wanted: Collection[str]) -> bool:
+        """Whether another hand-over follows an old one, whose change would overrule it."""
+        is_old = self._round.ages.is_old(event.at)
+        return is_old and (await self._latest_hand_over(event, wanted)).id != event.id
+
+    async def _latest_hand_over(
+        self, first: Delivery, among: Collection[str] | None = None
+    ) -> Delivery:
+        for one in reversed(await self._round.history(number_of(first))):
+            if one.at < first.at or one.payload["action"] not in ("labeled", "assigned"):
+                continue
+            seat = self._seat_for(one.payload)
+            is_for_seat = seat and (among is None or seat in among)
+            if is_for_seat and await self._people.standing(sender_of(one)) == "writer":
+                return one
+        return first
+
+    async def _file(self, event: Delivery, seat: str) -> None:
+        issue = event.payload["issue"]
+        author = author_of(issue)
+        is_strangers = await self._people.standing(author) != "writer"
+        if is_strangers and not (issue := await self._as_handed_over(event, seat)):
+            return
+        earlier = await self._posts(number_of(event), before=event)
+        quoted, omitted = await self._of_writers(earlier)
+        comments = [*map(post_of, quoted)]
+        new = CreateItem(
+            title=issues.title_of(issue, is_strangers=is_strangers),
+            body=issues.body_of(
+                issue, comments, omitted, is_strangers=is_strangers, vendor=self._address.vendor
+            ),
+            project=self._company.project_of(seat),
+            assignee=seat,
+            references=(fields.text(issue, "html_url"),),
+        )
+        # The turn may start before the link is stored, so the item's author must show a guest.
+        logins = [author, sender_of(event), *map(author_of, comments)]
+        by = max(map(self._people.author, logins), key=lambda person: person.guest)
+        by = replace(by, outsider=is_strangers)  # items that are filed for it inherit this
+        # Each try quotes these posts anew, so a crash after this write loses none.
+        await self._links.add_wordings(self._address, number_of(event), wordings_of(earlier))
+        if item := await self._board.file(new, by, self._round.op_id(event)):
+            await self._link(event, item, issue, is_strangers=is_strangers)
+
+    async def _as_handed_over(self, event: Delivery, seat: str) -> Payload:
+        """Return a stranger's issue, or nothing if no writer may have seen its present words."""
+        issue = await self._forge.issue(number_of(event))  # the list may be older than the event
+        if not issue:
+            return {}
+        latest = await self._latest_hand_over(event)
+        if await hand_over.is_unchanged(self._forge, self._people, issue, latest.at):
+            return issue
+        filed = await self._board.with_reference(fields.text(issue, "html_url"))
+        if filed and filed.state in OPEN_STATES and filed.body.startswith(issues.source_of(issue)):
+            await self._link(event, filed, issue, is_strangers=True)  # an earlier try has filed it
+        else:
+            await self._links.withhold(self._address, number_of(event))
+            await hand_over.ask_again(self._forge, self._board, seat, latest)
+        return {}
+
+    async def _link(
+        self, event: Delivery, item: Detail, issue: Payload, *, is_strangers: bool
+    ) -> None:
+        number = number_of(event)
+        facts = {"place": place_of(self._address), "issue": number, "replies_to": number}
+        facts |= {"handed_by": sender_of(event), "wording": issues.wording_of(issue)}
+        await self._links.change(
+            item.id, lambda link: replace(link, **facts, is_strangers=is_strangers)
+        )
+        await self._links.attach(self._address, number, item.key)
+
+    async def _posts(self, number: int, before: Delivery) -> list[Delivery]:
+        """Return what people have posted in a thread, up to that event if the thread has it."""
+        earlier = takewhile(lambda one: one.id != before.id, await self._round.history(number))
+        return await self._round.posts_in(earlier)
+
+    async def _of_writers(self, posts: Sequence[Delivery]) -> tuple[list[Delivery], int]:
+        """Return the writers' posts that have words, and the number of the others that have."""
+        posts = [one for one in posts if issues.words_of(post_of(one))]
+        kept = [one for one in posts if await self._people.standing(sender_of(one)) == "writer"]
+        return kept, len(posts) - len(kept)
+
+    # -- it ends, and begins again ------------------------------------------------------
+
+    async def _end(self, event: Delivery, item: Detail) -> None:
+        is_about_seat = event.payload["action"] == "closed" or self._seat_for(event.payload)
+        if item.state not in OPEN_STATES or not is_about_seat or await self._wanted(event):
+            return
+        if self._round.ages.overrules_ending(event.at, item):
+            return
+        link = await self._links.of_item(item.id)
+        pull = await if_allowed(self._forge.pull(link.pull)) if link.pull else None
+        is_merged = pull is not None and pull.state == "merged"
+        await self._change(event, item, state="done" if is_merged else "dropped")
+
+    async def _resume(self, event: Delivery, item: Detail) -> None:
+        """The node reopens a pull request too, and a person may have dropped the item since."""
+        if item.state != "dropped" or self._round.ages.precedes_drop(event.at, item):
+            return
+        is_open = (await self._forge.pull(number_of(event))).state == "open"
+        if is_open and await self._round.is_writers(event):
+            await self._reopen(event, item, item.assignee)
+
+    async def _reopen(self, event: Delivery, item: Detail, seat: str | None) -> None:
+        """A closed item takes no comments, so it gets those of that time now, in one quote."""
+        quoted, omitted = await self._of_writers(await self._missed(event, item))
+        link = await self._links.of_item(item.id)
+        has_guest = any(self._people.author(sender_of(one)).guest for one in quoted)
+        is_private = not (link.replies_to or quoted)
+        record = Quoted(
+            after=item.history[-1].position if item.history else "",
+            threads={
+                number: wordings_of(one for one in quoted if number_of(one) == number)
+                for number in set(map(number_of, quoted))
+            },
+        )
+        await self._links.change(
+            item.id,
+            lambda link: replace(
+                link,
+                has_guest=link.has_guest or has_guest,
+                replies_to=link.replies_to if is_private else number_of(event),
+                quoted=record if quoted else None,
+            ),
+        )
+        comment = issues.discussion([*map(post_of, quoted)], omitted)
+        await self._change(event, item, state="todo", assignee=seat, comment=comment)
+        if quoted:
+            await self._links.settle_quoted(self._address, item.id, record)
+
+    async def _missed(self, reopening: Delivery, item: Detail) -> list[Delivery]:
+        """Return the posts in both threads, since the item last opened, that it has no copy of."""
+        link = await self._links.of_item(item.id)
+        since = self._round.ages.opened(item)
+        copied = {copy.at.timestamp() for copy in link.copies}
+        posts = await self._posts(link.issue, reopening) + await self._posts(link.pull, reopening)
+        missed = (one for one in posts if one.at >= since and one.at not in copied)
+        new = [one for one in missed if not await self._was_quoted(one, since)]
+        return sorted(new, key=lambda one: one.at)
+
+    async def _was_quoted(self, post: Delivery, since: float) -> bool:
+        """`since` is a little early, so that opening may have quoted a post just after it."""
+        if post.at > since + 2 * AT_ONCE_S:
+            return False
+        known = await self._links.wordings(self._address, number_of(post)) or {}
+        return wordings_of([post]).items() <= known.items()
+
+    async def _change(self, event: Delivery, item: Detail, **changes: Any) -> None:
+        by = self._people.author(sender_of(event))
+        change = UpdateItem(key=item.key, **changes)
+        await self._board.write(UPDATE, change, by, self._round.op_id(event))
+
+    async def _wanted(self, event: Delivery) -> set[str]:
+        """Return the seats that the issue is for now. A later event may have undone this one."""
+        issue = await self._forge.issue(number_of(event))
+        return {self._seat_for(added) for added in issues.additions(issue, event.payload)} - {""}
+
+    def _seat_for(self, change: Payload) -> str:
+        return issues.seat_for(change, self._address.vendor, self._company, self._round.seats)
+
+
+def has_quoted(later: Sequence[Entry]) -> bool:
+    """Whether an announced reopening was written. `later` are the item's changes since."""
+    reopening = next((one.position for one in later if one.field == "state"), None)
+    return any(one.field == "comment" and one.position == reopening for one in later)
+
+
+def author_of(post: Payload) -> str:
+    return fields.name(post, "user", "login")

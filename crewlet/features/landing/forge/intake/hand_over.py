@@ -1,0 +1,42 @@
+"""Keeps a stranger's issue from the agent if it may have been edited since its hand-over."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from crewlet.agents.conversation.log_store import digest_of
+from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.people import People
+from crewlet.features.landing.forge.vendors.client import Forge, unless_refused
+from crewlet.features.landing.polling.deliveries import Delivery
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+WHY: Final = "its title or text may have been edited since it was handed over"
+REMEDY: Final = (
+    "Read the issue as it is now. To hand it over, remove the label or the assignee and add it "
+    "again, as your last change."
+)
+
+
+async def is_unchanged(forge: Forge, people: People, issue: Payload, since: float) -> bool:
+    """`issue` was read after the hand-over at `since`, by the forge's clock. Raises PostFailed."""
+    if await forge.may_be_edited(issue, since):
+        return False
+    logins = await forge.renamers(issue, since)
+    return all([login and await people.standing(login) == "writer" for login in logins])
+
+
+async def ask_again(forge: Forge, board: Board, seat: str, hand_over: Delivery) -> None:
+    """Tell the writer, once for each hand-over. A forge notifies no account of its own posts."""
+    number = fields.number(hand_over.payload, "issue", "number") or 0
+    login = fields.name(hand_over.payload, "sender", "login")
+    marker = f"edited-{digest_of(hand_over.id.encode())}"
+    text = f"@{login} crewlet has not taken this issue, because {WHY}. {REMEDY}"
+    is_posted = await unless_refused(forge.comment_once(number, text, marker))
+    if not is_posted or login == await forge.me():
+        name = f"{forge.address.name}#{number}"
+        url = fields.short(hand_over.payload, "issue", "html_url")
+        why = f"{seat} has not taken {url}, a stranger's issue, because {WHY}."
+        reference = f"{forge.address.vendor}:{marker}"
+        await board.tell_person(seat, reference, f"Hand {name} over again", why, REMEDY)

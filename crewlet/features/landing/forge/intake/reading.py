@@ -1,0 +1,267 @@
+"""Reads a repository's issues and pull requests, and applies what people did there to the tracker.
+
+An event counts once by the poll's cursor, and a post by the stored wordings of its thread. Each
+write also has an operation id from its event, so a repeat after a crash changes nothing.
+filing.py takes the events, copying.py takes the posts, and ages.py decides what is too old.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine.inputs import Stale
+from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.forge import acts, issues, posts, upgrade
+from crewlet.features.landing.forge.copying import MAX_COUNTED, Copying, sender_of
+from crewlet.features.landing.forge.description import commit_title
+from crewlet.features.landing.forge.forges import Forges
+from crewlet.features.landing.forge.intake.filing import (
+    ENDINGS,
+    HAND_OVERS,
+    Filing,
+    author_of,
+    has_quoted,
+)
+from crewlet.features.landing.forge.intake.round import Round
+from crewlet.features.landing.forge.links import Link
+from crewlet.features.landing.forge.posts import Wording, Wordings
+from crewlet.features.landing.forge.vendors.client import Forge
+from crewlet.features.landing.polling.cursors import Cursor
+from crewlet.features.landing.polling.deliveries import EDITED_AT, Delivery, seconds
+from crewlet.features.landing.polling.failures import ThreadFailures
+from crewlet.features.landing.polling.poller import ENTRIES_PER_SAVE, NotYet, Thread
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.work.tracker.items import OPEN_STATES
+from crewlet.features.work.tracker.results import Detail
+from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
+from crewlet.sources.fields import Payload
+from crewlet.storage.statelog.domain import Rejected
+
+_EVENTS: Final = (*HAND_OVERS, *ENDINGS)
+
+log = structlog.get_logger(__name__)
+
+
+class Intake:
+    """For one read of one repository. Methods raise PostFailed and CrewletError."""
+
+    def __init__(self, forges: Forges, forge: Forge) -> None:
+        self._forges = forges
+        self._forge = forge
+        self._address = forge.address
+        self._links = forges.links
+        self._round = Round(forges, forge)
+        self._filing = Filing(self._round)
+
+    async def poll(self, failures: ThreadFailures) -> None:
+        cursor = await self._cursor()
+        was_behind = set(cursor.behind)
+        await self._round.poller.poll(cursor, self._take, failures, self._open_threads)
+        if cursor.behind.keys() - was_behind - failures.reasons.keys():
+            self._forges.news += 1  # a hand-over waits for the follower
+
+    async def catch_up(self, numbers: Sequence[int]) -> None:
+        """Take all that these threads have and their items lack, whatever the polls have read.
+
+        Also raises Stale."""
+        cursor = await self._cursor()
+        failures = ThreadFailures(self._forge.api, self._address.name)
+        for number in numbers:
+            async with failures.apart(number):
+                try:
+                    if issue := await self._forge.issue(number):
+                        await self._take(await self._round.poller.peek(issue, cursor))
+                    elif await self._is_pull(number):
+                        raise PostFailed("refused", "the token cannot see it among the issues")
+                except NotYet:
+                    raise Stale("its pull request has ended") from None
+        if failures.reasons:
+            raise PostFailed("refused", failures.summary())
+
+    async def _is_pull(self, number: int) -> bool:
+        """An issue can be deleted, and a pull request that has just been read cannot."""
+        item = await self._round.item_of(number)
+        return item is not None and (await self._links.of_item(item.id)).pull == number
+
+    # -- the cursor ---------------------------------------------------------------------
+
+    async def _cursor(self) -> Cursor:
+        while (cursor := await self._round.poller.cursor()) is None:
+            await self._begin()
+        return cursor
+
+    async def _begin(self) -> None:
+        """A repository that has items was read before, at least until the newest was filed."""
+        items = await self._items()
+        filings = (datetime.fromisoformat(item.opened_at) for item in items.values())
+        start = min(self._round.ages.first_look(), max(filings, default=self._round.ages.now))
+        if items:
+            log.warning("forge_cursor_missing", repo=self._address.name, reads_from=str(start))
+        await self._forge.repository()  # which tells the forge's time
+        await self._round.poller.begin(start, self._openings(items))
+
+    async def _open_threads(self) -> dict[int, float]:
+        return self._openings(await self._items())
+
+    def _openings(self, items: dict[int, Detail]) -> dict[int, float]:
+        ages = self._round.ages
+        return {n: ages.opened(item) for n, item in items.items() if item.state in OPEN_STATES}
+
+    async def _items(self) -> dict[int, Detail]:
+        keys = await self._links.keys(self._address)
+        found = {number: await self._round.board.item(key) for number, key in keys.items()}
+        return {number: item for number, item in sorted(found.items()) if item is not None}
+
+    # -- one thread ---------------------------------------------------------------------
+
+    async def _take(self, thread: Thread) -> None:
+        """Posts and events are taken in their order, because a closed item takes no post."""
+        events = [
+            (index, one)
+            for index, one in enumerate(thread.history)
+            if one.payload["action"] in _EVENTS and thread.is_news(one)
+        ]
+        has_hand_over = any(one.payload["action"] in HAND_OVERS for _, one in events)
+        if has_hand_over and (item := await self._round.item_of(thread.number)):
+            await self._filing.expect_pull_followed(item)
+        for index, event in events:
+            await self._take_posts(thread, thread.history[:index])
+            await self._take_event(thread, event)
+        refusal = await self._take_posts(thread, thread.history)
+        await self._take_acts(thread)
+        await self._take_edit(thread)
+        if refusal:
+            raise PostFailed("refused", refusal)
+
+    async def _take_event(self, thread: Thread, event: Delivery) -> None:
+        item = await self._round.item_of(thread.number)
+        await self._round.host.disabled.confirm()
+        try:
+            await self._filing.take(event, item)
+        except (Rejected, ValueError) as error:  # it would hold up all later events
+            log.error("forge_event_refused", number=thread.number, error=str(error))
+        thread.mark_done(event)
+
+    async def _take_posts(self, thread: Thread, history: Sequence[Delivery]) -> str:
+        """Return why an open item still lacks one of the posts in `history`, or ''."""
+        written = await self._round.posts_in(history)
+        item = await self._round.item_of(thread.number) if written else None
+        refusal = ""
+        if len(posts.wordings_of(written)) > posts.MAX_POSTS:
+            refusal = f"it has over {posts.MAX_POSTS:,} posts" if _is_open(item) else ""
+        elif item is not None and _is_open(item):
+            refusal = await self._copy_unread(thread, written, item)
+        for one in written:
+            thread.mark_done(one)
+        return refusal
+
+    async def _copy_unread(self, thread: Thread, written: Sequence[Delivery], item: Detail) -> str:
+        link = await self._links.of_item(item.id)
+        quoted = link.quoted  # it is left only if a crash came before or after the reopening
+        if quoted and has_quoted(await self._round.board.changes_after(item, quoted.after)):
+            await self._links.settle_quoted(self._address, item.id, quoted)
+        taken: Wordings = {}
+        if (known := await self._links.wordings(self._address, thread.number)) is None:
+            known = upgrade.posts_of_old_link(thread, written, link, self._round.ages.filed(item))
+            taken |= known
+        now = (self._round.ages.now + self._forge.api.skew).timestamp()
+        refusal = ""
+        try:
+            for one in posts.unread(written, known, now):
+                if (current := await self._round.item_of(thread.number)) is None:
+                    break
+                if not _is_open(current):
+                    break
+                try:
+                    await self._copy(thread, one.post, current)
+                    taken |= one.wordings
+                except (Rejected, ValueError) as error:  # it would hold up all later events
+                    refusal = f"the tracker refuses a post of `{sender_of(one.post)}`: {error}"
+                if taken and len(taken) * ENTRIES_PER_SAVE >= len(written):
+                    await self._links.add_wordings(self._address, thread.number, taken)
+                    taken = {}
+        finally:
+            if taken:
+                await self._links.add_wordings(self._address, thread.number, taken)
+        return refusal
+
+    async def _copy(self, thread: Thread, post: Delivery, item: Detail) -> None:
+        round = self._round
+        await round.host.disabled.confirm()
+        login = await self._forge.me()
+        copying = Copying(self._forges, self._forge, round.people, post, item, login)
+        if await round.people.standing(sender_of(post)) == "unknown":
+            await copying.of_unknown()
+        if await round.is_writers(post):
+            timing = round.ages.timing_of(
+                post.at, item, is_news=thread.is_news(post), read_until=thread.cursor.since
+            )
+            await copying.of_writer(round.op_id(post), timing)
+        else:
+            await self._links.change(item.id, lambda link: _counting(link, post))
+
+    async def _take_acts(self, thread: Thread) -> None:
+        """The wordings of the thread have each act that its item has got."""
+        round = self._round
+        if (item := await round.item_of(thread.number)) is None or not _is_open(item):
+            return
+        rows = await LandingStore(round.host.store).of_item(item.id)
+        titles = {one for row in rows if row.pull for one in (row.pull.title, commit_title(row))}
+        found = acts.words_among(thread.history, round.ages.filed(item), self._seat_for, titles)
+        known = (await self._links.wordings(self._address, thread.number) if found else None) or {}
+        for one in (one for one in found if one.id not in known):
+            await round.host.disabled.confirm()
+            standing = await round.people.standing(sender_of(one))
+            if standing in ("writer", "unknown"):
+                login = await self._forge.me()
+                copying = Copying(self._forges, self._forge, round.people, one, item, login)
+                text = acts.text_of(one, thread.number)
+                with suppress(Rejected):  # the item was purged
+                    await copying.of_act(text, round.op_id(one), is_writers=standing == "writer")
+            taken = {one.id: Wording("", one.at)}
+            await self._links.add_wordings(self._address, thread.number, taken)
+
+    def _seat_for(self, change: Payload) -> str:
+        round = self._round
+        return issues.seat_for(change, self._address.vendor, round.company, round.seats)
+
+    async def _take_edit(self, thread: Thread) -> None:
+        """No forge names the editor. Only on a writer's issue must that be a writer."""
+        round, number = self._round, thread.number
+        is_issue = thread.issue and not thread.issue.get("pull_request")
+        if not is_issue or (item := await round.item_of(number)) is None or not _is_open(item):
+            return
+        link = await self._links.of_item(item.id)
+        if link.is_strangers or link.wording == issues.wording_of(thread.issue):
+            return
+        issue = await self._forge.issue(number)  # the list may be older than the link
+        await round.host.disabled.confirm()
+        if await round.people.standing(author_of(issue)) != "writer":
+            return
+        wording = issues.wording_of(issue)
+        if link.wording not in ("", wording):
+            await self._links.change(
+                item.id, lambda link: replace(link, replies_to=number, has_guest=True)
+            )
+            by = replace(round.people.author(author_of(issue)), guest=True)
+            at = datetime.fromtimestamp(seconds(issue, "updated_at"), UTC)
+            comment = AddComment(key=item.key, text=issues.edit_of(issue))
+            op_id = round.board.op_id(at, item.key, wording)
+            with suppress(Rejected):  # the item was purged
+                await round.board.write(ADD_COMMENT, comment, by, op_id)
+        await self._links.change(item.id, lambda link: replace(link, wording=wording))
+
+
+def _is_open(item: Detail | None) -> bool:
+    return item is not None and item.state in OPEN_STATES
+
+
+def _counting(link: Link, one: Delivery) -> Link:
+    id = one.id.partition(EDITED_AT)[0]
+    return replace(link, omitted=tuple(dict.fromkeys([*link.omitted, id]))[:MAX_COUNTED])

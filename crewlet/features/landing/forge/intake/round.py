@@ -1,0 +1,78 @@
+"""What the steps of one read of a repository's issues share."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import UTC, datetime
+
+from crewlet.features.landing.forge import missing_roles
+from crewlet.features.landing.forge.ages import Ages
+from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.copying import sender_of
+from crewlet.features.landing.forge.forges import Forges, seats_by_place
+from crewlet.features.landing.forge.links import CURSORS, place_of
+from crewlet.features.landing.forge.people import People
+from crewlet.features.landing.forge.posts import post_of
+from crewlet.features.landing.forge.vendors.client import Forge
+from crewlet.features.landing.polling.deliveries import Delivery
+from crewlet.features.landing.polling.poller import RepositoryPoller
+from crewlet.features.work.tracker.results import Detail
+from crewlet.sources import fields
+
+
+class Round:
+    """Methods raise PostFailed and CrewletError."""
+
+    def __init__(self, forges: Forges, forge: Forge) -> None:
+        host = self.host = forges.host
+        self.forge = forge
+        self.links = forges.links
+        self.board = Board(host)
+        self.company = host.company()
+        self.people = People(self.company, forge, host.disabled)
+        self.seats = seats_by_place(self.company)[place_of(forge.address)]
+        self.poller = RepositoryPoller(
+            forge.api,
+            forge.address.name,
+            host.store,
+            host.clock,
+            name="items",
+            cursors=CURSORS,
+            all_words=True,
+        )
+
+    @property
+    def ages(self) -> Ages:
+        return Ages(self.host.clock.now(), self.forge.api.skew, self.forge.address.vendor)
+
+    async def item_of(self, number: int) -> Detail | None:
+        return await self.board.item(await self.links.key_of(self.forge.address, number))
+
+    async def history(self, number: int) -> list[Delivery]:
+        """Read it anew. It is empty for 0, and for a deleted issue."""
+        issue = await self.forge.issue(number) if number else {}
+        return await self.poller.history(issue) if issue else []
+
+    async def posts_in(self, history: Iterable[Delivery]) -> list[Delivery]:
+        """Return the comments and reviews, without the node's own."""
+        return [
+            one for one in history if post_of(one) and not await self.forge.is_own(post_of(one))
+        ]
+
+    async def is_writers(self, one: Delivery) -> bool:
+        if await self.needs_role(sender_of(one)):
+            await missing_roles.ask_for_role(
+                self.forge, self.board, self.company, self.seats[0], one
+            )
+        return await self.people.standing(sender_of(one)) == "writer"
+
+    async def needs_role(self, login: str) -> bool:
+        is_unknown = await self.people.standing(login) == "unknown"
+        return is_unknown and not self.people.is_disabled(login)
+
+    def op_id(self, one: Delivery) -> str:
+        """The event of a comment on a line gets a new time when that is changed, but no new id."""
+        is_edit = one.payload["action"] == "edited"
+        created = "" if is_edit else fields.moment(one.payload, "comment", "created_at")
+        at = datetime.fromisoformat(created) if created else datetime.fromtimestamp(one.at, UTC)
+        return self.board.op_id(at, one.id)

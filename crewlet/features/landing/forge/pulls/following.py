@@ -1,0 +1,194 @@
+"""Reads one open pull request, and does what the rules then say is due."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.features.landing.checks.lander import check_again, job_for
+from crewlet.features.landing.checks.machine import pull_inputs, queue
+from crewlet.features.landing.checks.machine.inputs import Stale
+from crewlet.features.landing.checks.machine.pull import Due, PullRequest
+from crewlet.features.landing.checks.machine.pull_rules import is_read
+from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
+from crewlet.features.landing.checks.machine.verdict import one_line
+from crewlet.features.landing.checks.merge import Merger
+from crewlet.features.landing.checks.moves import take_moves
+from crewlet.features.landing.forge import description
+from crewlet.features.landing.forge.intake.reading import Intake
+from crewlet.features.landing.forge.pulls import presenting, queueing, reading, reviewers
+from crewlet.features.landing.forge.pulls.comparison import compare
+from crewlet.features.landing.forge.pulls.ending import ending_of
+from crewlet.features.landing.forge.pulls.opening import close_twins
+from crewlet.features.landing.forge.pulls.visit import Visit
+from crewlet.features.work.tracker.items import OPEN_STATES
+from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
+from crewlet.storage.statelog.envelope import OPERATOR, Author
+
+STEPS: Final = 5
+"""The most in one visit. The base may move during each check."""
+
+REASON_CHARS: Final = 300
+
+
+class Following:
+    def __init__(self, visit: Visit) -> None:
+        self._visit = visit
+        self._forge = visit.forge
+        self._keeper = visit.keeper
+
+    async def run(self) -> None:
+        await close_twins(self._visit)
+        for _ in range(STEPS):
+            due = await self._read()
+            before = self._visit.row
+            if due in ("check", "merge") and await queueing.is_overtaken(self._visit):
+                continue
+            if due == "fetch":
+                await self._fetch()
+            elif due == "check":
+                await self._check()
+            elif due == "merge":
+                await self._merge()
+            if due in ("", "merge") or self._visit.row == before:
+                break
+
+    # -- reading ------------------------------------------------------------------------
+
+    async def _read(self) -> Due:
+        visit = self._visit
+        await visit.apply()
+        if visit.pull.state != "open":
+            return ""
+        must_leave = visit.is_in_turn or queue.must_leave(visit.row)
+        if must_leave:  # before the reads, which may fail
+            await queueing.leave_forges_queue(visit)
+        found = await self._forge.pull(visit.pull.number)
+        if found.state == "open" and await self._is_dropped():
+            await queueing.leave_forges_queue(visit)  # it may stay open
+            await presenting.give_up(visit, found, self._merger)
+            closed = replace(found, state="closed")
+            await visit.apply(pull_inputs.Ended(closed, at=visit.host.clock.now()))
+            return ""
+        if found.state != "open":
+            await self._end(found)
+            return ""
+        is_judged = is_read(visit.row) and not visit.is_in_turn
+        await presenting.follow_title(visit, found)
+        if is_judged:
+            subjects = await visit.subjects()
+            seen = await self._judge(found, exact=False)
+            has_lost_reason = not must_leave and queue.must_leave(visit.row, seen)
+            if has_lost_reason and await queueing.leave_forges_queue(visit):
+                seen = await self._judge(found, exact=False)
+            await reviewers.request_review(visit, seen, subjects)
+        return visit.pull.due if is_judged else ""
+
+    async def _judge(self, found: PullRequest, *, exact: bool) -> pull_inputs.Seen:
+        visit = self._visit
+        subjects = await visit.subjects()
+        seen = await reading.read(visit.host, self._forge, visit.row, found, subjects, exact=exact)
+        seen = await queueing.placed(visit, seen)
+        await take_moves(self._keeper, visit.row, exact=exact)
+        async with self._keeper.alone(visit.row) as apply:
+            self._expect_unchanged()
+            visit.row = await apply(seen)
+        return seen
+
+    def _expect_unchanged(self) -> None:
+        visit = self._visit
+        if self._keeper.rows.get(visit.row.id) != visit.row or visit.is_in_turn:
+            raise Stale("a turn or a person has acted since the read")
+
+    async def _is_dropped(self) -> bool:
+        """An item that a person has taken over or finished keeps its pull request."""
+        visit = self._visit
+        for exact in (False, True):  # an exact read appends to the tracker's log
+            if any(one.item.state != "dropped" for one in await visit.subjects(exact=exact)):
+                return False
+        return bool(visit.row.items)
+
+    async def _end(self, found: PullRequest) -> None:
+        """The items are closed as by a person, which ends their turns and refuses their pushes."""
+        visit = self._visit
+        by = Author(name=self._forge.address.vendor, role=OPERATOR, machine=True)
+        was_dropped = found.state == "closed" and visit.row.state == "withdrawn"
+        async with self._keeper.alone(visit.row) as apply:
+            for one in await visit.subjects(exact=True):
+                if one.item.state in OPEN_STATES and not was_dropped:
+                    change = UpdateItem(
+                        key=one.item.key, state="done" if found.state == "merged" else "dropped"
+                    )
+                    await visit.board.write(UPDATE, change, by)
+            visit.row = await apply(None)
+            visit.row = await apply(await ending_of(visit, found))
+
+    # -- what may be due ----------------------------------------------------------------
+
+    def _merger(self) -> Merger:
+        row = self._visit.row
+        job = job_for(self._keeper, row)
+        return Merger(self._keeper, job, row, in_turn=False, report=lambda _: None)
+
+    async def _fetch(self) -> None:
+        visit = self._visit
+        merger = self._merger()
+        tips = await merger.fetch(visit.row.base)
+        if not tips.head or not tips.base:
+            raise GitFailed(f"the branch {tips.base_name if tips.head else tips.branch} is gone")
+        issues = [one.link.issue for one in await visit.subjects()]
+        compared = await compare(
+            await merger.trials.repository(), tips, visit.host.company(), issues
+        )
+        work = visit.row.work if tips.head == visit.row.head else await merger.work_at(tips)
+        self._expect_unchanged()
+        await visit.apply(pull_inputs.Fetched(visit.row.head, work, compared))
+
+    async def _check(self) -> None:
+        merger = self._merger()
+        await check_again(self._visit.host, merger, await merger.on_current_base())
+        self._visit.row = merger.row
+
+    async def _merge(self) -> None:
+        """It follows a read that includes the newest comments, and no input comes between."""
+        visit = self._visit
+        subjects = await visit.subjects()
+        issues = [one.link.issue for one in subjects if one.link.issue]
+        messages = await presenting.commit_messages(visit)
+        threads = [*issues, *visit.pull.replaced, visit.pull.number]
+        await Intake(visit.forges, self._forge).catch_up(threads)
+        found = await self._forge.pull(visit.pull.number)
+        if found.state != "open":
+            return
+        seen = await self._judge(found, exact=True)
+        if visit.pull.due != "merge":
+            return
+        row = visit.row
+        title = f"{found.title} (#{found.number})"
+        message = description.message_of(row, found.title, messages, issues)
+        async with self._keeper.alone(row) as apply:
+            self._expect_unchanged()
+            await self._keeper.check_fence()
+            result = await self._forge.merge(
+                found, title, message, waives_ci=bool(head_of(row).waiver)
+            )
+            if result.outcome != "merged":
+                result = replace(result, reason=one_line(result.reason, REASON_CHARS))
+                visit.row = await apply(pull_inputs.Postponed(seen.at, result, seen))
+            elif (found := await self._forge.pull(found.number)).state == "merged":
+                visit.row = await apply(pull_inputs.Ended(replace(found, head=row.head), seen))
+                visit.forges.news += 1  # for the next in the queue
+        if pull_of(visit.row).due == "update":
+            await self._update()
+
+    async def _update(self) -> None:
+        """Push the merge with the base that has passed the check."""
+        row = self._visit.row
+        repository = await self._merger().trials.repository()
+        if await repository.has(commit := head_of(row).update):
+            await repository.push(row.branch, row.head, commit)
+            await self._fetch()
+        else:  # another node has made it
+            await self._check()

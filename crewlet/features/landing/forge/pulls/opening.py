@@ -1,0 +1,173 @@
+"""Gives a landing exactly one open pull request.
+
+A forge may accept two requests at once, or one that its sender has given up on. So each try is
+stored first, the next waits and searches, and a twin that still appears is closed.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.lineage.places import roots_of
+from crewlet.features.landing.checks.machine import pull_inputs
+from crewlet.features.landing.checks.machine.inputs import Stale
+from crewlet.features.landing.checks.machine.pull import PullRequest
+from crewlet.features.landing.checks.machine.row import ENDED, Item
+from crewlet.features.landing.checks.marks.store import ORIGINS, key_of
+from crewlet.features.landing.forge import description
+from crewlet.features.landing.forge.bot_reviews import is_bot
+from crewlet.features.landing.forge.intake.reading import Intake
+from crewlet.features.landing.forge.links import Link, place_of
+from crewlet.features.landing.forge.markup import printable
+from crewlet.features.landing.forge.pulls.visit import Visit
+from crewlet.features.landing.forge.vendors import times
+from crewlet.features.landing.forge.vendors.client import unless_refused
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.features.work.tracker.arguments import ListEdit
+from crewlet.features.work.tracker.fields import MAX_TITLE
+from crewlet.features.work.tracker.writes.commands import UPDATE, CreateItem, UpdateItem
+from crewlet.sources.native import NODE
+from crewlet.storage.statelog.envelope import SYSTEM, Author
+
+
+async def open_once(visit: Visit) -> None:
+    now = visit.host.clock.now()
+    last = visit.pull.last_try
+    if last is not None and (now - last).total_seconds() < times.SEARCH_AFTER_S:
+        return
+    is_wanted = visit.row.state == "submitted" and not visit.is_in_turn
+    if is_wanted and not visit.row.items:
+        await _file_item(visit)
+    found = await _search(visit) if is_wanted or visit.pull.tries else None
+    if found is None and is_wanted:
+        found = await _reopen(visit) or await _open(visit)
+    if found is not None:
+        await _link(visit, found)
+        await _describe_adopted(visit, found)
+        if found.state == "open" and found.number != visit.pull.number:
+            await Intake(visit.forges, visit.forge).catch_up([found.number])
+            await _point_to_successor(visit, found)
+        await visit.apply(pull_inputs.Opened(found))
+    elif visit.row.state in ENDED:
+        await visit.apply(pull_inputs.Left())
+
+
+async def close_twins(visit: Visit) -> None:
+    if visit.pull.tries < 2:
+        return
+    for one in await _of_branch(visit):
+        is_twin = one.number != visit.pull.number and description.marker_of(visit.row) in one.body
+        if is_twin and one.state == "open":
+            await visit.forge.edit_pull(one.number, state="closed")
+
+
+async def _of_branch(visit: Visit) -> list[PullRequest]:
+    since = visit.pull.first_try or visit.host.clock.now()
+    return await visit.forge.pulls_of(visit.row.branch, since)
+
+
+async def _search(visit: Visit) -> PullRequest | None:
+    """A person may have opened one, or closed that of an earlier try."""
+    marker = description.marker_of(visit.row)
+    found = [
+        one
+        for one in await _of_branch(visit)
+        if one.state == "open"
+        or (visit.pull.tries and marker in one.body and one.number not in visit.pull.replaced)
+    ]
+    return min(found, key=lambda one: (one.state == "closed", one.number), default=None)
+
+
+async def _reopen(visit: Visit) -> PullRequest | None:
+    """A forge refuses this after the branch was deleted or rewritten. Gitea would not show the
+    commits that were pushed while it was closed."""
+    if not (number := visit.pull.number):
+        return None
+    try:
+        if not (await visit.forge.pull(number)).shows(visit.row.head):
+            return None
+        await visit.forge.edit_pull(number, state="open")
+    except PostFailed as failure:
+        if not failure.status:
+            raise
+        return None
+    found = await visit.forge.pull(number)
+    return found if found.state == "open" else None
+
+
+async def _open(visit: Visit) -> PullRequest:
+    subjects = await visit.subjects(exact=True)
+    title = description.commit_title(visit.row) or description.title_of(subjects)
+    title = title or visit.row.branch[:MAX_TITLE]
+    await visit.apply(pull_inputs.Opening(visit.host.clock.now(), title))
+    row = visit.row
+    return await visit.forge.open_pull(
+        row.branch, row.base, title, description.body_of(row, subjects)
+    )
+
+
+async def _point_to_successor(visit: Visit, found: PullRequest) -> None:
+    text = f"The work goes on in #{found.number}, because this pull request cannot show it."
+    for number in visit.pull.replaced[-1:]:
+        await unless_refused(visit.forge.comment_once(number, text, f"successor-{found.number}"))
+
+
+async def _describe_adopted(visit: Visit, found: PullRequest) -> None:
+    """A pull request that a person has opened gets the node's block below their words, once."""
+    login = await visit.forge.me()  # an app has none
+    is_own = found.author == login if login else is_bot(found.author)
+    if visit.pull.tries and is_own:
+        return  # the answer to its opening was lost, and a person may have edited it since
+    if found.state == "open" and description.START not in found.body:
+        body = description.body_of(visit.row, await visit.subjects(), found.body)
+        await unless_refused(visit.forge.edit_pull(found.number, body=body))
+
+
+async def _link(visit: Visit, found: PullRequest) -> None:
+    address = visit.forge.address
+    for item in reversed([one.item for one in await visit.subjects(exact=True)]):
+        await visit.forges.links.change(
+            item.id, partial(_with_pull, place_of(address), found.number)
+        )
+        await visit.forges.links.attach(address, found.number, item.key)
+        change = UpdateItem(key=item.key, references=ListEdit(add=(found.url,)))
+        await visit.board.write(UPDATE, change, _node(visit))
+
+
+def _with_pull(place: str, number: int, link: Link) -> Link:
+    if link.place != place:
+        link = replace(link, place=place, issue=0, replies_to=0)
+    if link.replies_to and link.pull not in (0, number):
+        # Red CI continues the turn that a reopening has started, and its answer belongs here.
+        link = replace(link, replies_to=number)
+    return replace(link, pull=number)
+
+
+async def _file_item(visit: Visit) -> None:
+    row = visit.row
+    subject = next((one.subject for one in row.work.commits), "")
+    place = f"for {row.helps}" if row.helps else f"in {row.source.conversation}"
+    new = CreateItem(
+        title=(subject or row.branch)[:MAX_TITLE],
+        body=printable(f"{row.seat} did this {place}.\n\n{row.answer}"),
+        project=visit.host.company().project_of(row.seat),
+        assignee=row.seat,
+        state="review",
+        references=(row.branch,),
+    )
+    op_id = visit.board.op_id(row.source.began, row.id, row.source.step)
+    origin = next(one for one in roots_of(row) if one.conversation == row.source.conversation)
+    await ORIGINS.put(visit.host.store, key_of(_node(visit).turn), origin)
+    if (item := await visit.board.file(new, _node(visit), op_id)) is None:
+        raise Stale("its item was purged")
+    if row.helps and not row.source.is_trusted:  # the first item's limit on tools goes with it
+        await visit.forges.links.change(item.id, lambda link: replace(link, has_guest=True))
+    await visit.apply(pull_inputs.Filed(Item(item.key, item.id, claim="done")))
+
+
+def _node(visit: Visit) -> Author:
+    """A write with the seat and a turn neither wakes that seat nor counts as a person's."""
+    row = visit.row
+    return Author(name=NODE, role=SYSTEM, seat=row.seat, turn=row.source.origin.turn_id or row.id)

@@ -1,0 +1,59 @@
+"""Writes what an open pull request shows beside its body: its title and its last words.
+
+The body is never edited, because an edit can start CI.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from crewlet.features.landing.checks.machine.pull import PullRequest
+from crewlet.features.landing.checks.machine.pull_inputs import Titled
+from crewlet.features.landing.checks.machine.pull_rules import FOREIGN
+from crewlet.features.landing.checks.merge import Merger
+from crewlet.features.landing.forge import description
+from crewlet.features.landing.forge.pulls.comparison import compare
+from crewlet.features.landing.forge.pulls.visit import Visit
+from crewlet.features.landing.forge.vendors.client import unless_refused
+
+CLOSED: Final = "crewlet closes this pull request, because its work was dropped."
+LEFT: Final = (
+    "The agent's work on this was dropped. The pull request stays open, because it has a person's "
+    "commits. crewlet will not merge it."
+)
+
+
+async def follow_title(visit: Visit, found: PullRequest) -> None:
+    """A title that is not the node's last one is a person's, and stays."""
+    title = description.commit_title(visit.row)
+    last = visit.pull.title
+    if not (last and title) or title == last or found.title not in (last, title):
+        return
+    if found.title != title:
+        await unless_refused(visit.forge.edit_pull(found.number, title=title))
+    await visit.apply(Titled(title))
+
+
+async def commit_messages(visit: Visit) -> list[str]:
+    """Return those of the checked commits, oldest first."""
+    commits = visit.row.work.commits
+    texts = await visit.forge.commit_messages(visit.pull.number) if commits else {}
+    return [texts[one.id] for one in commits if one.id in texts]
+
+
+async def give_up(visit: Visit, found: PullRequest, new_merger: Callable[[], Merger]) -> None:
+    """Close the pull request of dropped work, unless a person has taken it over."""
+    compared = visit.pull.compared
+    if compared.head != found.head:
+        merger = new_merger()
+        tips = await merger.fetch(visit.row.base)
+        if tips.head and tips.base:
+            compared = await compare(
+                await merger.trials.repository(), tips, visit.host.company(), ()
+            )
+    is_taken_over = compared.doubt == FOREIGN
+    text = LEFT if is_taken_over else CLOSED
+    await unless_refused(visit.forge.comment_once(found.number, text, f"dropped-{found.head}"))
+    if not is_taken_over:
+        await visit.forge.edit_pull(found.number, state="closed")

@@ -1,0 +1,80 @@
+"""Reads where a pull request stands in the queue for its base, among all seats and nodes.
+
+It also takes a pull request out of the forge's own merge queue.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import datetime
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine import queue
+from crewlet.features.landing.checks.machine.pull_inputs import Dequeued, Seen
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
+from crewlet.features.landing.checks.machine.verdict import one_line
+from crewlet.features.landing.forge.forges import seats_by_place
+from crewlet.features.landing.forge.links import place_of
+from crewlet.features.landing.forge.pulls.visit import Visit
+from crewlet.features.outbound.failure import PostFailed
+
+FAILURE_CHARS: Final = 300
+
+
+async def placed(visit: Visit, seen: Seen) -> Seen:
+    """The other rows are read only for a pull request that could go on without them."""
+    is_in_queue = _is_in_queue(visit.row) or _is_in_queue(queue.after_reading(visit.row, seen))
+    if not is_in_queue:
+        return seen
+    waits_in_queue = await _waits_in_queue(visit)
+    return replace(seen, waits_in_queue=waits_in_queue, at=visit.host.clock.now())
+
+
+async def is_overtaken(visit: Visit) -> bool:
+    """Two rows may both have found the queue empty. Once both are stored, the earlier counts."""
+    return _is_in_queue(visit.row) and await _waits_in_queue(visit)
+
+
+async def leave_forges_queue(visit: Visit) -> bool:
+    """Return whether it has left now. If that fails, people are told and the visit goes on.
+
+    If it had left before, the next read finds out why, and stops the merge."""
+    head = head_of(visit.row)
+    if head.queued_since is None:
+        return False
+    number = visit.pull.number
+    try:
+        has_left = await visit.forge.leave_queue(number, head.queue_request)
+    except PostFailed as failure:
+        await visit.apply(Dequeued(one_line(str(failure), FAILURE_CHARS)))
+        marker = f"queued-{head.queued_since.timestamp():.0f}"
+        with suppress(PostFailed):  # the item says it too
+            await visit.forge.comment_once(number, queue.still_in_queue(visit.row), marker)
+        return False
+    if not (has_left or await _has_never_entered(visit, head.queued_since)):
+        return False
+    await visit.apply(Dequeued())
+    return True
+
+
+async def _has_never_entered(visit: Visit, since: datetime) -> bool:
+    """A request can fail without a trace, and no later read would end the wait for it."""
+    number = visit.pull.number
+    if await visit.forge.left_queue(number, head_of(visit.row).queue_request, since):
+        return False
+    return (await visit.forge.pull(number)).state == "open"
+
+
+def _is_in_queue(row: Landing) -> bool:
+    return head_of(row).place is not None or pull_of(row).due == "merge"
+
+
+async def _waits_in_queue(visit: Visit) -> bool:
+    """Seats may spell the URL of one repository differently."""
+    seats = seats_by_place(visit.host.company())[place_of(visit.forge.address)]
+    rows = [row for seat in seats for row in await visit.keeper.store.open(seat)]
+    of_base = (row for row in rows if row.base == visit.row.base)
+    return queue.waits_in_queue(visit.row, of_base, visit.host.clock.now())

@@ -1,0 +1,207 @@
+"""Reads all that the rules need to know about an open pull request."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import Final
+
+from msgspec.structs import replace
+
+from crewlet.features.approvals.names import own_names
+from crewlet.features.landing.checks.lineage.reader import read_consent
+from crewlet.features.landing.checks.machine import retries
+from crewlet.features.landing.checks.machine.approvals import as_approval
+from crewlet.features.landing.checks.machine.consent import remarks_from_elsewhere
+from crewlet.features.landing.checks.machine.inputs import Stale
+from crewlet.features.landing.checks.machine.pull import Job, PullRequest, Review
+from crewlet.features.landing.checks.machine.pull_inputs import Seen
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
+from crewlet.features.landing.checks.machine.verdict import one_line
+from crewlet.features.landing.checks.machine.yes import Yes
+from crewlet.features.landing.checks.merge import settings_of
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.turn.claims import can_mend
+from crewlet.features.landing.forge import bot_reviews, ordering
+from crewlet.features.landing.forge.description import Subject
+from crewlet.features.landing.forge.links import Links
+from crewlet.features.landing.forge.markup import end_of_log
+from crewlet.features.landing.forge.people import People
+from crewlet.features.landing.forge.vendors.client import Forge, is_dismissed, review_of
+from crewlet.framework.feature import Host
+from crewlet.sources.fields import Payload
+
+MAX_LOGS: Final = 3
+LOG_CHARS: Final = 4000
+
+_AWAITS_CI: Final = ("submitted", "waiting", "declined")
+
+
+async def read(
+    host: Host,
+    forge: Forge,
+    row: Landing,
+    found: PullRequest,
+    subjects: Sequence[Subject],
+    *,
+    exact: bool,
+) -> Seen:
+    """With `exact`, it includes each confirmed write to the items, which are read last."""
+    jobs = await forge.jobs(found.head)
+    own_reviews = await forge.all_reviews(found.number)
+    listed = [*await forge.objections_on(pull_of(row).replaced), *own_reviews]
+    people = await _people(host, forge, exact=exact and bool(listed))
+    verdicts = forge.verdicts_in(listed)
+    reviews = await _reviews(people, verdicts)
+    past_approvals = await _past_approvals(people, row, listed, verdicts)
+    bots = await bot_reviews.read(forge, people, row, own_reviews)
+    if bots:
+        await bot_reviews.limit_tools(Links(host.store), subjects)
+    protection = await forge.protection(row.base)
+    is_rebased = await forge.is_rebased(row.base)
+    left_queue = await _left_queue(forge, row, found)
+    base = await forge.tip(row.base)
+    red = [job for job in jobs if job.state == "red"]
+    base_jobs = await forge.base_jobs(base) if red or not jobs else []
+    goes_back = _has_failed_anew(jobs, base_jobs) and row.state in _AWAITS_CI and not found.is_draft
+    logs = [await _log(forge, job, found.head) for job in red[:MAX_LOGS] if goes_back]
+    names = own_names(host.company(), row.seat, await forge.me()) if reviews else ()
+    holds = Holds(host, row.seat, exact=exact)
+    if await holds.lost(row):
+        raise Stale("its item was closed or reassigned")
+    is_paused = await host.is_paused(row.seat)
+    doubt = _doubt(subjects) or await holds.doubt(row)
+    hold = await holds.on_items(row)
+    consent = await read_consent(host, row, exact=exact)
+    remarks = await holds.remarks(row) + remarks_from_elsewhere(consent, row.yes, host.clock.now())
+    if (spec := host.company().workspaces.get(row.seat)) is None:
+        raise Stale("the seat's `workspace` was changed")
+    now = host.clock.now()
+    settings = settings_of(spec)
+    is_checked = row.check and retries.still_holds(row.check, row.head, base, settings, now)
+    seen = Seen(
+        at=now,
+        found=found,
+        base=base,
+        jobs=tuple(jobs),
+        base_jobs=tuple(base_jobs),
+        logs="\n\n".join(logs),
+        reviews=reviews,
+        past_approvals=past_approvals,
+        approved=_approved(people, verdicts, subjects, ordering.most_ahead(forge.api.skew)),
+        is_checked=bool(is_checked),
+        hold=hold,
+        remarks=tuple(remarks),
+        is_paused=is_paused,
+        spoken=max((one.position for one in remarks), default=0),
+        doubt=doubt,
+        consent=consent,
+        retries=spec.check_retries if can_mend(host.company(), row.seat) else 0,
+        has_new_settings=row.check is not None and row.check.settings != settings,
+        bots=bots,
+        approvals=await _approvals(people, row, verdicts),
+        required_approvals=protection.required_approvals,
+        demands=protection.demands,
+        is_rebased=is_rebased,
+        left_queue=left_queue,
+    )
+    seen = await ordering.dated(seen, row, Links(host.store), forge.api.skew)
+    return ordering.with_uncopied(seen, names)
+
+
+def _has_failed_anew(jobs: Sequence[Job], base_jobs: Sequence[Job]) -> bool:
+    red = {job.name for job in jobs if job.state == "red"}
+    is_new = red - {job.name for job in base_jobs if job.state == "red"}
+    return bool(is_new) and all(job.state != "running" for job in jobs)
+
+
+async def _people(host: Host, forge: Forge, *, exact: bool) -> People:
+    await host.disabled.confirm(exact=exact)
+    return People(host.company(), forge, host.disabled)
+
+
+async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, ...]:
+    """Of a person who is disabled, may be a writer or may not push, only an objection counts."""
+    counting = []
+    for one in reviews:
+        if one.approves and await people.has_only_a_role(one.by):
+            continue
+        standing = await people.standing(one.by)
+        may_object = standing == "unknown" or people.is_disabled(one.by)
+        if standing in ("writer", "agent") or (may_object and not one.approves):
+            text = end_of_log(one.text, LOG_CHARS)
+            is_writer = standing == "writer"
+            review = replace(
+                one,
+                text=text,
+                is_agents=standing == "agent",
+                person=people.author(one.by).name,
+                may_say_yes=one.approves
+                or (is_writer and not await people.has_only_a_role(one.by)),
+                is_disabled=people.is_disabled(one.by),
+            )
+            counting.append(review)
+    return tuple(counting)
+
+
+def _approved(
+    people: People, verdicts: Sequence[Review], subjects: Sequence[Subject], ahead: timedelta
+) -> tuple[Yes, ...]:
+    """Only the thread knows that a dismissed review has approved, but it may lack the newest."""
+    current = (
+        as_approval(replace(one, person=people.author(one.by).name, at=one.at - ahead))
+        for one in verdicts
+        if one.approves
+    )
+    noted = (post.as_approval for one in subjects for post in one.link.uncopied)
+    return (*current, *filter(None, noted))
+
+
+async def _past_approvals(
+    people: People, row: Landing, listed: Sequence[Payload], verdicts: Sequence[Review]
+) -> tuple[Review, ...]:
+    """GitHub does not say whether a dismissed review has approved."""
+    approving = {one.by for one in verdicts if one.approves}
+    found = []
+    for one in listed:
+        review = review_of(one)
+        has_ended = is_dismissed(one) or review.by not in approving
+        may_be_approval = one.get("state") in ("APPROVED", "DISMISSED")
+        if review.id in pull_of(row).used_reviews or (
+            may_be_approval and await _counts_no_more(people, review.by, has_ended=has_ended)
+        ):
+            found.append(review)
+    return tuple(found)
+
+
+async def _counts_no_more(people: People, login: str, *, has_ended: bool) -> bool:
+    """Disabling ends an approval for good, unless the account may push."""
+    if people.is_disabled(login):
+        return has_ended or await people.standing(login) != "writer"
+    return has_ended and await people.standing(login) == "writer"
+
+
+async def _approvals(people: People, row: Landing, reviews: Sequence[Review]) -> int:
+    """In doubt an approval counts, because the forge has the last word."""
+    logins = [one.by for one in reviews if pull_of(row).may_count(one)]
+    return sum([bot_reviews.is_bot(by) or await people.standing(by) != "stranger" for by in logins])
+
+
+async def _left_queue(forge: Forge, row: Landing, found: PullRequest) -> str:
+    head = head_of(row)
+    if head.queued_since is None:
+        return ""
+    why = await forge.left_queue(found.number, head.queue_request, head.queued_since)
+    return one_line(why, 300)
+
+
+async def _log(forge: Forge, job: Job, commit: str) -> str:
+    text = await forge.log(job, commit) or f"{job.description}\n{job.url}"
+    return f"{end_of_log(job.name, 200)}:\n{end_of_log(text, LOG_CHARS)}"
+
+
+def _doubt(subjects: Sequence[Subject]) -> str:
+    if any(one.link.is_strangers for one in subjects):
+        return "The issue is a stranger's, so a person decides."
+    return ""

@@ -1,0 +1,104 @@
+"""Requests a review on the forge when it is a person's turn, once for each commit."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from itertools import filterfalse
+
+from msgspec import Struct
+
+from crewlet.features.landing.checks.machine.pull import ReviewRequest
+from crewlet.features.landing.checks.machine.pull_inputs import Requested, Seen
+from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
+from crewlet.features.landing.forge.description import Subject
+from crewlet.features.landing.forge.people import People
+from crewlet.features.landing.forge.pulls.visit import Visit
+from crewlet.features.landing.forge.vendors.client import unless_refused
+
+
+class Wanted(Struct, frozen=True):
+    """A review by the first of `logins` whom the forge accepts, or by `each` of them."""
+
+    logins: tuple[str, ...]
+    each: bool = False
+
+
+def is_persons_turn(row: Landing, seen: Seen) -> bool:
+    waits = row.state == "submitted" and row.hold is not None and row.hold.code == "review"
+    is_green = head_of(row).green_since is not None or bool(row.yes and row.yes.waives)
+    is_current = seen.found.head == row.head and seen.found.base == row.base
+    return (waits or row.state == "waiting") and is_green and is_current and not seen.found.is_draft
+
+
+def wanted_for(
+    row: Landing,
+    seen: Seen,
+    candidates: Sequence[str],
+    read: Collection[int | None],
+    objectors: Sequence[str] = (),
+) -> Wanted | None:
+    """None if no review would help. The agent has `read` the reviews with these ids.
+
+    `objectors` has the login of each of the row's `Objections.reviewers`, or ''."""
+    reviews = [one for one in seen.reviews if not one.is_agents]
+    if objections := [one for one in reviews if not one.approves]:
+        answered = [one.by for one in objections if one.commit != row.head or one.id in read]
+        return Wanted(tuple(answered), each=True) if answered else None
+    pull = pull_of(row)
+    # On Gitea, a new request would take the force from that person's approval.
+    # The branch's protection may count it also if it is for an earlier commit.
+    approvers = [one.by for one in reviews if pull.may_count(one)]
+    unfit = {login.casefold() for login in ("", seen.found.author, *approvers)}
+    is_unfit = any(one.casefold() in unfit for one in objectors)
+    needs_approver = row.needs_approver or is_unfit or pull.objections.needs_approver
+    lacks_yes = row.state == "waiting" and not (head_of(row).waiver or needs_approver)
+    if not (lacks_yes or pull.lacks_approval or (pull.merge == "off" and not reviews)):
+        return None
+    if objectors and not (needs_approver or row.approved_by):
+        return Wanted(tuple(objectors), each=True)
+    return Wanted(tuple(one for one in dict.fromkeys(candidates) if one.casefold() not in unfit))
+
+
+async def request_review(visit: Visit, seen: Seen, subjects: Sequence[Subject]) -> None:
+    """`subjects` are from before `seen`, so a review that they list and is unread is a hold."""
+    row = visit.row
+    if not is_persons_turn(row, seen):
+        return
+    read = {copy.review for one in subjects for copy in one.link.copies}
+    people = People(visit.host.company(), visit.forge, visit.host.disabled)
+    logins = map(people.login_of, visit.pull.objections.reviewers)
+    objectors = ["" if people.is_disabled(one) else one for one in logins]
+    wanted = wanted_for(row, seen, _candidates(visit, subjects), read, objectors)
+    made = visit.pull.review_request
+    if wanted is None:
+        if made is not None:
+            await visit.apply(Requested(None))
+        return
+    wanted = Wanted(tuple(filterfalse(people.is_disabled, wanted.logins)), wanted.each)
+    after = max((one.id for one in seen.reviews if one.by in wanted.logins), default=0)
+    if made and (made.commit, made.after, made.tried) == (row.head, after, wanted.logins):
+        return
+    is_open = made is not None and made.commit == row.head and after <= made.after
+    if made and is_open and wanted.each and set(wanted.logins) < set(made.asked):
+        asked = wanted.logins  # on Gitea, a second request would void a review since the read
+    else:
+        asked = await _ask(visit, wanted)
+    await visit.apply(Requested(ReviewRequest(row.head, after, wanted.logins, asked)))
+
+
+def _candidates(visit: Visit, subjects: Sequence[Subject]) -> list[str]:
+    company = visit.host.company()
+    approvers = filter(None, map(company.seat, company.approvers_of(visit.row.seat)))
+    logins = (seat.account(f"{visit.forge.address.vendor}_login") for seat in approvers)
+    return [*(one.link.handed_by for one in subjects), *logins]
+
+
+async def _ask(visit: Visit, wanted: Wanted) -> tuple[str, ...]:
+    asked = []
+    for login in wanted.logins:
+        if await unless_refused(visit.forge.request_review(visit.pull.number, login)):
+            asked.append(login)
+            if not wanted.each:
+                break
+    return tuple(asked)

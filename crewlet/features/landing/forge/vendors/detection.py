@@ -1,0 +1,35 @@
+"""Finds out which forge has a repository, for `init` and `doctor`."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from actors.ports import Clock
+from crewlet.company.sections.forge import FORGES, Address, address_of
+from crewlet.features.landing.forge.vendors.connection import connect
+from crewlet.features.outbound.failure import PostFailed
+
+_AT_GITHUB: Final = re.compile(r"(?i)https://((www\.)?github\.com|[\w-]+\.ghe\.com)/")
+
+
+async def detect(repo: str, token: str, clock: Clock) -> Address | None:
+    """Return None if the server has neither API. Raises PostFailed if it did not tell."""
+    try:
+        if _AT_GITHUB.match(repo):
+            return address_of("github", repo)
+        addresses = [address_of(vendor, repo) for vendor in FORGES]
+    except ValueError:
+        return None
+    doubt = None
+    for address in addresses:
+        try:
+            async with connect(address, token, clock) as forge:
+                if (await forge.repository()).default_branch:
+                    return address
+        except PostFailed as failure:
+            if failure.kind == "outage" or failure.status in (401, 403):
+                doubt = failure
+    if doubt is not None:
+        raise doubt
+    return None

@@ -1,0 +1,134 @@
+"""The calls that are Gitea's and Forgejo's own."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from msgspec.structs import replace
+
+from crewlet.features.landing.checks.machine.pull import Job, MergeResult, PullRequest
+from crewlet.features.landing.forge.vendors import results
+from crewlet.features.landing.forge.vendors.api import CONFLICT
+from crewlet.features.landing.forge.vendors.client import Forge, if_allowed
+from crewlet.features.landing.forge.vendors.facts import Protection
+from crewlet.features.landing.polling.deliveries import seconds
+from crewlet.features.landing.polling.gitea_timeline import read_timeline
+from crewlet.features.landing.polling.other_posts import is_reply
+from crewlet.features.outbound import lists
+from crewlet.features.outbound.connection import MAX_SKEW
+from crewlet.features.outbound.failure import PostFailed
+from crewlet.sources import fields
+from crewlet.sources.fields import Payload
+
+
+class Gitea(Forge):
+    async def protection(self, branch: str) -> Protection:
+        found = await self._branch(branch)
+        return Protection(
+            closed_to_pushes=fields.flag(found, "user_can_push") is False,
+            required_approvals=fields.number(found, "required_approvals") or 0,
+        )
+
+    async def may_push(self, login: str) -> bool | None:
+        """Only admins may ask. Any token can see who is not even a possible assignee."""
+        if (told := await super().may_push(login)) is not None:
+            return told
+        if (members := await self.possible_writers()) is None:
+            return None
+        return None if login.casefold() in map(str.casefold, members) else False
+
+    async def possible_writers(self) -> list[str] | None:
+        members = await if_allowed(self._all("/assignees"))
+        return None if members is None else [fields.name(one, "login") for one in members]
+
+    async def may_be_edited(self, issue: Payload, since: float) -> bool:
+        """Versions after 1.25 count the edits of the text."""
+        return issue.get("content_version") != 0 and await super().may_be_edited(issue, since)
+
+    async def _timeline(self, issue: Payload) -> Sequence[Payload]:
+        return await read_timeline(self.api, self._path, issue)
+
+    async def pull(self, number: int) -> PullRequest:
+        """The head is the tip of the branch. The page shows a ref that only a push to an open
+        pull request moves."""
+        found = await super().pull(number)
+        if found.state == "merged":
+            return found
+        name = f"refs/pull/{number}/head"
+        answer = await self._get(f"/git/{name}")
+        for ref in answer if isinstance(answer, list) else [answer]:
+            if fields.text(ref, "ref") == name and (shown := fields.name(ref, "object", "sha")):
+                return replace(found, shown=shown)
+        raise PostFailed("refused", f"gitea does not say which commit #{number} shows")
+
+    async def pulls_of(self, branch: str, since: datetime) -> list[PullRequest]:
+        """The list has no filter by branch. Only `label` keeps the name of a deleted one."""
+        found = await self._all("/pulls", state="open", sort="oldest")
+        closed = lists.each(self.api, f"{self._path}/pulls", state="closed", sort="recentupdate")
+        async for one in closed:
+            if seconds(one, "updated_at") < (since + self.api.skew - MAX_SKEW).timestamp():
+                break
+            found.append(one)
+        return [
+            self._pull_of(one)
+            for one in found
+            if fields.text(one, "head", "label") == branch
+            and fields.at(one, "head", "repo_id") == fields.at(one, "base", "repo_id")
+        ]
+
+    async def _statuses(self, commit: str) -> list[Payload]:
+        """A skipped job is the latest status too, so an earlier one counts instead."""
+        latest = await super()._statuses(commit)
+        if not any(map(results.is_skipped, latest)):
+            return latest
+        every = await self._all(f"/commits/{commit}/statuses")
+        return [
+            results.before_skip(one, every) if results.is_skipped(one) else one for one in latest
+        ]
+
+    async def is_rebased(self, base: str) -> bool:
+        return (await self._method()).startswith("rebase")
+
+    async def _method(self) -> str:
+        return fields.text(await self._get(""), "default_merge_style") or "merge"
+
+    async def log(self, job: Job, commit: str) -> str:
+        """A status of Gitea's own CI links to its job. Only owners may list those."""
+        if "/actions/runs/" not in job.url:
+            return ""
+        for run in await if_allowed(self._runs(commit)) or ():
+            for one in await if_allowed(self._jobs_of(run)) or ():
+                if fields.text(one, "html_url").endswith(job.url):
+                    found = replace(job, log=fields.number(one, "id") or 0)
+                    return await super().log(found, commit)
+        return ""
+
+    async def merge(
+        self, pull: PullRequest, title: str, message: str, *, waives_ci: bool = False
+    ) -> MergeResult:
+        method = await self._method()
+        how = {"Do": method, "head_commit_id": pull.head}
+        words = {"MergeTitleField": title, "MergeMessageField": message}
+        try:
+            await self._write("POST", f"/pulls/{pull.number}/merge", how | words)
+        except PostFailed as failure:
+            if failure.status not in (405, 409, 422):
+                raise
+            said = str(failure)  # no field tells the refusals apart
+            if method.startswith("rebase") and said.endswith(CONFLICT):
+                return MergeResult("rebase")
+            if "try again later" in said or "push out of date" in said:
+                return MergeResult("later")
+            if "enough approvals" in said:
+                return MergeResult("unapproved", said)
+            return MergeResult("behind" if "behind the base" in said else "refused", said)
+        return MergeResult("merged")
+
+    async def comments_in(self, number: int, review: Payload) -> Sequence[Payload]:
+        if (id := fields.number(review, "review_id")) is None:
+            return ()
+        return [one for one in await self.lines_of(number, id) if not is_reply(one, review)]
+
+    async def lines_of(self, number: int, review: int) -> Sequence[Payload]:
+        return await if_allowed(self._all(f"/pulls/{number}/reviews/{review}/comments")) or ()

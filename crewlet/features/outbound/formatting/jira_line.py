@@ -1,0 +1,139 @@
+"""Writes a line of Markdown in Jira's wiki markup, so that Jira shows it as written. No I/O.
+
+Jira reads the content of a style twice, and an escape lasts only for the first time. So an escaped
+character stands outside the style around it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from itertools import groupby, takewhile
+from typing import Final, NamedTuple
+
+from markdown_it.token import Token
+
+from crewlet.features.outbound.formatting.markdown import ZERO_WIDTH_SPACE
+from crewlet.features.outbound.formatting.spans import ADDRESS
+
+_STYLES: Final = {"strong": "*", "em": "_", "s": "-"}
+_CODE: Final = "{{"
+
+_URL: Final = r"https?://[\w./:%#?&=+~@-]+"
+_ESCAPABLE: Final = r"[-#*_+?^~|%{}\[\]()!@]"
+_ACTIVE: Final = re.compile(
+    rf"(?P<url>{_URL})"
+    r"|[\[{!|]"  # mentions, macros, embedded files and cells
+    r"|(?<![^\W_])(?:[*_+^~-]|\?(?=\?))(?!\s)"  # the start of a style
+    r"|^[#*-]"  # a list
+    r"|\((?=(?:[ynix/!+?-]|\*[yrgb]?|on|off|flag|flagoff)\))|(?<=[:;])[()]"  # emojis
+)
+_BACKSLASH: Final = re.compile(rf"\\(?={_ESCAPABLE}|\\|\Z)")
+_WITHOUT_ESCAPE: Final = re.compile(
+    rf"(?P<url>{_URL})|{_BACKSLASH.pattern}|:(?=[PpD](?![A-Za-z0-9]))|^(?:h[1-6]|bq)(?=\.)"
+)
+"""Jira has no escape for these. An invisible character after them ends their meaning."""
+
+_PART: Final = re.compile(rf"{_URL}|\\.|[^\W_]+?(?=https?://)|[^\W_]+|.", re.DOTALL)
+_LIKE_A_BLOCK: Final = re.compile(r"(?:[\s#*-]|h[1-6]\.|bq\.)+")
+"""The content of a style is read like a line, so this would start a list or a heading."""
+
+_ACTS_IF_CUT: Final = re.compile(r"[~!]|\{[A-Za-z]")
+"""A very long line is cut anywhere, and code that loses its macro must still notify no one."""
+
+_BOUNDARY: Final = re.compile(r"""[ \t\n.,:;?()"'/\\]?""")
+
+
+class _Piece(NamedTuple):
+    """Markup, and the marks of the styles around it, outermost first."""
+
+    text: str
+    marks: tuple[str, ...] = ()
+
+
+def escaped(text: str) -> str:
+    text = _WITHOUT_ESCAPE.sub(lambda one: one["url"] or one[0] + ZERO_WIDTH_SPACE, text)
+    return _with_backslashes(text)
+
+
+def _with_backslashes(text: str) -> str:
+    return _ACTIVE.sub(lambda one: one["url"] or f"\\{one[0]}", text)
+
+
+def line_of(spans: Iterator[Token], *, bold: bool) -> str:
+    """`bold`: the text is bold already."""
+    groups = groupby(_pieces(spans, bold), lambda piece: piece.marks)
+    runs = [_Piece("".join(one.text for one in group), marks) for marks, group in groups]
+    texts = ["", *(run.text for run in runs), ""]
+    return "".join(
+        _styled(run, texts[index][-1:], texts[index + 2][:1]) for index, run in enumerate(runs)
+    )
+
+
+def _pieces(spans: Iterator[Token], bold: bool) -> Iterator[_Piece]:
+    styles: list[str] = []
+    for span in spans:
+        marks = tuple(filter(None, dict.fromkeys(styles)))
+        if span.type == "link_open":
+            # Code in a label would end the link, so a label is plain text.
+            inner = takewhile(lambda one: one.type != "link_close", spans)
+            label = "".join(" " if one.type.endswith("break") else one.content for one in inner)
+            yield _within(marks, link(str(span.attrs["href"]), label))
+        elif span.type == "image":
+            yield _within(marks, link(str(span.attrs["src"]), span.content.replace("\n", " ")))
+        elif span.nesting > 0:
+            styles.append("" if bold and span.tag == "strong" else _STYLES[span.tag])
+        elif span.nesting < 0:
+            styles.pop()
+        elif span.type == "code_inline":
+            yield _code(span.content.strip() or " ", marks)
+        elif span.type.endswith("break"):
+            yield _Piece("\n")
+        elif marks:
+            for part in _PART.findall(escaped(span.content)):
+                yield _within(marks, f"\\{part}" if part in marks else part)
+        else:
+            yield _Piece(escaped(span.content))
+
+
+def _within(marks: tuple[str, ...], text: str) -> _Piece:
+    """A text with an escape, or with a mark that would end the style, goes without the style."""
+    return _Piece(text, () if any(one in text for one in ("\\", *marks)) else marks)
+
+
+def link(address: str, label: str) -> str:
+    if not ADDRESS.match(address):
+        return escaped(f"{label} ({address})")
+    target = address.replace("!", "%21")
+    if label in ("", address):
+        return f"[{target}]"
+    if re.search(r"[\[\]|]", label):  # they end a label, also if they are escaped
+        return f"{escaped(label)} ([{target}])"
+    return f"[{escaped(label)}|{target}]"
+
+
+def _code(text: str, marks: tuple[str, ...]) -> _Piece:
+    """Only a block shows a backslash before a symbol so that people can copy the command."""
+    if _BACKSLASH.search(text) and not _ACTS_IF_CUT.search(text):
+        gap = " " if text.endswith("\\") else ""  # it must not look like an escape of the macro
+        return _Piece(f"{{noformat}}{text}{gap}{{noformat}}")
+    text = _BACKSLASH.sub(rf"\g<0>{ZERO_WIDTH_SPACE}", text)
+    piece = _within(marks, _with_backslashes(text).replace("}", "\\}"))
+    return _Piece(piece.text, (*piece.marks, _CODE))
+
+
+def _styled(run: _Piece, before: str, after: str) -> str:
+    """Beside a letter of any script, a mark counts only in braces."""
+    start = None if _CODE in run.marks else _LIKE_A_BLOCK.match(run.text)
+    rest = run.text[start.end() if start else 0 :].lstrip()
+    if not run.marks or not rest:
+        return run.text
+    left = run.text.removesuffix(rest)
+    text = rest.rstrip()
+    right = rest.removeprefix(text)
+    neighbours = (left[-1:] or before, right[:1] or after)
+    is_apart = all(map(_BOUNDARY.fullmatch, neighbours))
+    for mark in reversed(run.marks):
+        end = "}}" if mark == _CODE else mark
+        text = f"{mark}{text}{end}" if is_apart else f"{{{mark}}}{text}{{{end}}}"
+    return f"{left}{text}{right}"

@@ -1,0 +1,158 @@
+"""Reads Markdown for the vendors that render it, so that its source stays as written. No I/O."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterator, Sequence
+from functools import cache
+from itertools import count
+from typing import Final
+
+from markdown_it import MarkdownIt
+from markdown_it.rules_inline import StateInline
+from markdown_it.token import Token
+
+from crewlet.features.outbound.formatting.meter import TooCostlyError, add_meter
+from crewlet.features.outbound.formatting.splitting import Block
+
+MAX_DEPTH: Final = 40
+"""The parser leaves out what is nested deeper."""
+
+CODE_BLOCKS: Final = ("fence", "code_block")
+
+_EVERYONE: Final = re.compile(r"(?<![A-Za-z0-9])@(?=(?:all|channel|here)(?![A-Za-z0-9]))", re.I)
+_QUICK_ACTION: Final = re.compile(r"^[ \t]*/(?=\w+(?:\s|$))", re.MULTILINE)
+_GITLAB_BLOCK: Final = re.compile(r"^[ \t]*(?:>>>[ \t]*$|\$\$)|\A(?:---|\+\+\+|;;;)", re.MULTILINE)
+_BARE_ADDRESS: Final = re.compile(r"(?:(?<=http)|(?<=https))://[^\s<>`\[\]\\]*[^\W_]")
+_PARAGRAPH: Final = re.compile(r"(\n*)(.+(?:\n.+)*)")
+ZERO_WIDTH_SPACE: Final = "\u200b"
+
+
+@cache
+def parser(*, html: bool, metered: bool = False) -> MarkdownIt:
+    options = {"html": html, "maxNesting": MAX_DEPTH, "inline_definitions": True}
+    markdown = MarkdownIt("commonmark", options).enable(["table", "strikethrough"])
+    markdown.inline.ruler.after("text", "address", _address)
+    if html:
+        markdown.inline.ruler.before("html_inline", "comment", html_comment)
+    if metered:
+        add_meter(markdown)
+    return markdown
+
+
+def fenced_if_costly(text: str) -> str:
+    """Make code of a text that would hold the node for minutes. No word of it is lost."""
+    source = re.sub(r"\r\n?", "\n", text)
+    try:
+        for html in (False, True) if "<" in text else (False,):
+            markdown = parser(html=html, metered=True)
+            markdown.block.parse(source, markdown, {"allowance": len(source)}, [])
+    except TooCostlyError:
+        fence = _fence_for(text)
+        return f"{fence}\n{text}\n{fence}"
+    return text
+
+
+def _fence_for(body: str) -> str:
+    return "`" * max([3, *(len(run) + 1 for run in re.findall("`+", body))])
+
+
+def _address(state: StateInline, silent: bool) -> bool:
+    """Take a bare address as text, as GitHub does, so that `/__init__.py` is not made bold."""
+    if (found := _BARE_ADDRESS.match(state.src, state.pos, state.posMax)) is None:
+        return False
+    if not silent:
+        state.pending += found[0]
+    state.pos = found.end()
+    return True
+
+
+def html_comment(state: StateInline, silent: bool) -> bool:
+    """The parser's own rule misses the ending `--->`, and then takes quadratic time."""
+    if not state.src.startswith("<!--", state.pos):
+        return False
+    end = state.src.find("-->", state.pos + 2)
+    kind, end = ("text", state.pos + 1) if end < 0 else ("html_inline", end + 3)
+    if not silent:
+        state.push(kind, "", 0).content = state.src[state.pos : end]
+    state.pos = end
+    return True
+
+
+def structure(text: str, *, html: bool) -> list[Token]:
+    """The tokens of the blocks, without the costly parsing of what is inside them."""
+    tokens: list[Token] = []
+    markdown = parser(html=html)
+    markdown.block.parse(text, markdown, {}, tokens)
+    return tokens
+
+
+def blocks(text: str, *, html: bool) -> Iterator[Block]:
+    """Cut the source into paragraphs, tables and code. A fence that is still open is closed."""
+    lines = text.split("\n")
+    done = 0
+    for token in structure(text, html=html):
+        is_table = token.type == "table_open" and not token.level
+        if token.map is None or not (is_table or token.type in CODE_BLOCKS):
+            continue
+        start, end = token.map
+        yield from _paragraphs(lines[done:start])
+        gap = "\n" if start and lines[start - 1] else "\n\n"
+        yield _table(lines[start:end], gap) if is_table else _code(token, lines[start:end], gap)
+        done = end
+    yield from _paragraphs(lines[done:])
+
+
+def _paragraphs(lines: Sequence[str]) -> Iterator[Block]:
+    for found in _PARAGRAPH.finditer("\n" + "\n".join(lines)):
+        yield Block(found[2], found[1])
+
+
+def _table(lines: Sequence[str], gap: str) -> Block:
+    return Block("\n".join(lines), gap, f"{lines[0]}\n{lines[1]}\n", "\n".join(lines[2:]))
+
+
+def _code(token: Token, lines: Sequence[str], gap: str) -> Block:
+    """The parts of long code are fenced, and stand outside of any list or quote."""
+    body = token.content.removesuffix("\n")
+    source = "\n".join(lines)
+    fence = token.markup or _fence_for(body)
+    inside = body.count("\n") + 1 if token.content else 0
+    if token.type == "fence" and not token.level and len(lines) < inside + 2:
+        source += f"\n{fence}"
+    return Block(source, gap, f"{fence}{token.info}\n", body, f"\n{fence}")
+
+
+def without_calls(text: str, *, html: bool) -> str:
+    """Break `@all`, `@channel` and `@here`, except in code and in a link's address."""
+    literal = _literal(text, _EVERYONE, inline=True, html=html)
+    return _EVERYONE.sub(lambda at: "@" if at.end() in literal else f"@{ZERO_WIDTH_SPACE}", text)
+
+
+def without_quick_actions(text: str) -> str:
+    """Escape each line such as `/merge`, which GitLab would run, except in a code block."""
+    literal = _literal(text, _QUICK_ACTION, inline=False, html=True)
+    if literal:
+        # GitLab has blocks of its own, in which it sees no fence where the parser sees one.
+        own = {found.end() for found in _GITLAB_BLOCK.finditer(text)}
+        if own - _literal(text, _GITLAB_BLOCK, inline=False, html=True):
+            literal = set()
+    return _QUICK_ACTION.sub(lambda at: at[0] if at.end() in literal else f"{at[0][:-1]}\\/", text)
+
+
+def _literal(text: str, pattern: re.Pattern[str], *, inline: bool, html: bool) -> set[int]:
+    """Return the end of each match that stands in code.
+
+    The parser gives no positions within a line, so each match gets a tag that is looked for."""
+    ends = [found.end() for found in pattern.finditer(text)]
+    if not ends:
+        return set()
+    tag = "z" + hashlib.sha256(text.encode()).hexdigest()[:8]
+    numbers = count()
+    tagged = pattern.sub(lambda found: f"{found[0]}{tag}{next(numbers)}z", text)
+    tokens = parser(html=html).parse(tagged) if inline else structure(tagged, html=html)
+    spans = [span for token in tokens for span in token.children or ()]
+    code = [one.content for one in (*tokens, *spans) if one.type in (*CODE_BLOCKS, "code_inline")]
+    code += (str(one.attrs["href"]) for one in spans if one.type == "link_open")
+    return {ends[int(number)] for number in re.findall(rf"{tag}(\d+)z", "\n".join(code))}

@@ -1,0 +1,250 @@
+"""Converts Markdown to the markup of Slack and of Jira. No I/O."""
+
+from __future__ import annotations
+
+import re
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Mapping, Sequence
+from typing import ClassVar, Final
+
+from markdown_it.token import Token
+from msgspec.structs import replace
+
+from crewlet.features.outbound.formatting import jira_line
+from crewlet.features.outbound.formatting.markdown import (
+    CODE_BLOCKS,
+    MAX_DEPTH,
+    ZERO_WIDTH_SPACE,
+    parser,
+)
+from crewlet.features.outbound.formatting.spans import ADDRESS, spans_of, with_names
+from crewlet.features.outbound.formatting.splitting import Block, framed
+
+_CELL_BORDER: Final = re.compile(r"(?<!\\)\|")
+
+
+class Markup(ABC):
+    """A vendor's markup. All text passes through `escaped`, so an answer's own markup is inert."""
+
+    QUOTE: ClassVar[str]
+    RULE: ClassVar[str]
+    WIDEST_COLUMN = 40
+
+    def __init__(self, names: Mapping[str, str] | None = None) -> None:
+        """`names` has people's names by their accounts, in lower case."""
+        self._names = names or {}
+
+    @abstractmethod
+    def escaped(self, text: str) -> str: ...
+
+    @abstractmethod
+    def code(self, text: str, language: str) -> Block: ...
+
+    @abstractmethod
+    def code_span(self, text: str) -> str: ...
+
+    @abstractmethod
+    def link(self, address: str, label: str) -> str: ...
+
+    @abstractmethod
+    def inline(self, token: Token, *, bold: bool = False) -> str:
+        """`bold`: the text is bold already."""
+
+    @abstractmethod
+    def heading(self, level: int, text: str) -> str: ...
+
+    @abstractmethod
+    def bullet(self, lists: Sequence[Token], number: str) -> str:
+        """The start of an item in these nested lists. `number` is empty for a bullet."""
+
+    @abstractmethod
+    def table(self, rows: Sequence[Sequence[Token]]) -> Block: ...
+
+    def blocks(self, text: str) -> Iterator[Block]:
+        tokens = parser(html=False).parse(text)
+        lines = text.split("\n")
+        if any(token.level >= MAX_DEPTH - 1 for token in tokens):
+            yield self.code(text, "")
+            return
+        lists: list[Token] = []
+        quotes = 0
+        bullet = ""
+        gap = "\n\n"
+        rest = iter(tokens)
+        for token in rest:
+            if token.type.startswith("blockquote"):
+                quotes += token.nesting
+            elif token.type.endswith("list_open"):
+                lists.append(token)
+            elif token.type.endswith("list_close"):
+                lists.pop()
+                gap = gap if lists else "\n\n"
+            elif token.type == "list_item_open":
+                bullet = self.bullet(lists, token.info)
+            elif (block := self._leaf(token, rest, lines)) is not None or bullet:
+                if block is not None and not block.opening:
+                    block = Block(bullet + block.text)
+                    bullet = ""
+                if bullet and token.type != "paragraph_open":
+                    yield Block(bullet.rstrip(), gap)
+                    bullet = ""
+                    gap = "\n"
+                if block is not None:
+                    yield replace(self._quoted(block) if quotes else block, gap=gap)
+                    gap = "\n" if lists else "\n\n"
+
+    def _leaf(self, token: Token, rest: Iterator[Token], lines: Sequence[str]) -> Block | None:
+        start, end = token.map or (0, 0)
+        if token.type in CODE_BLOCKS:
+            return self.code(token.content.removesuffix("\n"), token.info.strip())
+        match token.type:
+            case "inline":
+                return Block(self.inline(token))
+            case "heading_open":
+                return Block(self.heading(int(token.tag[1]), self.inline(next(rest), bold=True)))
+            case "hr":
+                return Block(self.RULE)
+            case "definition":
+                return Block(self.escaped(f"[{token.meta['label']}]: {token.meta['url']}"))
+            case "table_open":
+                rows = _rows(rest)
+                source = lines[start:end]
+                widest = max(len(_CELL_BORDER.split(row.strip(" >|"))) for row in source)
+                # The parser drops the cells for which the header has no column.
+                is_whole = widest <= len(rows[0])
+                return self.table(rows) if is_whole else self.code("\n".join(source), "")
+        return None
+
+    def _quoted(self, block: Block) -> Block:
+        if block.opening:
+            return block
+        return Block("\n".join(self.QUOTE + line for line in block.text.split("\n")))
+
+    def _aligned(self, rows: Sequence[Sequence[Token]]) -> list[str]:
+        """A table as lines of plain text."""
+        cells = [[self._plain(cell) for cell in row] for row in rows]
+        widths = [min(max(map(len, one)), self.WIDEST_COLUMN) for one in zip(*cells, strict=True)]
+        return ["  ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in cells]
+
+    def _plain(self, cell: Token) -> str:
+        """A cell's text without emphasis. One with a link keeps its source, and so the address."""
+        spans = list(spans_of(cell, self._names))
+        if any(span.type in ("link_open", "image") for span in spans):
+            return with_names(cell.content, self._names)
+        return "".join(span.markup if span.tag == "s" else span.content for span in spans)
+
+
+def _rows(tokens: Iterator[Token]) -> list[list[Token]]:
+    rows: list[list[Token]] = []
+    while (token := next(tokens)).type != "table_close":
+        if token.type == "tr_open":
+            rows.append([])
+        elif token.type == "inline":
+            rows[-1].append(token)
+    return rows
+
+
+class Slack(Markup):
+    """Slack's mrkdwn. It has no headings, lists or tables, and no escape for its styles."""
+
+    STYLES: ClassVar = {"strong": "*", "em": "_", "s": "~"}
+    QUOTE = "> "
+    RULE = "\u2014" * 10
+
+    def escaped(self, text: str) -> str:
+        return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
+
+    def code(self, text: str, language: str) -> Block:
+        return framed("```\n", self.escaped(text), "\n```")
+
+    def inline(self, token: Token, *, bold: bool = False) -> str:
+        parts: list[str] = []
+        links: list[tuple[int, str]] = []
+        for span in spans_of(token, self._names):
+            if span.type == "link_open":
+                links.append((len(parts), str(span.attrs["href"])))
+            elif span.type == "link_close":
+                start, address = links.pop()
+                parts[start:] = [self._link(address, "".join(parts[start:]))]
+            elif span.type == "image":
+                label = self.escaped(span.content)
+                parts.append(label if links else self._link(str(span.attrs["src"]), label))
+            elif span.nesting:
+                parts.append("" if bold and span.tag == "strong" else self.STYLES[span.tag])
+            elif span.type == "code_inline":
+                parts.append(self.code_span(span.content))
+            else:
+                parts.append("\n" if span.type.endswith("break") else self.escaped(span.content))
+        return "".join(parts)
+
+    def _link(self, address: str, label: str) -> str:
+        if not ADDRESS.match(address):
+            return f"{label} ({self.escaped(address)})"
+        label = "" if label == self.escaped(address) else label.replace("\n", " ")
+        return self.link(address, label)
+
+    def code_span(self, text: str) -> str:
+        return f"`{self.escaped(text)}`"
+
+    def link(self, address: str, label: str) -> str:
+        return f"<{self.escaped(address)}{label and '|'}{label}>"
+
+    def heading(self, level: int, text: str) -> str:
+        return text and f"*{text}*"
+
+    def bullet(self, lists: Sequence[Token], number: str) -> str:
+        return "    " * (len(lists) - 1) + (f"{number}. " if number else "\u2022 ")
+
+    def table(self, rows: Sequence[Sequence[Token]]) -> Block:
+        head, *body = map(self.escaped, self._aligned(rows))
+        return framed(f"```\n{head}\n", "\n".join(body), "\n```")
+
+
+class Jira(Markup):
+    """Jira's wiki markup, which version 2 of its API takes."""
+
+    QUOTE = "bq. "
+    RULE = "----"
+    LANGUAGES = re.compile("bash|c|css|go|html|java|javascript|json|python|ruby|sql|xml|yaml")
+
+    _BREAKS_TABLE = re.compile(
+        r"\\(?:\||\[[^\[\]]*$|\{(?i:adf|anchor|code|color|noformat|panel|quote))"
+    )
+    """Jira finds the cells before it reads escapes: a bar, an open bracket or a macro counts."""
+
+    def escaped(self, text: str) -> str:
+        return jira_line.escaped(text)
+
+    def code(self, text: str, language: str) -> Block:
+        """Jira shows an error for an unknown language, and ends code at its macro's name."""
+        known = self.LANGUAGES.fullmatch(language)
+        if "{code" not in text.lower() and (known or "{noformat" in text.lower()):
+            return framed(f"{{code:{language if known else 'none'}}}\n", text, "\n{code}")
+        inert = re.sub(r"(?i)\{(?=noformat)", "{" + ZERO_WIDTH_SPACE, text)
+        return framed("{noformat}\n", inert, "\n{noformat}")
+
+    def inline(self, token: Token, *, bold: bool = False) -> str:
+        return jira_line.line_of(spans_of(token, self._names), bold=bold)
+
+    def code_span(self, text: str) -> str:
+        return jira_line.line_of(iter([Token("code_inline", "code", 0, content=text)]), bold=False)
+
+    def link(self, address: str, label: str) -> str:
+        return jira_line.link(address, label)
+
+    def heading(self, level: int, text: str) -> str:
+        return f"h{level}. {text}"
+
+    def bullet(self, lists: Sequence[Token], number: str) -> str:
+        """Jira starts to count anew after code or a cut, so the numbers are written out."""
+        if number and len(lists) == 1:
+            return f"{number}. "
+        depth = len(lists) - (lists[0].type == "ordered_list_open")
+        return f"{'*' * depth} {number and f'{number}. '}"
+
+    def table(self, rows: Sequence[Sequence[Token]]) -> Block:
+        head, *body = ([self.inline(cell) or " " for cell in row] for row in rows)
+        if any(self._BREAKS_TABLE.search(cell) for row in (head, *body) for cell in row):
+            return self.code("\n".join(self._aligned(rows)), "")
+        lines = "\n".join(f"|{'|'.join(row)}|" for row in body)
+        return framed(f"||{'||'.join(head)}||\n", lines, "")

@@ -1,0 +1,79 @@
+"""Tells a turn what its item's blockers and goals mean for its work. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from crewlet.agents.prompt import Told
+from crewlet.company import Company
+from crewlet.features.work.tracker.goal_words import words_among
+from crewlet.features.work.tracker.reads.surroundings import Addition, Drop, Surroundings
+from crewlet.sources.mentions import has_question
+from crewlet.turns.contract.branch import listed
+
+ROOM_CHARS: Final = 4000
+"""For the texts of the goals, and again for those of the blockers. No compaction shortens them."""
+
+MAX_ADDITIONS: Final = 10
+
+
+def notes_on(key: str, around: Surroundings, company: Company) -> Told:
+    """Keys are the node's own. Titles and texts are data, because anyone may have written them."""
+    sentences = []
+    blockers = [f"{one.key} is open: {one.title}" for one in around.waits_for]
+    blockers += map(_dropped, around.drops)
+    if waits_for := [one.key for one in around.waits_for]:
+        sentences.append(
+            f"{key} is blocked by {listed(waits_for)}. Its work waits: do not start or close it, "
+            "unless a person tells you to start now. Answer what was asked. The end of its last "
+            "blocker wakes its assignee."
+        )
+    if dropped := [one.key for one in around.drops]:
+        sentences.append(
+            f"Of the blockers of {key}, these were dropped and not done: {listed(dropped)}. "
+            f"If {key} needs their result, ask a person before you do its work."
+        )
+    words = words_among(around.additions, company)
+    if words:
+        goals = listed(list(dict.fromkeys(one.goal for one in words)))
+        sentences.append(
+            f"Since {key} was filed, people have added to its goal ({goals}). "
+            f"What they wrote is below, and may correct the description of {key}."
+        )
+    if (earlier := len(words) - MAX_ADDITIONS) > 0:
+        sentences.append(f"{earlier} earlier additions are left out; `work_get` has them.")
+    texts = [*_fitted(blockers), *_fitted([_added(one) for one in words[-MAX_ADDITIONS:]])]
+    return Told(" ".join(sentences), "\n".join(texts))
+
+
+def _dropped(drop: Drop) -> str:
+    reason = f"{drop.by} wrote:\n{drop.reason}" if drop.reason else "No reason was given."
+    return f"{drop.key} was dropped by {drop.by}: {drop.title}\n{reason}"
+
+
+def _added(one: Addition) -> str:
+    act = one.act
+    start = f"{act.at:%Y-%m-%d %H:%M} UTC, {act.by}"
+    if act.field != "comment":
+        field = "title" if act.field == "title" else "description"
+        return f"{start} changed the {field} of {one.goal}. {one.text}"
+    is_reply = one.is_answer or has_question(one.before)
+    question = f"\nThe comment before it: {one.before}" if is_reply else ""
+    return f"{start} wrote on {one.goal}:\n{one.text}{question}"
+
+
+def _fitted(texts: Sequence[str]) -> list[str]:
+    """Short texts stay whole, and the long ones share the rest of the room.
+
+    Later lines are indented, so that no text can pose as another."""
+    room = ROOM_CHARS
+    shares = {}
+    for rank, index in enumerate(sorted(range(len(texts)), key=lambda n: len(texts[n]))):
+        shares[index] = min(len(texts[index]), room // (len(texts) - rank))
+        room -= shares[index]
+    cut = (
+        text if len(text) == shares[n] else f"{text[: shares[n]]} [cut; `work_get` has all]"
+        for n, text in enumerate(texts)
+    )
+    return ["- " + "\n  ".join(text.splitlines()) for text in cut]

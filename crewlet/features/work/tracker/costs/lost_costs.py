@@ -1,0 +1,80 @@
+"""Records the costs that a node could not append before it died, from the broker's events.
+
+The node and this sweep derive the same operation id from a turn's event, so a cost that is on the
+log already is answered from the ledger and appends nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Final
+
+from actors.fleet.lease import SeatLease
+from actors.ports import Clock
+from crewlet import topics
+from crewlet.broker.coordination.store import CONFIG
+from crewlet.broker.coordination.table import StoreTable
+from crewlet.broker.port import CompanyBroker
+from crewlet.broker.retained import Retaining
+from crewlet.errors import CorruptEvent, StoreUnavailable
+from crewlet.events import Event, types
+from crewlet.events.envelope import decode
+from crewlet.features.work.tracker.costs.killed_attempts import (
+    INTERRUPTED,
+    SIGNS,
+    TYPES,
+    is_sign,
+    uncounted,
+)
+from crewlet.features.work.tracker.costs.recording import ItemCosts, chargeable
+
+SWEEP_S: Final = 60.0
+GRACE: Final = timedelta(seconds=30)
+"""A younger turn is left to its own node. It also covers an event that reaches the broker late."""
+FIRST_WINDOW: Final = timedelta(days=1)
+SWEPT: Final = StoreTable(CONFIG, "wakes.costs", datetime, until="for good", erasure="no_text")
+"""The time up to which all turns are swept. An earlier time only repeats work."""
+
+
+class LostCosts:
+    def __init__(self, costs: ItemCosts, broker: CompanyBroker, clock: Clock) -> None:
+        self._costs = costs
+        self._broker = broker
+        self._clock = clock
+
+    async def run(self, lease: SeatLease) -> None:
+        if isinstance(self._broker, Retaining) and self._costs.is_on():
+            await self._sweep(self._broker)
+
+    async def _sweep(self, broker: Retaining) -> None:
+        until = self._clock.now() - GRACE
+        found = False
+        since = await SWEPT.get(self._broker.store) or until - FIRST_WINDOW
+        ended: set[str] = set()
+        async for event in _events(broker, since, types.AGENT_TURN_COMPLETED):
+            ended.add(event.value("turn_id", str, ""))
+            if since <= event.timestamp < until:
+                found = True
+                with suppress(CorruptEvent):
+                    if chargeable(event) and (error := await self._costs.append(event)):
+                        raise StoreUnavailable(error)
+        # A whole day is read only after a sign of a crash.
+        if any([is_sign(one, ended) async for one in _events(broker, since, *SIGNS)]):
+            found = True
+            day = [one async for one in _events(broker, since - FIRST_WINDOW, *TYPES)]
+            for key, event in uncounted(day):
+                if error := await self._costs.charge(key, event, INTERRUPTED):
+                    raise StoreUnavailable(error)
+        if found:  # an idle company writes nothing
+            await SWEPT.put(self._broker.store, "", until, check=False)
+
+
+async def _events(broker: Retaining, since: datetime, *kinds: str) -> AsyncIterator[Event]:
+    # Starts are read before ends, so that an attempt which ends meanwhile does not look killed.
+    for kind in reversed(kinds):
+        async for page in broker.retained(topics.event(kind), since):
+            for body in page:
+                with suppress(CorruptEvent):
+                    yield decode(body)

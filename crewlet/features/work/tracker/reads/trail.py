@@ -1,0 +1,231 @@
+"""What people have done to an item and to the goals above it, and what became of their blockers."""
+
+# ruff: noqa: S608 - statements are built from constants; all values are bound
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from crewlet.features.work.tracker.arguments import Arguments
+from crewlet.features.work.tracker.items import Item, by_id, by_key, find, marks, paths_of_key
+from crewlet.features.work.tracker.queries import OneItem
+from crewlet.features.work.tracker.reads.surroundings import GOAL_YES
+from crewlet.features.work.tracker.schema import NAME, STREAM
+from crewlet.features.work.tracker.standing import Act
+from crewlet.sources.native import NODE
+from crewlet.storage.statelog.answers import Freshness
+from crewlet.storage.statelog.broker_time import moment
+from crewlet.storage.statelog.domain import Question, Tables
+from crewlet.storage.statelog.service import StateLogService
+
+MAX_CHANGES: Final = 2000
+"""Of one item, outside turns."""
+
+TEXT_CHARS: Final = 4000
+
+_ACT: Final = (
+    f"at_us, position, author, turn, field, substr(old, 1, {TEXT_CHARS}),"
+    f" substr(new, 1, {TEXT_CHARS}) AS new"
+)
+
+
+class Change(Struct, frozen=True):
+    """An act outside any turn. A comment has its `text`, and may be the answer to a question."""
+
+    act: Act
+    text: str = ""
+    is_answer: bool = False
+
+
+class Blocking(Struct, frozen=True, kw_only=True):
+    """An item that is or was a blocker.
+
+    - `is_persons`: a person has linked or reopened it.
+    - `assignees`: the present one, and the last that a person has named.
+    - `closing`, `unlinking`: the acts that have closed it and removed its link, if they still hold.
+    - `is_part`: it is a part of the item that it blocks.
+    """
+
+    key: str
+    is_persons: bool
+    assignees: tuple[str, ...]
+    closing: Act | None
+    unlinking: Act | None
+    is_part: bool
+
+
+class Traced(Struct, frozen=True, kw_only=True):
+    """One item.
+
+    - `filing` is the act that has created it. `filed_on` is the item that has paid for that turn.
+    - `latest` is the position of its last change, and `closing` the last act that has closed it.
+    - `changes` are the latest after its filing, the oldest first. With `is_cut` there are more.
+    - `yeses` are the positions of the comments that the node has taken as a yes to its parts.
+    - `purged_goal` is the key of its goal, if that is gone.
+    """
+
+    id: str
+    key: str
+    is_open: bool
+    assignee: str
+    filing: Act
+    filed_on: str
+    latest: int
+    closing: Act | None
+    assignments: tuple[Act, ...]
+    changes: tuple[Change, ...]
+    is_cut: bool
+    blockers: tuple[Blocking, ...]
+    yeses: frozenset[int]
+    purged_goal: str
+
+
+class Trail(Struct, frozen=True):
+    """The item, and then its goals. A goal from which an agent has taken a part still counts."""
+
+    items: tuple[Traced, ...]
+
+
+def _trail(tables: Tables, args: OneItem) -> Trail:
+    unread = [by_key(tables, args.key)]
+    found: dict[str, Traced] = {}
+    while unread:
+        item = unread.pop(0)
+        if item.id not in found:
+            goals = {key: find(tables, key) for key in _goal_keys(tables, item)}
+            purged = next((key for key, goal in goals.items() if goal is None), "")
+            found[item.id] = _traced(tables, item, purged)
+            unread += filter(None, goals.values())
+    return Trail(tuple(found.values()))
+
+
+def _goal_keys(tables: Tables, item: Item) -> list[str]:
+    keys: list[str] = []
+    for act in _acts(tables, item, "field = 'parent'"):
+        keys = [*keys, act.new] if act.turn else [act.new]
+    return [key for key in reversed(keys) if key]
+
+
+def _traced(tables: Tables, item: Item, purged_goal: str) -> Traced:
+    [filing] = _acts(tables, item, "field = 'created'")
+    paid_by = (
+        "SELECT key FROM cost JOIN item ON id = item WHERE turn = ? AND id != ? AND opened < ?"
+    )
+    filed_on = filing.turn and tables.one(paid_by, (filing.turn, item.id, item.opened))
+    closings = _acts(tables, item, "field = 'state' AND new IN ('done', 'dropped')")
+    changes = _changes(tables, item)
+    notes = tables.all(
+        "SELECT turn FROM comment WHERE item = ? AND author = ? AND turn GLOB ?",
+        (item.id, NODE, f"{GOAL_YES}[0-9]*"),
+    )
+    return Traced(
+        id=item.id,
+        key=item.key,
+        is_open=bool(item.open),
+        assignee=item.assignee,
+        filing=filing,
+        filed_on=filed_on[0] if filed_on else "",
+        latest=item.changed,
+        closing=closings[-1] if closings else None,
+        assignments=tuple(_acts(tables, item, "field = 'assignee'")),
+        changes=tuple(changes[-MAX_CHANGES:]),
+        is_cut=len(changes) > MAX_CHANGES,
+        blockers=tuple(_blockers(tables, item)),
+        yeses=frozenset(int(turn.removeprefix(GOAL_YES)) for (turn,) in notes),
+        purged_goal=purged_goal,
+    )
+
+
+def _acts(tables: Tables, item: Item, where: str) -> list[Act]:
+    sql = f"SELECT {_ACT} FROM history WHERE item = ? AND {where} ORDER BY position, n"
+    return [Act(moment(at_us), *rest) for at_us, *rest in tables.all(sql, (item.id,))]
+
+
+def _changes(tables: Tables, item: Item) -> list[Change]:
+    rows = tables.all(
+        f"""SELECT change.*, coalesce(substr(text, 1, {TEXT_CHARS}), ''), coalesce(answers, 0)
+        FROM (SELECT {_ACT} FROM history WHERE item = ?1 AND turn = '' AND position > ?2
+            ORDER BY position DESC, n DESC LIMIT {MAX_CHANGES + 1}) AS change
+        LEFT JOIN comment ON field = 'comment' AND item = ?1
+            AND number = CAST(new AS INT)
+        ORDER BY position""",
+        (item.id, item.opened),
+    )
+    return [
+        Change(Act(moment(at_us), *rest), text, bool(answers))
+        for at_us, *rest, text, answers in rows
+    ]
+
+
+def _blockers(tables: Tables, item: Item) -> Iterator[Blocking]:
+    blockers: dict[str, Item] = {}
+    by_people: set[str] = set()
+    unlinkings: dict[str, Act | None] = {}
+    for act in _acts(tables, item, "field = 'blocked_by'"):
+        for keys, is_link in ((act.old, False), (act.new, True)):
+            for blocker in filter(None, (find(tables, key) for key in keys.split(", ") if key)):
+                blockers[blocker.id] = blocker
+                unlinkings[blocker.id] = None if is_link else act
+                by_people.update([blocker.id] if is_link and not act.turn else [])
+    for id, blocker in blockers.items():
+        states = _acts(tables, blocker, "field IN ('created', 'state')")
+        was_reopened = any(not one.turn and one.old in ("done", "dropped") for one in states)
+        named = _acts(tables, blocker, "field = 'assignee' AND turn = ''")
+        yield Blocking(
+            key=blocker.key,
+            is_persons=id in by_people or was_reopened,
+            assignees=(blocker.assignee, *(one.new for one in named[-1:])),
+            closing=None if blocker.open else states[-1],
+            unlinking=unlinkings[id],
+            is_part=_is_below(tables, blocker, item),
+        )
+
+
+def _is_below(tables: Tables, item: Item, goal: Item) -> bool:
+    while item.parent not in ("", goal.id):
+        item = by_id(tables, item.parent)
+    return bool(item.parent)
+
+
+class Names(Arguments, kw_only=True):
+    names: tuple[str, ...] = ()
+
+
+def _last_act(tables: Tables, args: Names) -> int:
+    """Return the position of the last change of the items with these ids."""
+    sql = f"SELECT max(changed) FROM item WHERE id IN ({marks(len(args.names))})"
+    [(position,)] = tables.all(sql, args.names)
+    return int(position or 0)
+
+
+def _open_filings(tables: Tables, args: Names) -> dict[str, str]:
+    """Return the turn that has filed each open item, by its key. `names` limits the turns."""
+    among = f" AND turn IN ({marks(len(args.names))})" if args.names else ""
+    sql = "SELECT item.key, turn FROM item JOIN history ON position = opened AND n = 0 WHERE open"
+    return dict(tables.all(sql + among, args.names))
+
+
+def _scope(tables: Tables, args: OneItem) -> tuple[str, ...]:
+    return paths_of_key(tables, args.key)
+
+
+def _all(tables: Tables, args: Names) -> tuple[str, ...]:
+    return ()
+
+
+TRAIL: Final = Question(NAME, "trail", OneItem, Trail, _scope, _trail, point=True)
+LAST_ACT: Final = Question(NAME, "last_act", Names, int, _all, _last_act)
+OPEN_FILINGS: Final = Question(NAME, "open_filings", Names, dict[str, str], _all, _open_filings)
+TRAIL_QUESTIONS: Final = (TRAIL, LAST_ACT, OPEN_FILINGS)
+
+
+async def open_filings(logs: StateLogService, turns: Sequence[str] = ()) -> dict[str, str]:
+    """As far as this node knows. It is empty without a tracker. Raises LogRefusal."""
+    if all(domain.name != NAME for domain in logs.domains()):
+        return {}
+    known = Freshness(level="stale", min_position=logs.floors.of(STREAM))
+    asked = Names(names=tuple(turns))
+    return (await logs.read(OPEN_FILINGS, asked, surface="rest", freshness=known)).value

@@ -1,0 +1,112 @@
+"""Applies one record of the tracker to the rows. It reads only rows in the record's scope."""
+
+# ruff: noqa: S608 - statements are built from constants; all values are bound
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from crewlet.features.work.tracker.change import Change, name_of
+from crewlet.features.work.tracker.items import Item, by_id, check_version
+from crewlet.features.work.tracker.links import set_open
+from crewlet.features.work.tracker.records import (
+    COMMENT,
+    ITEM,
+    PURGE,
+    TURN,
+    CommentRecord,
+    ItemRecord,
+    PurgeRecord,
+    TurnRecord,
+)
+from crewlet.features.work.tracker.schema import NAME, packed
+from crewlet.features.work.tracker.writes.comments import add_comment
+from crewlet.features.work.tracker.writes.edits import edit, follow
+from crewlet.features.work.tracker.writes.wakes import unblocked_wakes, wakes_of
+from crewlet.storage.statelog.domain import Applied, Stored, Tables
+
+
+def apply(tables: Tables, stored: Stored) -> Applied:
+    kind = stored.record.kind
+    body = stored.record.body
+    if kind == ITEM:
+        return _item(tables, stored, msgspec.json.decode(body, type=ItemRecord))
+    if kind == COMMENT:
+        return _comment(tables, stored, msgspec.json.decode(body, type=CommentRecord))
+    if kind == TURN:
+        return _turn(tables, stored, msgspec.json.decode(body, type=TurnRecord))
+    if kind == PURGE:
+        return _purge(tables, stored, msgspec.json.decode(body, type=PurgeRecord))
+    raise ValueError(f"the tracker has no record of kind {kind!r}")
+
+
+def result_of(item: Item) -> dict[str, Any]:
+    """What a write answers. It has no text of users, because the ledger outlives a purge."""
+    assignee = item.assignee or None
+    return {"key": item.key, "version": item.version, "state": item.state, "assignee": assignee}
+
+
+def _item(tables: Tables, stored: Stored, record: ItemRecord) -> Applied:
+    if record.create:
+        item = Item(record.item, opened=packed(stored.position), opened_us=stored.at_us)
+        item.opened_by = name_of(stored.record.by)
+    else:
+        item = by_id(tables, record.item)
+        check_version(item, record.if_match)  # again: a change of labels does not race
+    change = Change(item, stored, created=record.create, mentions=record.mentions)
+    edit(tables, change, record)
+    if change.fields:
+        item.version += 1
+    if record.comment is not None:
+        add_comment(tables, change, record.comment)
+    elif not change.fields:
+        return Applied(result_of(item))
+    if record.create or (record.comment is not None and "followers" not in record.tags):
+        follow(tables, change)
+    return _finish(tables, change)
+
+
+def _comment(tables: Tables, stored: Stored, record: CommentRecord) -> Applied:
+    change = Change(by_id(tables, record.item), stored)
+    add_comment(tables, change, record)
+    follow(tables, change)
+    return _finish(tables, change)
+
+
+def _finish(tables: Tables, change: Change) -> Applied:
+    change.touch(tables)
+    change.write_history(tables)
+    result = result_of(change.item) | ({"comment": change.number} if change.number else {})
+    return Applied(result, wakes_of(tables, change))
+
+
+def _turn(tables: Tables, stored: Stored, record: TurnRecord) -> Applied:
+    item = by_id(tables, record.item)
+    spent = (record.seat, record.outcome, record.tokens, record.seconds, record.cost_usd)
+    values = (item.id, record.turn, *spent, stored.at_us)
+    tables.execute(
+        "INSERT INTO cost VALUES (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET"
+        " outcome = excluded.outcome, tokens = tokens + excluded.tokens, at_us = excluded.at_us,"
+        " seconds = seconds + excluded.seconds, cost_usd = cost_usd + excluded.cost_usd",
+        values,
+    )
+    return Applied({"key": item.key})
+
+
+def _purge(tables: Tables, stored: Stored, record: PurgeRecord) -> Applied:
+    item = by_id(tables, record.item)
+    check_version(item, record.if_match)
+    change = Change(item, stored, fields={"purged": ("", item.key)})
+    change.unblocked = set_open(tables, item, False) if item.open else []
+    tables.execute("UPDATE item SET parent = '' WHERE parent = ? AND parent != ''", (item.id,))
+    tables.execute("DELETE FROM item WHERE id = ?", (item.id,))
+    tables.execute("DELETE FROM link WHERE blocker = ?", (item.id,))
+    for table in ("body", "searched", "tag", "link", "comment", "history", "cost"):
+        tables.execute(f"DELETE FROM {table} WHERE item = ?", (item.id,))
+    change.write_history(tables)
+    marked = tuple((kind, item.id) for kind in (ITEM, COMMENT, TURN))
+    keys = tables.all("SELECT key FROM item_key WHERE item = ?", (item.id,))
+    wakes = unblocked_wakes(tables, change, "was purged")
+    return Applied({"key": item.key}, wakes, marked, tuple(f"{NAME}:{key}" for (key,) in keys))

@@ -1,0 +1,335 @@
+"""The tracker's writes: each turns checked arguments into one record with its scope and bases.
+
+A change of state must have the items that wait for it in its scope. So a new link rests on both of
+its ends: if it lands first, the change of state loses the race and is decided again.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable
+from typing import Any, Final
+
+from msgspec import UNSET, Struct, UnsetType, structs
+
+from crewlet.features.work.tracker import budgets
+from crewlet.features.work.tracker.arguments import (
+    CommentByPerson,
+    CreateByPerson,
+    ListEdit,
+    Purge,
+    TurnCost,
+    UpdateByPerson,
+)
+from crewlet.features.work.tracker.items import (
+    BLOCKERS,
+    OPEN_STATES,
+    PARENTS,
+    Item,
+    body_of,
+    by_id,
+    by_key,
+    check_version,
+    find,
+    keys_path,
+    paths_of,
+    paths_of_key,
+    tags_of,
+    taken,
+)
+from crewlet.features.work.tracker.links import blockers_of, dependents_of
+from crewlet.features.work.tracker.records import (
+    COMMENT,
+    ITEM,
+    PURGE,
+    TURN,
+    CommentRecord,
+    ItemRecord,
+    PurgeRecord,
+    SetEdit,
+    TurnRecord,
+)
+from crewlet.features.work.tracker.schema import NAME
+from crewlet.features.work.tracker.standing import FILED_FOR, STOPPED, check_not_overruled
+from crewlet.features.work.tracker.writes.apply import result_of
+from crewlet.features.work.tracker.writes.comments import only_question, with_choice
+from crewlet.features.work.tracker.writes.edits import MAX_ENTRIES
+from crewlet.sources.mentions import mentions
+from crewlet.storage.statelog.domain import Command, Deciding, Draft, Rejected, Tables, Unchanged
+from crewlet.storage.statelog.envelope import SEAT
+
+
+class CreateItem(CreateByPerson, kw_only=True):
+    """`mentions` has the seats that the texts mention. Without `project`, it is the parent's."""
+
+    mentions: tuple[str, ...] = ()
+
+
+class UpdateItem(UpdateByPerson, kw_only=True):
+    """With `by_model` it may not undo a person's decision. `stopped` records a person's Stop."""
+
+    mentions: tuple[str, ...] = ()
+    by_model: bool = False
+    stopped: str = ""
+
+
+class AddComment(CommentByPerson, kw_only=True):
+    """With `replies`, it answers the item's open question to its author, if there is only one."""
+
+    mentions: tuple[str, ...] = ()
+    replies: bool = False
+
+
+def _project_of(tables: Tables, args: CreateItem) -> str:
+    parent = find(tables, args.parent) if args.parent else None
+    return args.project or (parent.project if parent else "")
+
+
+def _create_scope(tables: Tables, args: CreateItem) -> tuple[str, ...]:
+    named = _paths_of_keys(tables, [args.parent, *args.blocked_by])
+    return (keys_path(_project_of(tables, args) or "_"), *named)
+
+
+def _create(tables: Tables, args: CreateItem, deciding: Deciding) -> Draft:
+    parents = [by_key(tables, args.parent)] if args.parent else []
+    blockers = [by_key(tables, key) for key in args.blocked_by]
+    if not (project := _project_of(tables, args)):
+        raise Rejected("unknown_project", "say in which `project` the item belongs")
+    item_id = hashlib.sha256(deciding.op_id.encode()).hexdigest()[:20]
+    tags = {"labels": args.labels, "followers": args.followers, "references": args.references}
+    if deciding.by.outsider:
+        tags[FILED_FOR] = ("an outsider",)
+    question = CommentRecord(
+        item=item_id, text=args.question or args.title, ask=args.ask or "", options=args.options
+    )
+    record = ItemRecord(
+        item=item_id,
+        create=True,
+        project=project,
+        title=args.title,
+        body=args.body or None,
+        state=args.state,
+        assignee=args.assignee,
+        priority=args.priority,
+        due=args.due,
+        parent=parents[0].id if parents else None,
+        blocked_by=SetEdit(add=_ids(blockers)) if blockers else None,
+        tags={kind: SetEdit(add=values) for kind, values in tags.items() if values}
+        | (budgets.edit_for(args.budget_usd) if args.budget_usd else {}),
+        mentions=args.mentions,
+        comment=question if args.ask else None,
+    )
+    scope = [f"{project}/{item_id}", keys_path(project), *paths_of(parents + blockers)]
+    scope += [path for path, used in ((PARENTS, parents), (BLOCKERS, blockers)) if used]
+    return _draft(ITEM, item_id, record, scope, blockers)
+
+
+def _update_scope(tables: Tables, args: UpdateItem) -> tuple[str, ...]:
+    edit = args.blocked_by or ListEdit()
+    keys = [args.key, args.parent or None, *edit.add, *edit.remove, *(edit.set or ())]
+    return _paths_of_keys(tables, keys)
+
+
+def _update(tables: Tables, args: UpdateItem, deciding: Deciding) -> Draft | Unchanged:
+    item = by_key(tables, args.key)
+    check_version(item, args.if_match)
+    changed = _changed_fields(tables, item, args, deciding)
+    if args.by_model and not changed.keys().isdisjoint(("state", "assignee")):
+        check_not_overruled(tables, item, deciding.by.seat)
+    added, removed = _changed_blockers(tables, item, args)
+    tags = _tag_edits(args)
+    if not (changed or added or removed or args.comment or _tags_differ(tables, item, tags)):
+        return Unchanged(result_of(item))
+    related = added + removed
+    scope = list(item.paths)
+    if related:
+        changed["blocked_by"] = SetEdit(add=_ids(added), remove=_ids(removed))
+        scope.append(BLOCKERS)
+    if "parent" in changed:
+        if deciding.by.role == SEAT:
+            budgets.check_stays_covered(tables, item, changed["parent"])
+        related += [by_id(tables, one) for one in (item.parent, changed["parent"]) if one]
+        scope.append(PARENTS)
+    if "state" in changed:
+        related += dependents_of(tables, item)
+        if item.open and changed["state"] not in OPEN_STATES:
+            parent_id = changed.get("parent", item.parent)
+            tags |= _parent_follows(tables, item, parent_id, tags, deciding)
+    if "project" in changed:
+        scope += (f"{args.project}/{item.id}", keys_path(changed["project"]))
+    record = ItemRecord(
+        item=item.id,
+        if_match=args.if_match,
+        tags=tags,
+        mentions=_new_mentions(tables, item, args),
+        comment=CommentRecord(item=item.id, text=args.comment) if args.comment else None,
+        **changed,
+    )
+    rests_on = [item, *added] if _rests_on_item(args) else []
+    return _draft(ITEM, item.id, record, [*scope, *paths_of(related)], rests_on)
+
+
+def _parent_follows(
+    tables: Tables, part: Item, parent_id: str, tags: dict[str, SetEdit], deciding: Deciding
+) -> dict[str, SetEdit]:
+    """Let the assignee of an open parent follow a part that ends, which wakes that seat.
+
+    The record says so, because nodes of every release must derive the same wakes from it."""
+    parent = by_id(tables, parent_id) if parent_id else None
+    edit = tags.get("followers", SetEdit())
+    if parent is None or not parent.open or parent.assignee in ("", deciding.by.seat):
+        return {}
+    if len(edit.applied_to(tags_of(tables, part, "followers"))) >= MAX_ENTRIES:
+        return {}
+    return {"followers": structs.replace(edit, add=(*edit.add, parent.assignee))}
+
+
+def _rests_on_item(args: UpdateItem) -> bool:
+    """Also a field that seemed to be as asked is a decision on the item, which may be stale."""
+    given = (args.state, args.assignee, args.title, args.body, args.priority, args.due)
+    linked = (args.parent, args.project, args.blocked_by)
+    return args.take or any(value is not UNSET for value in (*given, *linked))
+
+
+def _changed_fields(
+    tables: Tables, item: Item, args: UpdateItem, deciding: Deciding
+) -> dict[str, Any]:
+    """Return the single fields that differ from the item's, in the form of the record."""
+    assignee = _taker(item, args, deciding) if args.take else args.assignee
+    parent = by_key(tables, args.parent).id if args.parent else args.parent
+    pairs: dict[str, tuple[str | UnsetType | None, str]] = {
+        "title": (args.title, item.title),
+        "body": (args.body, "" if args.body is UNSET else body_of(tables, item)),
+        "state": (args.state, item.state),
+        "assignee": (assignee, item.assignee),
+        "priority": ("normal" if args.priority is None else args.priority, item.priority),
+        "due": (args.due, item.due),
+        "parent": (parent, item.parent),
+        "project": (args.project, item.project),
+    }
+    return {
+        name: new or ""
+        for name, (new, old) in pairs.items()
+        if new is not UNSET and (new or "") != old
+    }
+
+
+def _taker(item: Item, args: UpdateItem, deciding: Deciding) -> str:
+    if not (seat := deciding.by.seat):
+        message = f"{deciding.by.name} has no seat and cannot take an item: name an assignee"
+        raise Rejected("no_seat", message)
+    if item.assignee not in ("", seat):
+        raise taken(item)
+    if not item.open and args.state not in OPEN_STATES:
+        message = f"{item.key} is {item.state}: to work on it again, also set its state"
+        raise Rejected("closed", message, state=item.state)
+    return seat
+
+
+def _changed_blockers(
+    tables: Tables, item: Item, args: UpdateItem
+) -> tuple[list[Item], list[Item]]:
+    """Return the blockers to add and those to remove."""
+    if not (edit := args.blocked_by):
+        return [], []
+    before = {one.id: one for one in blockers_of(tables, item)}
+    wanted = {one.id: one for one in (by_key(tables, key) for key in edit.set or edit.add)}
+    gone = set(_ids(by_key(tables, key) for key in edit.remove))
+    if edit.set is not None:
+        gone = before.keys() - wanted.keys()
+    added = [one for one in wanted.values() if one.id not in before]
+    return added, [one for one in before.values() if one.id in gone]
+
+
+def _tag_edits(args: UpdateItem) -> dict[str, SetEdit]:
+    """Return the edits as given. They rest on nothing, so only `apply` knows their effect."""
+    given = {"labels": args.labels, "followers": args.followers, "references": args.references}
+    edits = {kind: SetEdit(**structs.asdict(edit)) for kind, edit in given.items() if edit}
+    if args.stopped:
+        edits[STOPPED] = SetEdit(set=(args.stopped,))
+    return edits if args.budget_usd is UNSET else edits | budgets.edit_for(args.budget_usd)
+
+
+def _tags_differ(tables: Tables, item: Item, edits: dict[str, SetEdit]) -> bool:
+    now = {kind: tags_of(tables, item, kind) for kind in edits}
+    return any(edit.applied_to(now[kind]) != now[kind] for kind, edit in edits.items())
+
+
+def _new_mentions(tables: Tables, item: Item, args: UpdateItem) -> tuple[str, ...]:
+    """Leave out the seats that the body mentioned before, unless the comment mentions them."""
+    if not args.mentions:
+        return ()
+    before = {name.lower() for name in mentions(body_of(tables, item))}
+    before -= {name.lower() for name in mentions(args.comment)}
+    return tuple(handle for handle in args.mentions if handle not in before)
+
+
+def _comment(tables: Tables, args: AddComment, deciding: Deciding) -> Draft:
+    item = by_key(tables, args.key)
+    record = CommentRecord(
+        item=item.id,
+        text=args.text,
+        ask=args.ask or "",
+        options=args.options,
+        answers=args.answers or 0,
+        choice=args.choice,
+        mentions=args.mentions,
+    )
+    if args.replies:
+        record = structs.replace(record, answers=only_question(tables, item, deciding.by.seat))
+    if record.answers:
+        by = deciding.by
+        must_choose = args.replies or by.role == SEAT or by.assistant or by.machine
+        record = with_choice(tables, item, record, must_choose=must_choose)
+    return _draft(COMMENT, item.id, record, item.paths, [])
+
+
+def _turn(tables: Tables, args: TurnCost, deciding: Deciding) -> Draft:
+    item = by_key(tables, args.key)
+    spent = structs.asdict(args)
+    del spent["key"]
+    if args.outcome == "interrupted":  # a later attempt of that turn may have ended already
+        sql = "SELECT outcome FROM cost WHERE item = ? AND turn = ?"
+        (spent["outcome"],) = tables.one(sql, (item.id, args.turn)) or (args.outcome,)
+    return _draft(TURN, item.id, TurnRecord(item=item.id, **spent), item.paths, [])
+
+
+def _purge(tables: Tables, args: Purge, deciding: Deciding) -> Draft:
+    item = by_key(tables, args.key)
+    check_version(item, args.if_match)
+    related = [item, *blockers_of(tables, item), *dependents_of(tables, item)]
+    scope = (*paths_of(related), PARENTS, BLOCKERS)
+    return _draft(PURGE, item.id, PurgeRecord(item.id, args.if_match), scope, [item])
+
+
+def _item_scope(tables: Tables, args: AddComment | TurnCost | Purge) -> tuple[str, ...]:
+    return paths_of_key(tables, args.key)
+
+
+def _paths_of_keys(tables: Tables, keys: Iterable[str | None]) -> tuple[str, ...]:
+    return tuple(path for key in keys if key for path in paths_of_key(tables, key))
+
+
+def _ids(items: Iterable[Item]) -> tuple[str, ...]:
+    return tuple(item.id for item in items)
+
+
+def _draft(
+    kind: str, item_id: str, body: Struct, scope: Iterable[str], rests_on: list[Item]
+) -> Draft:
+    return Draft(
+        kind=kind,
+        id=item_id,
+        scope=tuple(dict.fromkeys(scope)),
+        body=body,
+        rests_on=tuple(dict.fromkeys(item.path for item in rests_on)),
+    )
+
+
+CREATE: Final = Command(NAME, "create", CreateItem, _create_scope, _create)
+UPDATE: Final = Command(NAME, "update", UpdateItem, _update_scope, _update)
+ADD_COMMENT: Final = Command(NAME, "comment", AddComment, _item_scope, _comment)
+RECORD_TURN: Final = Command(NAME, "turn", TurnCost, _item_scope, _turn)
+PURGE_ITEM: Final = Command(NAME, "purge", Purge, _item_scope, _purge)
+
+COMMANDS: Final[tuple[Command[Any], ...]] = (CREATE, UPDATE, ADD_COMMENT, RECORD_TURN, PURGE_ITEM)

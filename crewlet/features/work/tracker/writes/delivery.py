@@ -1,0 +1,167 @@
+"""Completes the stored wakes of a record from the tracker's rows and the company file.
+
+Nodes of every release must store the same wakes, so newer rules apply when a wake is published.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Set
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from crewlet.common.wording import argument
+from crewlet.company import Company
+from crewlet.features.work.tracker.items import OPEN_STATES, Item, by_id
+from crewlet.features.work.tracker.schema import NAME, packed
+from crewlet.features.work.tracker.standing import STOPPED
+from crewlet.features.work.tracker.writes.wakes import answer_call, metadata_of, subject_of
+from crewlet.features.work.wakes.delivery import taker_of
+from crewlet.framework.domains.seats import is_agent_or_program, is_person
+from crewlet.sources.native import (
+    BY_MACHINE,
+    COMMENT_NUMBER,
+    FOLLOWED,
+    OUTSIDERS_SEAT,
+    PART,
+    PART_CLOSED,
+    UNASKED_RESULT,
+    UNBLOCKED,
+    UNCLAIMED,
+    Change,
+    Delivery,
+)
+from crewlet.storage.statelog.domain import Tables
+from crewlet.storage.statelog.envelope import OPERATOR
+from crewlet.storage.statelog.schema import StoredWakes
+
+
+def amended(
+    delivery: Delivery,
+    row: StoredWakes,
+    tables: Tables,
+    company: Company,
+    has_model: Callable[[str], bool],
+    disabled: Set[str] = frozenset(),
+) -> Delivery:
+    history = tables.all(
+        "SELECT item, field, old, new FROM history WHERE position = ?", (packed(row.position),)
+    )
+    fields = {name: (old, new) for _, name, old, new in history}
+    if STOPPED in fields or row.by.name == UNASKED_RESULT:
+        return replace(delivery, changes=())
+    changes = [
+        _with_taker(change, company, row.by.seat, disabled) if wake.lead_of else change
+        for change, wake in zip(delivery.changes, row.wakes, strict=True)
+    ]
+    if fields and "purged" not in fields:
+        record = _Record(
+            tables, company, has_model, row, by_id(tables, history[0][0]), fields, disabled
+        )
+        own, *unblocked = changes
+        changes = [record.about_item(own), *record.with_parent(unblocked)]
+    return replace(delivery, changes=tuple(changes))
+
+
+@dataclass(frozen=True)
+class _Record:
+    """`fields` has the old and the new text of what the record changed. `item` is as it is now."""
+
+    tables: Tables
+    company: Company
+    has_model: Callable[[str], bool]
+    row: StoredWakes
+    item: Item
+    fields: Mapping[str, tuple[str, str]]
+    disabled: Set[str]
+
+    def about_item(self, change: Change) -> Change:
+        quiet = self._planners(change) | self._unfollowed()
+        to = {one: why for one, why in change.to.items() if why != FOLLOWED or one not in quiet}
+        change = replace(change, to=to)
+        if "created" in self.fields or "assignee" in self.fields:
+            change = _with_taker(change, self.company, self.row.by.seat, self.disabled)
+        return self._with_comment(change) if "comment" in self.fields else change
+
+    def _with_comment(self, change: Change) -> Change:
+        _, number = self.fields["comment"]
+        sql = "SELECT ask, text FROM comment WHERE item = ? AND number = ?"
+        [(asked, text)] = self.tables.all(sql, (self.item.id, int(number)))
+        metadata = {**change.metadata, COMMENT_NUMBER: number}
+        if self.row.by.role == OPERATOR and BY_MACHINE not in metadata:
+            metadata["said"] = text  # the stored wake has only a short one
+        change = replace(change, metadata=metadata)
+        if not is_person(self.company, asked):
+            return change
+        key = str(change.metadata["key"])
+        question = change.text.removesuffix(answer_call(key, int(number)))
+        return replace(change, text=f"{question}`crewlet answer {argument(key)} TEXT`")
+
+    def _planners(self, change: Change) -> set[str]:
+        """Return the models that follow a part only because they filed it or have its parent."""
+        if not self.item.parent:
+            return set()
+        planners = {self.item.opened_by, by_id(self.tables, self.item.parent).assignee}
+        workers = {change.metadata["assignee"], *self.fields.get("assignee", ())}
+        return set(filter(self._is_model, planners - workers - self._named_followers()))
+
+    def _unfollowed(self) -> set[str]:
+        """Return the seats that the record takes off the followers, also a former assignee."""
+        return set(self.fields.get("followers", ("", ""))[0].split(", "))
+
+    def _named_followers(self) -> set[str]:
+        """A close names the parent's assignee by itself, so it does not count."""
+        rows = self.tables.all(
+            "SELECT new FROM history WHERE item = ?1 AND field = 'followers' AND position NOT IN ("
+            " SELECT position FROM history"
+            " WHERE item = ?1 AND field = 'state' AND new IN ('done', 'dropped'))",
+            (self.item.id,),
+        )
+        return {handle for (joined,) in rows for handle in joined.split(", ")}
+
+    def with_parent(self, unblocked: list[Change]) -> list[Change]:
+        """Add the wake of the parent, if a part has closed. A parent that it unblocks has one."""
+        old, new = self.fields.get("state", ("", ""))
+        if not self.item.parent or old not in OPEN_STATES or new in OPEN_STATES:
+            return unblocked
+        parent = by_id(self.tables, self.item.parent)
+        if not parent.open or not self._is_model(parent.assignee):
+            return unblocked
+        changes = {one.conversation: one for one in unblocked}
+        conversation = f"{NAME}:{parent.key}"
+        change = changes.get(conversation) or self._part_closed(parent, new)
+        changes[conversation] = replace(change, metadata={**change.metadata, PART: self.item.key})
+        return list(changes.values())
+
+    def _part_closed(self, parent: Item, state: str) -> Change:
+        """The last part ends the parent's wait, as a last blocker does."""
+        sql = "SELECT 1 FROM item WHERE parent = ? AND parent != '' AND open"
+        has_more = self.tables.one(sql, (parent.id,))
+        metadata = metadata_of(self.tables, parent)
+        if self.row.by.outsider:
+            metadata[OUTSIDERS_SEAT] = self.row.by.seat
+        return Change(
+            conversation=f"{NAME}:{parent.key}",
+            event_type=PART_CLOSED,
+            subject=subject_of(parent),
+            text=f"{subject_of(parent)}\nIts part {self.item.key} is {state}: {self.item.title}",
+            to={parent.assignee: FOLLOWED if has_more else UNBLOCKED},
+            progress=True,
+            metadata=metadata,
+        )
+
+    def _is_model(self, handle: str) -> bool:
+        return is_agent_or_program(self.company, handle, self.has_model(handle))
+
+
+def _with_taker(change: Change, company: Company, author: str, disabled: Set[str]) -> Change:
+    """Followers do not take a free item, so it needs a taker also if it has some."""
+    is_free = not change.metadata["assignee"] and change.metadata["state"] in OPEN_STATES
+    if not is_free or set(change.to.values()) - {FOLLOWED}:
+        return change
+    if any(route.covers(NAME, change.event_type) and not route.where for route in company.routes):
+        return change  # the company file says who sorts new work
+    taker = taker_of(company, str(change.metadata["project"]), disabled)
+    if taker in ("", author):
+        return change
+    return replace(change, to={**change.to, taker: UNCLAIMED})
