@@ -17,8 +17,11 @@ from crewlet.broker import JetStreamBroker
 
 try:
     from crewlet.broker.jetstream.wire.dial import Address
-except ImportError:  # release 0.1.0
-    from crewlet.broker.dial import Address
+except ImportError:
+    try:
+        from crewlet.broker.jetstream.dial import Address
+    except ImportError:  # release 0.1.0
+        from crewlet.broker.dial import Address
 
 HandBack = getattr(delivery, "Requeue", None) or delivery.HandBack
 

@@ -8,9 +8,9 @@ from collections import Counter
 from datetime import timedelta
 
 import msgspec
+from crewlet.agents.session import agent_session
 
 from crewlet import Nak, Node, Suspend
-from crewlet.agents.calls.session import agent_session
 from crewlet.agents.models.reply import Call
 from crewlet.broker.coordination.store import LEDGER, TASKS
 from crewlet.company import parse_company
@@ -18,7 +18,7 @@ from crewlet.events.ids import named_id
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, Timer
 from crewlet.turns.contract.tool import Tool, ToolResult
-from crewlet.turns.ledger.store import Result, ledger_key
+from crewlet.turns.ledger import Result, ledger_key
 
 try:
     from crewlet.agents.conversation.transcripts.sweeper import Sweeper

@@ -9,9 +9,10 @@ from pathlib import Path
 FACTOR = 21_600
 
 if "up" in sys.orig_argv and "HURRY_WHILE" in os.environ:
+    from crewlet.broker.jetstream.connection import NatsConnection
+
     from crewlet.broker.jetstream.batch_write import TTL
     from crewlet.broker.jetstream.streams import SECOND, Topology
-    from crewlet.broker.jetstream.wire.connection import NatsConnection
     from crewlet.node.tasks import owner
 
     switch = Path(os.environ["HURRY_WHILE"])

@@ -8,7 +8,11 @@ import sys
 from actors.admin import AdminClient
 from crewlet import Node, logs
 from crewlet.company import parse_company
-from crewlet.turns.settling import reflect_outbox
+
+try:
+    from crewlet.turns.settling import reflect_outbox
+except ImportError:  # up to release 0.10.0
+    from crewlet.turns import reflect_outbox
 
 DAY = 86_400
 ENDING = ("done", "due", "in time", "cancelled while delayed", "cancelled while waiting", "expired")

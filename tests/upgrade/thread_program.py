@@ -9,7 +9,10 @@ from types import SimpleNamespace
 
 import msgspec
 
-from crewlet.agents.trust.threads import Post, Thread
+try:
+    from crewlet.agents.trust.threads import Post, Thread
+except ImportError:  # up to release 0.10.0
+    from crewlet.agents.threads import Post, Thread
 
 try:
     from crewlet.agents.conversation.memory.background import rows_before

@@ -61,7 +61,7 @@ def data_option[F: Callable[..., Any]](function: F) -> F:
 def node_option[F: Callable[..., Any]](function: F) -> F:
     """`--data` and `--on`. With `--on`, the local node forwards requests to another node.
 
-    The command gets no argument for `--on`; crewlet.cli.common.node_client applies it to every request.
+    The command gets no argument for `--on`; `node_client` applies it to every request.
     """
 
     def keep(context: click.Context, option: click.Parameter, value: str | None) -> None:

@@ -52,7 +52,7 @@ USAGE: Final = 2
 REFUSED: Final = 3
 
 SECRET: Final = "CREWLET_GITHUB_SECRET"  # noqa: S105 - the variable's name
-DEMO: Final = Path(__file__).parent.parent / "demo" / "company.yaml"
+DEMO: Final = Path(__file__).parents[2] / "demo" / "company.yaml"
 """The demo's seats without tools, with a handler that only returns a sentence."""
 
 DEMO_POLL_S: Final = 0.25

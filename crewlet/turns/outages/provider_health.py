@@ -1,4 +1,4 @@
-"""Holds seats during a provider outage and probes until it ends (rules: crewlet.turns.outages.rules).
+"""Holds seats during a provider outage and probes until it ends. `rules` decides when.
 
 The hold is `provider`, or `setup` if the seat's set-up is wrong, or `budget`. Outage state stays
 on the node that saw it: a seat that moves starts without a hold, and its first turn is the probe.

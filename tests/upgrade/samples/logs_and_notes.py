@@ -6,7 +6,7 @@ from tests.upgrade.deployment import Deployment, role
 
 HANDLER = """
 import json
-from crewlet.agents.calls.session import agent_session
+from crewlet.agents.session import agent_session
 from crewlet.coordination.store import MEMORY
 
 async def work(turn):

@@ -8,7 +8,7 @@ SEATS = ("s1", "s2")
 HANDLER = """
 import asyncio
 from pathlib import Path
-from crewlet.agents.calls.session import agent_session
+from crewlet.agents.session import agent_session
 
 async def work(turn):
     session = await agent_session(turn)

@@ -277,7 +277,7 @@ def _on_path() -> list[Path]:
 
 def _packages() -> list[Path]:
     """Not their parent: in a source checkout, it may have other files."""
-    return [Path(__file__).parents[3] / name for name in ("crewlet", "actors")]
+    return [Path(__file__).parents[4] / name for name in ("crewlet", "actors")]
 
 
 @functools.cache

@@ -5,10 +5,10 @@ from asyncio import sleep
 import httpx2
 import pytest
 
-from crewlet.features.landing.forge import markup  # noqa: F401 - imported before a test patches
+from crewlet.features.landing.forge import markup
 from crewlet.features.landing.forge.inert import as_markdown
 from crewlet.features.landing.forge.shown import as_shown
-from crewlet.features.landing.forge.vendors import connection  # noqa: F401 - imported before a test patches
+from crewlet.features.landing.forge.vendors import connection  # noqa: F401 - before a patch
 from tests.features.landing.forge.scene import played
 
 
