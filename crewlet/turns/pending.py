@@ -1,4 +1,4 @@
-"""`PendingTurn`, a partition on its way through the pipeline, and the type of a pipeline step."""
+"""`PendingTurn`, a partition on its way through the pipeline, and the type of a pipeline stage."""
 
 from __future__ import annotations
 
@@ -131,5 +131,6 @@ class TaskGate(Protocol):
     async def serve(self, work: PendingTurn, run: Callable[[], Awaitable[Outcome]]) -> Outcome: ...
 
 
-Step: TypeAlias = Callable[[PendingTurn], Awaitable[Outcome | None]]
-"""A pipeline step. It may remove messages, and returns an outcome for the rest or None to go on."""
+Stage: TypeAlias = Callable[[PendingTurn], Awaitable[Outcome | None]]
+"""A stage of the pipeline. It may remove messages. It returns an outcome for the remaining ones,
+or None to pass them on to the next stage."""

@@ -1,4 +1,4 @@
-"""The pipeline steps that run before a turn. crewlet.turns.pipeline sets their order."""
+"""The pipeline stages that run before a turn. crewlet.turns.pipeline sets their order."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ OF_OTHER_NODES = {
     "custody": "a cluster with leaves",
     "hand-over": "a leaf",
     "gauges": "an OTLP endpoint",
-    "long-steps": "a terminal",
+    "long-activities": "a terminal",
     "live-deltas": "an open dashboard",
     "embedding": "a model for the search",
     "copy *": "a read of the usage",

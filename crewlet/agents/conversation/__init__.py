@@ -8,7 +8,7 @@ any node. Read the files in this order:
 3. `memory/`: what the rows add up to, and what a model is shown of them.
 4. `compaction`: shortens a log that approaches the model's context size.
 5. `transcripts/`: packs the rows of finished turns.
-6. `logged_turn` and `turn_steps`: one turn's rows, as a person reads them.
+6. `logged_turn` and `turn_entries`: one turn's rows, as a person reads them.
 
 `agents/calls/session.py` uses these in a turn.
 """

@@ -1,4 +1,4 @@
-"""Finds the steps of one turn in its seat's conversation logs."""
+"""Finds the entries of one turn in its seat's conversation logs."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from msgspec import Struct
 from crewlet.agents.conversation.log_store import Numbered
 from crewlet.agents.conversation.transcripts.listing import logs_page, turns_back
 from crewlet.agents.conversation.transcripts.service import Transcripts
-from crewlet.agents.conversation.turn_steps import Step, steps_of
+from crewlet.agents.conversation.turn_entries import Entry, entries_of
 from crewlet.turns.context import log_of_event
 
 SKEW: Final = timedelta(seconds=5)
@@ -33,11 +33,11 @@ class Position(Struct, frozen=True, kw_only=True):
     events: tuple[str, ...] = ()
 
 
-async def steps_at(logs: Transcripts, turn: Position, turn_id: str) -> list[Step]:
+async def entries_at(logs: Transcripts, turn: Position, turn_id: str) -> list[Entry]:
     """Raises StoreUnavailable."""
     async for conversation in _logs(logs, turn):
-        if steps := steps_of(await _rows_since(logs, turn, conversation), turn_id, turn.events):
-            return steps
+        if entries := entries_of(await _rows_since(logs, turn, conversation), turn_id, turn.events):
+            return entries
     return []
 
 

@@ -80,7 +80,7 @@ class Attendance:
         self._meter = meter
         self._has_served_call = False
         self._requests_at_hook: int | None = None
-        rows = session.log if run.shows_steps else None
+        rows = session.log if run.shows_entries else None
         stderr = Lines(self._log_stderr)
         self.output = Follower(
             run.folder.path,
@@ -200,7 +200,7 @@ class Attendance:
             await self._show()
 
     async def _show(self, *rows: Output) -> None:
-        """The output so far comes first, so that the transcript keeps the order of the steps."""
+        """The output so far comes first, so that the transcript keeps the order of the entries."""
         try:
             await self.output.catch_up(*rows)
         except Fenced, StoreUnavailable:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import structlog
 
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
-from crewlet.agents.conversation.turn_steps import CHANGES
+from crewlet.agents.conversation.turn_entries import CHANGES
 from crewlet.agents.programs.output import call_rows, stored
 from crewlet.agents.programs.turn_run import TurnRun
 from crewlet.agents.services import agents_of
@@ -26,7 +26,7 @@ async def head_of(turn: Turn) -> str:
 
 async def record_changes(turn: Turn, run: TurnRun, transcript: ConversationLog) -> None:
     """Call it when the program has ended. A checkout that git cannot read has no changes."""
-    if (checkout := _checkout(turn)) is None or not run.shows_steps:
+    if (checkout := _checkout(turn)) is None or not run.shows_entries:
         return
     try:
         found = await checkout.changes_since(run.base)

@@ -78,7 +78,7 @@ def _rows(line: Json) -> Iterator[Output]:
 def _report(stdout: str, stderr: str) -> Report | None:
     """The answer is the last text, also if a tool was called after it.
 
-    A run that Gemini CLI stops has the status `success`. It ends with a warning, or has no step.
+    A run that Gemini CLI stops has the status `success`. It ends with a warning, or has no entry.
     """
     result = None
     session_id = ""

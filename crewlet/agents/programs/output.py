@@ -27,7 +27,7 @@ MAX_ROWS: Final = 5000
 MAX_LINE_BYTES: Final = 16 * 1024 * 1024
 """A longer line is skipped. The result is looked for in as much of the output's end."""
 
-FULL: Final = f"[The transcript shows the first {MAX_ROWS} steps of a program.]"
+FULL: Final = f"[The transcript shows the first {MAX_ROWS} entries of a program.]"
 
 _READ_BYTES: Final = 256 * 1024
 _OPEN_CALLS: Final = 1000
@@ -80,7 +80,7 @@ class Follower:
         self._line = bytearray()
         self._text = ""
         self._open: dict[str, None] = {}
-        self.steps = 0
+        self.entries = 0
         self.has_call = False
         last_start, last = ("", 0) if log is None else log.state.output_place
         self._written = last if last_start == start_id else 0
@@ -145,11 +145,11 @@ class Follower:
         return not was_open
 
     def _numbered(self, row: Output) -> Output:
-        self.steps += 1
+        self.entries += 1
         self.has_call |= row.kind == "call"
-        if row.kind == "result" and self.steps > self._written:
+        if row.kind == "result" and self.entries > self._written:
             self._on_result(row.text)
-        return structs.replace(row, place=(self._start_id, self.steps))
+        return structs.replace(row, place=(self._start_id, self.entries))
 
     async def _write(self, rows: list[Output]) -> None:
         if (log := self._log) is None:

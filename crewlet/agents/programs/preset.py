@@ -86,7 +86,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     - `plan_variable` is for the token of a subscription, which it sends instead of a key.
     - `own_route` are the variables that make it reach a cloud without the gateway.
     - `report` reads stdout and stderr, and returns None if they hold no result.
-    - `rows` returns the steps in one line of its output, except calls of the seat's tools.
+    - `rows` returns the entries in one line of its output, except calls of the seat's tools.
       `text_piece` returns a line's part of a text that is streamed.
     - `escaped` returns a prompt in the form in which the model gets it unchanged.
     - `takes_system`: whether it can add `Job.system` to its system text, which no summary drops.
@@ -99,7 +99,7 @@ class Preset(Struct, frozen=True, kw_only=True):
     - `instruction_files`: the repository's files that are quoted to the program. It reads
       `own_instructions` by itself, and is told the names of all others.
     - `session_usage`: tokens are reported for the whole session. Cost always is.
-    - `keeps_failed_run`: whether its session still has the prompt and the steps of a failed run.
+    - `keeps_failed_run`: whether its session still has the prompt and the entries of a failed run.
     """
 
     api: Api | None

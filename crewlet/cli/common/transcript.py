@@ -1,4 +1,4 @@
-"""Prints the steps of a turn for `crewlet turn show --follow` and `crewlet seat log`."""
+"""Prints the entries of a turn for `crewlet turn show --follow` and `crewlet seat log`."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ _OWN_NOTE: Final = re.compile(r"[a-z_]+: \{|draft: |read_up_to: ")
 _RESULT: Final = re.compile(r"row (\d+): ")
 
 
-def steps_of(data: Path, turn_id: str) -> Iterator[Mapping[str, Any]]:
-    """Yield a turn's steps as they happen, until it no longer runs."""
+def entries_of(data: Path, turn_id: str) -> Iterator[Mapping[str, Any]]:
+    """Yield a turn's entries as they happen, until it no longer runs."""
     request: dict[str, object] = {"id": turn_id}
     while True:
         (row,) = ask(data, "turn.transcript", request)
@@ -55,8 +55,8 @@ def without_bookkeeping(lines: Sequence[Mapping[str, Any]]) -> Iterator[Mapping[
     return (one for one in lines if one["position"] not in hidden and one["kind"] != "definition")
 
 
-def step_text(step: Mapping[str, Any]) -> str:
-    """A heading and the indented text, so that no text can pass for a step."""
-    heading = " ".join(filter(None, map(step.get, ("kind", "tool", "status"))))
-    body = textwrap.indent(visible_lines(step["text"]).rstrip(), "    ")
+def entry_text(entry: Mapping[str, Any]) -> str:
+    """A heading and the indented text, so that no text can pass for an entry."""
+    heading = " ".join(filter(None, map(entry.get, ("kind", "tool", "status"))))
+    body = textwrap.indent(visible_lines(entry["text"]).rstrip(), "    ")
     return f"{' '.join(visible_lines(heading).split())}\n{body}\n"

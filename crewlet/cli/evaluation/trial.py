@@ -16,7 +16,7 @@ from crewlet.cli.common.exits import PARTIAL, Failed
 from crewlet.cli.common.node_client import ask
 from crewlet.cli.common.options import COMPANY_FILE, DEFAULT_DATA
 from crewlet.cli.common.state import Json, StateCall
-from crewlet.cli.common.transcript import steps_of
+from crewlet.cli.common.transcript import entries_of
 from crewlet.cli.evaluation import repository
 from crewlet.cli.evaluation.company import HANDLE, Candidate
 from crewlet.cli.evaluation.result import Result, ToolError, verdict
@@ -169,11 +169,11 @@ class _Trial:
 
     def _errors(self, turn_id: str) -> Iterator[ToolError]:
         calls = {}
-        for step in steps_of(self._data, turn_id):
-            if step["kind"] == "call":
-                calls[step["call"]] = f"{step['tool']} {step['text']}"
-            elif step.get("status") == "failed":
-                yield ToolError(calls.get(step["call"], step["tool"]), step["text"])
+        for entry in entries_of(self._data, turn_id):
+            if entry["kind"] == "call":
+                calls[entry["call"]] = f"{entry['tool']} {entry['text']}"
+            elif entry.get("status") == "failed":
+                yield ToolError(calls.get(entry["call"], entry["tool"]), entry["text"])
 
     def _turns(self) -> list[Json]:
         """The seat's turns, oldest first."""

@@ -17,7 +17,7 @@ from crewlet.cli.common.options import ITEM_KEY, examples, remote_options
 from crewlet.cli.common.output import Output, encode
 from crewlet.cli.common.remote_command import DONE
 from crewlet.cli.common.table import Column
-from crewlet.cli.common.transcript import step_text, steps_of
+from crewlet.cli.common.transcript import entries_of, entry_text
 from crewlet.cli.records.turn_tree import drawn
 from crewlet.cli.tasks.task import advice_for
 from crewlet.common.display_names import word
@@ -98,13 +98,13 @@ def show(id: str, follow: bool, data: Path, out: Output) -> None:
 
 
 def _follow(id: str, data: Path, out: Output) -> None:
-    steps = steps_of(data, id)
+    entries = entries_of(data, id)
     if out.format != "table":
-        out.stream(map(encode, steps), ())
+        out.stream(map(encode, entries), ())
         return
     shown = False
-    for step in steps:
-        sink.write_text(step_text(step))
+    for entry in entries:
+        sink.write_text(entry_text(entry))
         shown = True
     if not shown:
         why = "its handler keeps no conversation log, or the log has expired"

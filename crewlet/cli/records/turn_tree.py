@@ -20,7 +20,7 @@ COLUMNS: Final = tuple(Column(name) for name in ("step", "at", "took", "tokens",
 LABEL: Final = 70
 TEXT_LINES: Final = 20
 
-_DRAWN_AS_STEPS: Final = frozenset(
+_DRAWN_AS_LINES: Final = frozenset(
     {
         "agent_turn_started",
         "agent_turn_completed",
@@ -34,14 +34,14 @@ _DRAWN_AS_STEPS: Final = frozenset(
 
 
 @dataclass(frozen=True)
-class Step:
+class Line:
     """A line of the tree. `spend` has the token counts and the cost."""
 
     label: str
     at: str | None
     took_s: float | None = None
     spend: Json | None = None
-    below: Sequence[Step] = ()
+    below: Sequence[Line] = ()
 
 
 def drawn(answer: Json) -> str:
@@ -79,22 +79,22 @@ def _text(title: str, text: str, *, last: bool = False) -> str:
     return title + "\n" + "".join(f"  {visible(line)}\n" for line in lines)
 
 
-def _tree(answer: Json) -> Step:
+def _tree(answer: Json) -> Line:
     turn = answer["summary"]
     spans = {phase["span_id"] for phase in answer["phases"]}
-    inside: dict[str, list[Step]] = {}
+    inside: dict[str, list[Line]] = {}
     for row in answer["events"]:
-        if row["type"] not in _DRAWN_AS_STEPS:
+        if row["type"] not in _DRAWN_AS_LINES:
             span = row["parent_span_id"] if row["parent_span_id"] in spans else ""
-            inside.setdefault(span, []).append(Step(row["summary"], row["at"]))
+            inside.setdefault(span, []).append(Line(row["summary"], row["at"]))
     phases = [_phase(phase, inside.pop(phase["span_id"], [])) for phase in answer["phases"]]
     below = _in_order([*phases, *inside.get("", [])])
-    return Step(
+    return Line(
         f"turn {turn['seat']}", turn["started_at"], turn["duration_s"], turn["spend"], below
     )
 
 
-def _phase(phase: Json, events: Sequence[Step]) -> Step:
+def _phase(phase: Json, events: Sequence[Line]) -> Line:
     rounds = [
         (2 * at + 1, _timed(f"chat {each['model']}", each["error_kind"], each, _spend_of(each)))
         for at, each in enumerate(phase["rounds"])
@@ -103,16 +103,16 @@ def _phase(phase: Json, events: Sequence[Step]) -> Step:
         (2 * each["round"], _timed(f"tool {each['name']}", each["failed"], each, None))
         for each in phase["tool_calls"]
     ]
-    steps = [step for _, step in sorted([*rounds, *calls], key=lambda pair: pair[0])]
+    lines = [line for _, line in sorted([*rounds, *calls], key=lambda pair: pair[0])]
     label = f"{'side work' if phase['auxiliary'] else 'phase'} {phase['name']}"
     label += " (not ended)" if phase["duration_s"] is None else ""
     label += _failure(phase["failed"] and (phase["error_kind"] or True))
-    below = _in_order([*steps, *events])
-    return Step(label, phase["started_at"], phase["duration_s"], phase["spend"], below)
+    below = _in_order([*lines, *events])
+    return Line(label, phase["started_at"], phase["duration_s"], phase["spend"], below)
 
 
-def _timed(label: str, failure: str | bool, item: Json, spend: Json | None) -> Step:
-    return Step(label + _failure(failure), item["started_at"], item["ms"] / 1000, spend)
+def _timed(label: str, failure: str | bool, item: Json, spend: Json | None) -> Line:
+    return Line(label + _failure(failure), item["started_at"], item["ms"] / 1000, spend)
 
 
 def _failure(kind: str | bool) -> str:
@@ -123,23 +123,23 @@ def _spend_of(one_round: Json) -> Json:
     return {**one_round, "unpriced_rounds": 0}
 
 
-def _in_order(steps: Sequence[Step]) -> Sequence[Step]:
-    if not all(step.at for step in steps):
-        return steps
-    return sorted(steps, key=lambda step: datetime.fromisoformat(step.at or "").timestamp())
+def _in_order(lines: Sequence[Line]) -> Sequence[Line]:
+    if not all(line.at for line in lines):
+        return lines
+    return sorted(lines, key=lambda line: datetime.fromisoformat(line.at or "").timestamp())
 
 
-def _rows(step: Step, began: datetime, branch: str, indent: str) -> Iterator[Row]:
-    label = step.label if len(step.label) <= LABEL else step.label[: LABEL - 3] + "..."
-    offset = step.at and datetime.fromisoformat(step.at).timestamp() - began.timestamp()
-    tokens = step.spend and step.spend["input_tokens"] + step.spend["output_tokens"]
+def _rows(line: Line, began: datetime, branch: str, indent: str) -> Iterator[Row]:
+    label = line.label if len(line.label) <= LABEL else line.label[: LABEL - 3] + "..."
+    offset = line.at and datetime.fromisoformat(line.at).timestamp() - began.timestamp()
+    tokens = line.spend and line.spend["input_tokens"] + line.spend["output_tokens"]
     yield {
         "step": branch + label,
         "at": f"+{seconds(max(0.0, offset))}" if isinstance(offset, float) else "",
-        "took": seconds(step.took_s),
+        "took": seconds(line.took_s),
         "tokens": f"{tokens:,}" if tokens else "",
-        "usd": dollars(step.spend) if step.spend else "",
+        "usd": dollars(line.spend) if line.spend else "",
     }
-    for at, child in enumerate(step.below, 1):
-        branch, deeper = ("`- ", "   ") if at == len(step.below) else ("|- ", "|  ")
+    for at, child in enumerate(line.below, 1):
+        branch, deeper = ("`- ", "   ") if at == len(line.below) else ("|- ", "|  ")
         yield from _rows(child, began, indent + branch, indent + deeper)

@@ -27,7 +27,7 @@ from crewlet.cli.common.remote_command import (
 )
 from crewlet.cli.common.stdin import piped_text
 from crewlet.cli.common.table import columns_of
-from crewlet.cli.common.transcript import POLL_S, step_text
+from crewlet.cli.common.transcript import POLL_S, entry_text
 from crewlet.cli.common.waiting import may_ask_again
 
 ROWS: Final = columns_of("handle run_id state holds since waits_for text", free="text")
@@ -77,15 +77,15 @@ def _read(args: Args) -> Args:
 @remote_options
 def logs(handle: str, run_id: str, follow: bool, data: Path, out: Output) -> None:
     """Print what a run's turn has said and done."""
-    steps = _steps(data, {"handle": handle, "run_id": run_id}, follow=follow)
+    entries = _entries(data, {"handle": handle, "run_id": run_id}, follow=follow)
     if out.format != "table":
-        out.stream(map(encode, steps), ())
+        out.stream(map(encode, entries), ())
         return
-    for step in steps:
-        sink.write_text(step_text(step))
+    for entry in entries:
+        sink.write_text(entry_text(entry))
 
 
-def _steps(data: Path, run: Args, *, follow: bool) -> Iterator[Mapping[str, Any]]:
+def _entries(data: Path, run: Args, *, follow: bool) -> Iterator[Mapping[str, Any]]:
     shown = json.loads(next(ask(data, "run.show", run)))
     request = {"id": shown["turn_id"], "seat": run["handle"], "after": 0}
     while True:

@@ -1,4 +1,4 @@
-"""The pipeline step that stops agents who keep waking one another in a conversation.
+"""The pipeline stage that stops agents who keep waking one another in a conversation.
 
 Each conversation has one row in the store, with the wakes by agents since the last act of a person
 or change of state. At the limit, the row names one seat, whose run asks a person. The messages of

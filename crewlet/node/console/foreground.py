@@ -264,7 +264,7 @@ async def _serve(
     if not quiet:
         node.queue.add_listener(progress.event)
         beside.append(asyncio.ensure_future(progress.old_questions()))
-        beside.append(asyncio.ensure_future(progress.long_steps()))
+        beside.append(asyncio.ensure_future(progress.long_activities()))
     key = node.edge.secret("github") if file is None and not node.reconcile.notice else None
     if key:
         beside.append(asyncio.ensure_future(_demo_relay(node, data, key, console, plays).run()))
@@ -291,7 +291,7 @@ def _demo_relay(node: Node, data: Path, key: bytes, console: Console, plays: boo
 
     def show(login: str, sentence: str) -> None:
         seat = node.company.by_contact("github_login", login)
-        console.step(node.clock.now(), login if seat is None else seat.handle, "board", sentence)
+        console.report(node.clock.now(), login if seat is None else seat.handle, "board", sentence)
 
     demo = relay.Relay(data, node.url, key, show)
     console.line("demo         the model is scripted and its price is made up; the rest is real")
@@ -308,7 +308,7 @@ def _demo_changes(node: Node, console: Console) -> list[asyncio.Task[None]]:
     """Print each change in the demo's tracker and pages."""
 
     def show(kind: str, who: str, sentence: str) -> None:
-        console.step(node.clock.now(), who, kind, sentence)
+        console.report(node.clock.now(), who, kind, sentence)
 
     return [
         asyncio.create_task(show_changes(replica, partial(show, kind)))

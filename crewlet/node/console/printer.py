@@ -45,8 +45,8 @@ TITLE_CHARS: Final = 50
 LAST_COMMENTS: Final = 5
 READ_S: Final = 1.0
 
-LONG_STEP_S: Final = 10.0
-"""A step of a turn is shown once it is seen at two looks that are this far apart."""
+LONG_ACTIVITY_S: Final = 10.0
+"""An activity of a turn is shown once it is seen at two looks that are this far apart."""
 
 _HOLDS: Final = ("unavailable", "misconfigured", "over_budget")
 
@@ -57,7 +57,7 @@ class Console:
     def __init__(self, quiet: bool) -> None:
         self._quiet = quiet
 
-    def step(self, at: datetime, who: str, kind: str, text: str, note: str = "") -> None:
+    def report(self, at: datetime, who: str, kind: str, text: str, note: str = "") -> None:
         plain = " ".join(text.split())
         short = plain if len(plain) <= TEXT_CHARS else f"{plain[: TEXT_CHARS - 3]}..."
         self.line(f"{at:%H:%M:%S}  {who:<12} {kind:<5}  {short}{f'  ({note})' if note else ''}")
@@ -124,20 +124,22 @@ class Progress:
             if more := len(asking[OLD_QUESTIONS:]):
                 self._console.line(f"{counted(more, 'more question')}: crewlet run ls")
 
-    async def long_steps(self) -> None:
-        """Show each long step of a turn once, such as `setup` or the check, until cancelled."""
-        chore = Chore("long-steps", self._show_long_steps, LONG_STEP_S, first_s=LONG_STEP_S)
+    async def long_activities(self) -> None:
+        """Show each long activity of a turn once, such as `setup` or the check, until cancelled."""
+        chore = Chore(
+            "long-activities", self._show_long_activities, LONG_ACTIVITY_S, first_s=LONG_ACTIVITY_S
+        )
         await self._node.parts.chores.run(chore)
 
-    async def _show_long_steps(self) -> None:
+    async def _show_long_activities(self) -> None:
         before, self._looks = self._looks, Counter()
         for turn in self._node.parts.turns.all_running():
             for key, text in turn.doing.items():
-                step = (turn.turn_id, key)
-                self._looks[step] = before[step] + 1
-                if self._looks[step] == 2:
+                activity = (turn.turn_id, key)
+                self._looks[activity] = before[activity] + 1
+                if self._looks[activity] == 2:
                     about = f"on {turn.conversation.removeprefix('tracker:')}: it {text}"
-                    self._console.step(datetime.now(UTC), turn.seat, "busy", about)
+                    self._console.report(datetime.now(UTC), turn.seat, "busy", about)
 
     def event(self, topic: str, event: Event) -> None:
         if event.type == types.AGENT_TURN_COMPLETED:
@@ -146,7 +148,7 @@ class Progress:
             self._checked(event.timestamp, event.read(WorkChecked))
         elif event.type == types.A2A_REQUEST:
             sender, to, text = (event.value(k, str, "") for k in ("sender", "recipient", "text"))
-            self._console.step(event.timestamp, sender, "asks", f"{to}: {text}")
+            self._console.report(event.timestamp, sender, "asks", f"{to}: {text}")
         elif event.type == types.RUN_CLARIFICATION_REQUESTED:
             run = self._asking(event, "run_id")
             # A turn's own question is shown when the turn has ended, so that it is the last line.
@@ -166,11 +168,11 @@ class Progress:
         seat = checked.agent_role
         items = " ".join(checked.items)
         if not self._is_running(seat, checked.turn_id):
-            self._console.step(at, seat, "work", f"{items} {checked.text}".strip())
+            self._console.report(at, seat, "work", f"{items} {checked.text}".strip())
         elif checked.sent_back:
             times = counted(checked.sent_back, "time")
             back = f"the work failed its check {times} and was sent back"
-            self._console.step(at, seat, "check", f"{items} {back}")
+            self._console.report(at, seat, "check", f"{items} {back}")
 
     def _turn(self, event: Event) -> None:
         seat = event.value("agent_role", str, "")
@@ -214,16 +216,16 @@ class Progress:
         person = self._node.company.seat(comment.get("ask") or "")
         if is_new and person and not person.is_agent and not comment.get("answered_in"):
             text = f"on {key} for {person.handle} to answer: {comment['text']}"
-            self._console.step(ended.timestamp, seat, "waits", text)
+            self._console.report(ended.timestamp, seat, "waits", text)
             self._how_to_answer(["answer", key, "TEXT"])
 
     def _ended(self, event: Event, spend: str, about: str = "") -> None:
         seat = event.value("agent_role", str, "")
         outcome = word("outcome", event.value("outcome", str, ""))
         text = event.value("answer", str, "") or event.value("reason", str, "")
-        self._console.step(event.timestamp, seat, outcome, f"{about} {text}", spend)
+        self._console.report(event.timestamp, seat, outcome, f"{about} {text}", spend)
         for line in event.value("work", str, "").splitlines():
-            self._console.step(event.timestamp, seat, "work", line)
+            self._console.report(event.timestamp, seat, "work", line)
 
     def _asking(self, event: Event, field: str) -> Run | None:
         run_id = event.value(field, str, "")
@@ -247,7 +249,7 @@ class Progress:
         code = run.request and publication_of(run.request.tool, run.request.arguments)
         action = run.request and action_of(run.request.tool, run.request.arguments)
         text += action or run.question.text
-        self._console.step(run.question.at, run.handle, "waits", text, spend)
+        self._console.report(run.question.at, run.handle, "waits", text, spend)
         if is_repeat:
             return
         for line in code.lines() if code else ():

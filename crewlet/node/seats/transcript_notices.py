@@ -1,4 +1,4 @@
-"""Tells every node which seats have added a step to their turn, so that pages need not poll."""
+"""Tells every node which seats have a new transcript entry, so that the dashboard need not poll."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ EVERY_S: Final = 0.1
 """A node sends at most one message in this time, however many turns it runs."""
 
 
-class StepNotices:
-    """A notice is not stored, and has only handles: its reader asks for the steps themselves."""
+class TranscriptNotices:
+    """A notice is not stored, and has only handles: its reader asks for the entries themselves."""
 
     def __init__(self, broadcast: Callable[[str, bytes], None]) -> None:
         self._broadcast = broadcast
@@ -27,7 +27,7 @@ class StepNotices:
     def _send(self) -> None:
         seats = self._seats
         self._seats = set()
-        self._broadcast(topics.STEPS, " ".join(sorted(seats)).encode())
+        self._broadcast(topics.TRANSCRIPTS, " ".join(sorted(seats)).encode())
 
 
 def seats_in(notice: bytes) -> list[str]:

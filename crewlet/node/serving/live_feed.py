@@ -63,7 +63,7 @@ class LiveFeed:
         )
         self._projection = Projection(node.node_id, node.company.name, seats)
         self._subscription: Subscription | None = None
-        self._steps: Subscription | None = None
+        self._transcripts: Subscription | None = None
         self._subscribed_at = node.clock.now()
         self._seeded = False
         now = node.clock.monotonic()
@@ -91,7 +91,7 @@ class LiveFeed:
                             await first.wait()
                 await chores.run(Chore("live-deltas", self._tick, TICK_S))
         finally:
-            for subscription in (self._subscription, self._steps):
+            for subscription in (self._subscription, self._transcripts):
                 if subscription is not None:
                     await subscription.close()
 
@@ -106,7 +106,7 @@ class LiveFeed:
         if event.type in (types.DEAD_LETTER_STORED, types.OPERATOR_ACTED):
             self._dead_at = self._alarms_at = self._node.clock.monotonic()
 
-    def _on_steps(self, topic: str, notice: bytes) -> None:
+    def _on_transcripts(self, topic: str, notice: bytes) -> None:
         self._projection.stepped(seats_in(notice))
 
     async def _read_alarms(self) -> None:
@@ -123,8 +123,10 @@ class LiveFeed:
             self._subscription = await node.queue.subscribe_stream(topics.EVENTS, self._on_event)
             self._subscribed_at = node.clock.now()
             self._seeded = False
-        if self._steps is None and node.broker.connected:
-            self._steps = await node.broker.subscribe(topics.STEPS, self._on_steps)
+        if self._transcripts is None and node.broker.connected:
+            self._transcripts = await node.broker.subscribe(
+                topics.TRANSCRIPTS, self._on_transcripts
+            )
         if self._seeded:
             await self._check_coverage()
         reads = [] if self._seeded else [self._seed()]

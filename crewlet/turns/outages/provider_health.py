@@ -245,7 +245,7 @@ class ProviderHealth:
     async def _wait_for_budget(
         self, handle: str, current: _SeatOutage, error: BudgetExhausted
     ) -> None:
-        """Sleep in short steps, because a window ends by the wall clock, which may jump."""
+        """Sleep in short spans, because a window ends by the wall clock, which may jump."""
         while True:
             if error.until is None:
                 await asyncio.sleep(BUDGET_CHECK_S)

@@ -1,7 +1,7 @@
 """Lets the turns of a seat with `rate` or `background` wait until they may start.
 
-They wait before their attempt is recorded and before the pipeline's steps. So a hold, a hand-off or
-a crash costs them no attempt, and the steps see what was decided meanwhile.
+They wait before their attempt is recorded and before the pipeline's stages. So a hold, a hand-off
+or a crash costs them no attempt, and the stages see what was decided meanwhile.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The idempotent steps that follow the end of a run.
+"""The idempotent actions that follow the end of a run.
 
 In order: record its triggers in the ledger, return an untaken reply to the inbox, publish the
 result to the inbox and the event log, and mark the row as `told`.

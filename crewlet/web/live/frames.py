@@ -88,7 +88,7 @@ class Delta(Struct, frozen=True, kw_only=True, tag="delta"):
 
     `seats` replace those of the same handle and `series` the points of the same second. `events`
     are the newest ones, newest first; `left_out` counts the others. `stepped` has the seats whose
-    turns have new steps."""
+    transcripts have new entries."""
 
     seq: int
     at: datetime

@@ -83,7 +83,7 @@ class Projection:
         self._move_seat(event, row)
 
     def stepped(self, handles: Iterable[str]) -> None:
-        """A seat that was just hired takes its first steps before a listing shows it."""
+        """A seat that was just hired writes its first entries before a listing shows it."""
         room = len(self._seats) + NEW_SEATS - len(self._stepped)
         self._stepped.update(islice(filter(topics.is_handle, handles), max(0, room)))
 

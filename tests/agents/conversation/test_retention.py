@@ -9,7 +9,7 @@ from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.agents.conversation.rows import Events, Replaced
 from crewlet.agents.conversation.transcripts.listing import turns_page
 from crewlet.agents.conversation.transcripts.service import logs_of
-from crewlet.agents.conversation.turn_steps import steps_of
+from crewlet.agents.conversation.turn_entries import entries_of
 from tests.agents.conversation.talks import DAY_S, GAP, call, play
 from tests.agents.conversation.test_kept import HOUR, NOW, turn, work
 
@@ -31,7 +31,7 @@ def test_a_text_that_expires_while_a_turn_waits_reaches_no_reader():
         assert GAP in talk.last and talk.last.count("semicolons") == 2
         rows, _ = await turns_page(logs_of(talk.scene.node.parts.agents), "dev", "chat:c", 100)
         ids = [row.turn_id for _, row in rows if isinstance(row, Events)]
-        for shown in (list(lines_of(rows)), [steps_of(rows, id, ()) for id in ids]):
+        for shown in (list(lines_of(rows)), [entries_of(rows, id, ()) for id in ids]):
             assert "semicolons" in str(shown) and "old-secret" not in str(shown)
 
     play(test)

@@ -78,7 +78,7 @@ def merge_loses_the_delegation_depth(patch: Patches) -> None:
 
 
 @TIER.fault(
-    turns("coalesce_step.py::test_the_rest_is_republished_before_the_first_message_runs"),
+    turns("coalesce_stage.py::test_the_rest_is_republished_before_the_first_message_runs"),
     lines=(106,),
 )
 def unmergeable_rest_is_requeued_late(patch: Patches) -> None:
@@ -94,7 +94,7 @@ def unmergeable_rest_is_requeued_late(patch: Patches) -> None:
 
 
 @TIER.fault(
-    turns("coalesce_step.py::test_a_merge_is_published_and_names_its_partition"), lines=(107,)
+    turns("coalesce_stage.py::test_a_merge_is_published_and_names_its_partition"), lines=(107,)
 )
 def merges_are_not_published(patch: Patches) -> None:
     """No event records a merge, so an operator cannot see why ten messages became one turn."""

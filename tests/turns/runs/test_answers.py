@@ -1,4 +1,4 @@
-"""The pipeline step that offers a message to a run that waits for an answer."""
+"""The pipeline stage that offers a message to a run that waits for an answer."""
 
 from __future__ import annotations
 

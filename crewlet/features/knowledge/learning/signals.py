@@ -8,7 +8,7 @@ from typing import Final
 from msgspec import Struct
 
 from crewlet.agents.conversation.memory.log_state import TRUSTED_TOOLS, shortened
-from crewlet.agents.conversation.turn_steps import Step
+from crewlet.agents.conversation.turn_entries import Entry
 from crewlet.events.bodies import Signal
 
 MAX_WORDS: Final = 4000
@@ -40,18 +40,18 @@ class Evidence(Struct, frozen=True):
     text: str
 
 
-def calls_in(steps: Sequence[Step], tools: Collection[str]) -> list[MadeCall]:
+def calls_in(entries: Sequence[Entry], tools: Collection[str]) -> list[MadeCall]:
     """The calls of the seat's tools that have a result. A program's own tools are left out."""
-    arguments = {step.call: step.text for step in steps if step.kind == "call"}
+    arguments = {entry.call: entry.text for entry in entries if entry.kind == "call"}
     return [
         MadeCall(
-            tool=step.tool,
-            arguments=arguments.get(step.call, ""),
-            result=step.text,
-            failed=step.status in ("failed", "unknown"),
+            tool=entry.tool,
+            arguments=arguments.get(entry.call, ""),
+            result=entry.text,
+            failed=entry.status in ("failed", "unknown"),
         )
-        for step in steps
-        if step.kind == "result" and step.tool in tools
+        for entry in entries
+        if entry.kind == "result" and entry.tool in tools
     ]
 
 

@@ -11,7 +11,7 @@ from crewlet.agents.conversation.origins import origin_of
 from crewlet.agents.conversation.rows import Events, Start
 from crewlet.agents.conversation.transcripts.listing import turns_back
 from crewlet.agents.conversation.transcripts.service import Transcripts
-from crewlet.agents.conversation.turn_steps import steps_of
+from crewlet.agents.conversation.turn_entries import entries_of
 from crewlet.agents.prompt import has_data
 from crewlet.agents.trust.exposure import words_in
 from crewlet.agents.trust.insiders import RUN_EVENTS
@@ -29,14 +29,14 @@ SEARCHED: Final = 50
 async def record_of(host: Host, turn: Turn, completed: TurnCompleted) -> Record:
     """A handler that opens no log leaves only its input. Raises StoreUnavailable."""
     rows = await _rows_of(host, turn)
-    steps = steps_of(rows, turn.turn_id, [event.id for event in turn.events])
-    inputs = [step.text for step in steps if step.kind == "input"]
-    notes = [step.text for step in steps if step.kind == "note" and not has_data(step.text)]
+    entries = entries_of(rows, turn.turn_id, [event.id for event in turn.events])
+    inputs = [entry.text for entry in entries if entry.kind == "input"]
+    notes = [entry.text for entry in entries if entry.kind == "note" and not has_data(entry.text)]
     events = [row for _, row in rows if isinstance(row, Events)]
     after_outsider = any(isinstance(row, Start) and OUTSIDER in row.notes for _, row in rows)
     return Record(
         input="\n".join(inputs) or turn.text,
-        calls=calls_in(steps, completed.tools),
+        calls=calls_in(entries, completed.tools),
         corrections=[*_replies(host, turn, rows), *notes, *await _reasons(host, turn)],
         guard=completed.guard,
         insiders=bool(events) and all(row.insiders for row in events) and not after_outsider,

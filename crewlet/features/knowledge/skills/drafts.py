@@ -12,10 +12,10 @@ import structlog
 from msgspec import Struct, structs
 
 from actors.admin import Caller, Refused
-from crewlet.agents.conversation.logged_turn import Position, steps_at
+from crewlet.agents.conversation.logged_turn import Position, entries_at
 from crewlet.agents.conversation.memory.log_state import shortened
 from crewlet.agents.conversation.transcripts.service import Transcripts
-from crewlet.agents.conversation.turn_steps import Step, page_of
+from crewlet.agents.conversation.turn_entries import Entry, page_of
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies import SkillPromoted, SkillSynthesized
@@ -43,7 +43,7 @@ from crewlet.storage.statelog.envelope import OPERATOR, Author
 LESSONS_FOR_A_DRAFT: Final = 5
 MAX_TOKENS: Final = 2500
 EVIDENCE_CHARS: Final = 24_000
-STEP_CHARS: Final = 1500
+ENTRY_CHARS: Final = 1500
 
 INSTRUCTIONS: Final = """\
 Write a reusable procedure for an AI agent, from the data: records of its turns, or its lessons. \
@@ -86,7 +86,7 @@ class Drafts:
             quote=f"drafted from the turns {', '.join(turns)}",
             draft=True,
         )
-        texts = [_described(await self._steps(id, turn), share) for id, turn in turns.items()]
+        texts = [_described(await self._entries(id, turn), share) for id, turn in turns.items()]
         evidence = "\n\n".join(f"# A turn\n{text}" for text in texts)
         return await self._propose(handle, name, origin, evidence, {})
 
@@ -105,12 +105,12 @@ class Drafts:
             events=tuple(one.row.id for one in answer.input),
         )
 
-    async def _steps(self, id: str, turn: Position) -> list[Step]:
+    async def _entries(self, id: str, turn: Position) -> list[Entry]:
         host = self._host
         logs = Transcripts(host.store, host.clock)
-        if not (steps := await steps_at(logs, turn, id)):
+        if not (entries := await entries_at(logs, turn, id)):
             raise Refused("not_found", f"the turn {id} has no transcript, or it has expired")
-        return page_of(steps, 0)[0]  # without secrets
+        return page_of(entries, 0)[0]  # without secrets
 
     async def from_lessons(self, handle: str, tool: str) -> None:
         """Propose a skill in the place of a tool's lessons, if there are enough. Raises nothing."""
@@ -196,10 +196,10 @@ class Drafts:
         publish(self._host, promoted)
 
 
-def _described(steps: Sequence[Step], most: int) -> str:
-    """Each step gets an equal share, so that a long turn keeps its end."""
-    share = min(STEP_CHARS, max(80, most // len(steps) - 60))
-    lines = (f"{one.kind} {one.tool}: {shortened(one.text, share)}" for one in steps)
+def _described(entries: Sequence[Entry], most: int) -> str:
+    """Each entry gets an equal share, so that a long turn keeps its end."""
+    share = min(ENTRY_CHARS, max(80, most // len(entries) - 60))
+    lines = (f"{one.kind} {one.tool}: {shortened(one.text, share)}" for one in entries)
     return "\n".join(lines)[:most]
 
 

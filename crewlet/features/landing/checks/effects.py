@@ -7,7 +7,7 @@ from typing import Final, assert_never
 import structlog
 
 from actors.fleet.lease import Fence
-from crewlet.agents.conversation.turn_steps import CHECK
+from crewlet.agents.conversation.turn_entries import CHECK
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import WorkChecked

@@ -10,7 +10,7 @@ import pytest
 from crewlet.agents import posting
 from crewlet.agents.conversation.logged_turn import OTHER_LOGS
 from crewlet.agents.conversation.rows import Begun, End, Events, Result
-from crewlet.agents.conversation.turn_steps import Step, page_of, steps_of
+from crewlet.agents.conversation.turn_entries import Entry, entries_of, page_of
 from crewlet.common import redaction
 from tests.agents.loop.rig import Rig
 from tests.doubles import Answer, Vendor
@@ -21,8 +21,8 @@ from tests.web.api.served import client, token
 SECRET = 'pass"word-of-the-test'
 
 
-def brief(steps):
-    return [(one["kind"], one.get("tool", ""), one.get("status", "")) for one in steps]
+def brief(entries):
+    return [(one["kind"], one.get("tool", ""), one.get("status", "")) for one in entries]
 
 
 async def only_turn(node):
@@ -32,7 +32,7 @@ async def only_turn(node):
 
 @pytest.mark.certifies(161)
 @pytest.mark.certifies(187)
-def test_the_steps_of_a_running_turn_are_read_on_every_node(monkeypatch):
+def test_the_entries_of_a_running_turn_are_read_on_every_node(monkeypatch):
     vendor = Vendor(
         Answer("Looking.", calls=[("look", {"q": SECRET})]),
         Answer("", calls=[("comment", {"fail": True})]),
@@ -73,12 +73,12 @@ def test_the_steps_of_a_running_turn_are_read_on_every_node(monkeypatch):
     on_nodes(test, "n1", "n2", turn=rig._turn, company=rig.text)
 
 
-async def steps(node, turn):
+async def entries(node, turn):
     found = await node.one("turn.transcript", id=turn["id"])
     return [one["kind"] for one in found["steps"]]
 
 
-def test_a_sent_task_keeps_its_steps_when_many_later_ones_follow(monkeypatch):
+def test_a_sent_task_keeps_its_entries_when_many_later_ones_follow(monkeypatch):
     rig = Rig(monkeypatch, Vendor(lambda asked: "Done."))
 
     async def test(node):
@@ -88,12 +88,12 @@ def test_a_sent_task_keeps_its_steps_when_many_later_ones_follow(monkeypatch):
         for number in range(OTHER_LOGS + 1):
             await node.node.send("dev", f"task {number}")
             await asyncio.sleep(1)
-        assert await steps(node, first) == ["input", "answer"]
+        assert await entries(node, first) == ["input", "answer"]
 
     on_nodes(test, "n1", turn=rig._turn, company=rig.text)
 
 
-def test_a_later_attempt_shows_the_steps_that_it_continues(monkeypatch):
+def test_a_later_attempt_shows_the_entries_that_it_continues(monkeypatch):
     look = Answer("", calls=[("look", {})])
     rig = Rig(monkeypatch, Vendor(look, "Done."))
 
@@ -109,9 +109,9 @@ def test_a_later_attempt_shows_the_steps_that_it_continues(monkeypatch):
         await node.node.send("dev", "work")
         while len(turns := (await node.one("history.turns"))["rows"]) < 2:
             await asyncio.sleep(0.1)
-        assert (await steps(node, turns[0]))[:2] == ["input", "call"]
+        assert (await entries(node, turns[0]))[:2] == ["input", "call"]
         await asyncio.sleep(30)
-        assert await steps(node, turns[0]) == ["input", "call", "result", "answer"]
+        assert await entries(node, turns[0]) == ["input", "call", "result", "answer"]
 
     on_nodes(test, "n1", turn=fails_once, company=rig.text)
 
@@ -126,15 +126,15 @@ def test_a_turn_has_its_own_rows_and_the_writes_of_a_program():
         Result(begun=4, status="succeeded", text="merged"),
     ]
     for turn, events in (("b", ()), ("replay", ("2",))):
-        steps = steps_of(enumerate(rows, 1), turn, events)
-        assert [one.text for one in steps] == ["second", "{}", "merged"]
+        entries = entries_of(enumerate(rows, 1), turn, events)
+        assert [one.text for one in entries] == ["second", "{}", "merged"]
 
 
 def test_a_page_ends_between_rows():
-    steps = [Step(position=1 + n // 3, kind="call", text="") for n in range(600)]
-    page, more = page_of(steps, 0)
+    entries = [Entry(position=1 + n // 3, kind="call", text="") for n in range(600)]
+    page, more = page_of(entries, 0)
     assert (len(page), more) == (501, True)
-    assert page_of(steps, page[-1].position) == (steps[501:], False)
+    assert page_of(entries, page[-1].position) == (entries[501:], False)
 
 
 def test_a_stop_ends_one_turn_and_leaves_the_seat_running(monkeypatch):

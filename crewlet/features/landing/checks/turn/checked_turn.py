@@ -12,7 +12,7 @@ from msgspec import structs
 
 from crewlet.agents.calls.session import agent_session
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
-from crewlet.agents.conversation.turn_steps import CHECK
+from crewlet.agents.conversation.turn_entries import CHECK
 from crewlet.agents.review import reviewed
 from crewlet.agents.turn_workspace import has_sandbox
 from crewlet.agents.workspaces.git import GitFailed

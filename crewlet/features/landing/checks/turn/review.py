@@ -9,7 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
-from crewlet.agents.conversation.turn_steps import CHECK
+from crewlet.agents.conversation.turn_entries import CHECK
 from crewlet.agents.job import job_of
 from crewlet.agents.posting import posts_answer
 from crewlet.agents.programs.output import call_rows, stored

@@ -1,4 +1,4 @@
-"""The pipeline step that merges a partition, or splits it if it cannot be merged."""
+"""The pipeline stage that merges a partition, or splits it if it cannot be merged."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Presents one turn's rows of a conversation log as the steps that a person follows. No I/O."""
+"""Presents one turn's rows of a conversation log as the entries that a person follows. No I/O."""
 
 from __future__ import annotations
 
@@ -27,19 +27,19 @@ from crewlet.common.redaction import known_secrets, redacted
 
 MAX_CHARS: Final = 100_000
 PAGE_CHARS: Final = 1_000_000
-PAGE_STEPS: Final = 500
+PAGE_ENTRIES: Final = 500
 
 CHANGES: Final = "changes"
-"""The tool of the step that names the commits and files of a program's turn."""
+"""The tool of the entry that names the commits and files of a program's turn."""
 
 CHECK: Final = "check"
-"""The tool of the step with the output of `workspace.check`."""
+"""The tool of the entry with the output of `workspace.check`."""
 
 
-class Step(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One step of a turn. A `call` has its arguments as `text`, and its `result` the same `call`.
+class Entry(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One entry of a turn. A `call` has its arguments as `text`, and its `result` the same `call`.
 
-    `status` is known if the call writes or has failed. Steps of one row share its `position`.
+    `status` is known if the call writes or has failed. Entries of one row share its `position`.
     A command with an `exit_code` has failed. An `answer` has the node's line as `work`."""
 
     position: int
@@ -53,9 +53,11 @@ class Step(Struct, frozen=True, kw_only=True, omit_defaults=True):
     work_failed: bool = False
 
 
-def steps_of(rows: Iterable[tuple[int, Row]], turn_id: str, events: Collection[str]) -> list[Step]:
-    """The steps of all attempts. A replay has the `events` of the turn that it continues."""
-    steps: list[Step] = []
+def entries_of(
+    rows: Iterable[tuple[int, Row]], turn_id: str, events: Collection[str]
+) -> list[Entry]:
+    """The entries of all attempts. A replay has the `events` of the turn that it continues."""
+    entries: list[Entry] = []
     own_calls: set[str] = set()
     calls = _Calls()
     is_own = False
@@ -66,38 +68,38 @@ def steps_of(rows: Iterable[tuple[int, Row]], turn_id: str, events: Collection[s
                 is_own = False
             case Events():
                 is_own = row.turn_id == turn_id or any(id in events for id in row.ids)
-        found = list(calls.steps(position, row))
+        found = list(calls.entries(position, row))
         # A call that waited for an approval may get its result in a later turn.
         if found and (is_own or found[0].call in own_calls):
             own_calls.update(one.call for one in found if one.call)
             if found[0].kind == "answer":
-                _drop_repetition(steps, found[0].text)
-            steps += found
+                _drop_repetition(entries, found[0].text)
+            entries += found
         is_own = is_own and not isinstance(row, End)
-    return steps
+    return entries
 
 
-def _drop_repetition(steps: list[Step], answer: str) -> None:
+def _drop_repetition(entries: list[Entry], answer: str) -> None:
     """The answer is usually the last text."""
-    last = next((one for one in reversed(steps) if one.tool not in (CHANGES, CHECK)), None)
+    last = next((one for one in reversed(entries) if one.tool not in (CHANGES, CHECK)), None)
     if last is not None and (last.kind, last.text) == ("text", answer):
-        steps.remove(last)
+        entries.remove(last)
 
 
-def page_of(steps: Iterable[Step], after: int) -> tuple[list[Step], bool]:
-    """The steps of whole rows after this position, without secrets, and whether more follow."""
+def page_of(entries: Iterable[Entry], after: int) -> tuple[list[Entry], bool]:
+    """The entries of whole rows after this position, without secrets, and whether more follow."""
     # Arguments are JSON, in which a secret may be escaped.
     known = known_secrets()
     secrets = {*known, *(json.dumps(one)[1:-1] for one in known)}
     longest_first = sorted(secrets, key=len, reverse=True)
-    page: list[Step] = []
+    page: list[Entry] = []
     chars = 0
-    for step in (one for one in steps if one.position > after):
-        is_full = chars >= PAGE_CHARS or len(page) >= PAGE_STEPS
-        if is_full and step.position > page[-1].position:
+    for entry in (one for one in entries if one.position > after):
+        is_full = chars >= PAGE_CHARS or len(page) >= PAGE_ENTRIES
+        if is_full and entry.position > page[-1].position:
             return page, True
-        text = shortened(redacted(step.text, longest_first), MAX_CHARS)
-        page.append(structs.replace(step, text=text))
+        text = shortened(redacted(entry.text, longest_first), MAX_CHARS)
+        page.append(structs.replace(entry, text=text))
         chars += len(text)
     return page, False
 
@@ -106,16 +108,16 @@ class _Calls:
     """Joins the two records of a model's write: its messages, and `begun` with `result`."""
 
     def __init__(self) -> None:
-        self._open: dict[str, Step] = {}
-        self._begun: dict[int, Step] = {}
+        self._open: dict[str, Entry] = {}
+        self._begun: dict[int, Entry] = {}
         self._statuses: dict[str, Status] = {}
         self._exit_codes: dict[str, int] = {}
-        self._of_program: dict[str, Step] = {}
+        self._of_program: dict[str, Entry] = {}
 
-    def steps(self, position: int, row: Row) -> Iterator[Step]:
+    def entries(self, position: int, row: Row) -> Iterator[Entry]:
         match row:
             case Events():
-                yield Step(position=position, kind="input", text=row.text)
+                yield Entry(position=position, kind="input", text=row.text)
             case Said():
                 yield from self._message(position, row.message)
             case Begun():
@@ -128,7 +130,7 @@ class _Calls:
             case Output():
                 yield from self._output(position, row)
             case End() if row.answer:
-                yield Step(
+                yield Entry(
                     position=position,
                     kind="answer",
                     text=row.answer,
@@ -136,16 +138,16 @@ class _Calls:
                     work_failed=row.work_failed,
                 )
 
-    def _output(self, position: int, row: Output) -> Iterator[Step]:
+    def _output(self, position: int, row: Output) -> Iterator[Entry]:
         if row.kind == "call":
             self._of_program[row.call] = _call(position, 0, row.tool, row.text)
             yield self._of_program[row.call]
         elif row.kind != "result":
-            yield Step(position=position, kind=row.kind, text=row.text)
+            yield Entry(position=position, kind=row.kind, text=row.text)
         elif (call := self._of_program.pop(row.call, None)) is not None:
             yield structs.replace(self._result(position, call, row.text), status=row.status)
 
-    def _begin(self, position: int, row: Begun) -> Iterator[Step]:
+    def _begin(self, position: int, row: Begun) -> Iterator[Entry]:
         waiting = (one for one in self._open.values() if one.call not in self._statuses)
         call = next((one for one in waiting if one.tool == row.tool), None)
         if call is None:
@@ -153,11 +155,11 @@ class _Calls:
             yield call
         self._begun[position] = call
 
-    def _message(self, position: int, message: Message) -> Iterator[Step]:
+    def _message(self, position: int, message: Message) -> Iterator[Entry]:
         match message.get("role"):
             case "assistant":
                 if text := text_of(message):
-                    yield Step(position=position, kind="text", text=text)
+                    yield Entry(position=position, kind="text", text=text)
                 self._open = {
                     one.id: _call(position, index, one.name, one.arguments)
                     for index, one in enumerate(calls_of(message))
@@ -169,9 +171,9 @@ class _Calls:
                     self._statuses.setdefault(call.call, "failed")
                 yield self._result(position, call, str(message["content"]))
             case "user" if mark_of(message).kind == "note":
-                yield Step(position=position, kind="note", text=str(message["content"]))
+                yield Entry(position=position, kind="note", text=str(message["content"]))
 
-    def _result(self, position: int, call: Step, text: str) -> Step:
+    def _result(self, position: int, call: Entry, text: str) -> Entry:
         status = self._statuses.get(call.call)
         code = self._exit_codes.get(call.call, 0)
         return structs.replace(
@@ -179,7 +181,7 @@ class _Calls:
         )
 
 
-def _call(position: int, index: int, tool: str, arguments: str) -> Step:
+def _call(position: int, index: int, tool: str, arguments: str) -> Entry:
     """Some servers give the calls of every answer the same ids, so a call gets its own."""
     id = f"{position}.{index}"
-    return Step(position=position, kind="call", text=arguments, tool=tool, call=id)
+    return Entry(position=position, kind="call", text=arguments, tool=tool, call=id)
