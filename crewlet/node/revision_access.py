@@ -1,4 +1,4 @@
-"""Gives features the revisions of the company. `features.feature.Revisions` describes it."""
+"""Gives features the revisions of the company, as `framework.feature.Revisions` describes."""
 
 from __future__ import annotations
 

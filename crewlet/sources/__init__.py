@@ -2,6 +2,10 @@
 
 The web edge verifies a delivery (else 401), decodes it (else 400) and publishes its bytes. The
 router then calls `parse` on them. All functions are pure, and header lookup ignores case.
+
+Each vendor has a folder, and `generic/` serves any other sender of JSON. `source` is their base
+class, `notification` their result, and `registry` finds them by name. The other top-level modules
+are helpers. Of other packages, it may import only `common`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
 """Finds settings that would get in an agent's way, for `check` and `doctor`.
 
-Of `agents`, it may import `calls`, `processes` and the files beside it.
+From `crewlet.agents` it may import only `calls/`, `processes/` and the top-level modules.
 """

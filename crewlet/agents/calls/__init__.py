@@ -1,4 +1,5 @@
-"""The tools that a model is offered, whether a call is made, and what it returns.
+"""Tool calls: which tools a model is offered, whether a call is made, and what it returns.
 
-Of `agents`, it may import `conversation`, `models`, `trust` and the files beside it.
+From `crewlet.agents` it may import only `conversation/`, `models/`, `trust/` and the top-level
+modules.
 """

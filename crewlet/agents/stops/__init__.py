@@ -1,5 +1,5 @@
-"""Decides when a turn has to end, and when a failed one is not tried again.
+"""Decides when a turn has to end early, and when a failed turn is not tried again.
 
-Of `agents`, it may import `conversation`, `processes`, `trust`, `workspaces` and the files beside
-it.
+From `crewlet.agents` it may import only `conversation/`, `processes/`, `trust/`, `workspaces/` and
+the top-level modules.
 """

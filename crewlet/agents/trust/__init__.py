@@ -1,4 +1,6 @@
-"""Decides whose words a turn has read, and which tools it loses for an outsider's.
+"""Finds out whether a turn has read an outsider's text, and withholds tools if so.
 
-It imports nothing else of `agents`.
+An outsider is anyone but a seat, a schedule or an operator of the company.
+
+It may import nothing else from `crewlet.agents`.
 """

@@ -1,4 +1,4 @@
 """What the commands share: options, the client of a node, output and exit codes.
 
-It imports nothing else of `cli`.
+It may import nothing else from `crewlet.cli`.
 """

@@ -1,4 +1,4 @@
 """Commands for the nodes of a fleet, its revisions and what it stores.
 
-Of `cli`, it may import `common`.
+From `crewlet.cli` it may import only `common/`.
 """

@@ -1,4 +1,4 @@
 """Commands for what a company keeps: pages, lessons, skills, artifacts and tables.
 
-Of `cli`, it may import `common`.
+From `crewlet.cli` it may import only `common/`.
 """

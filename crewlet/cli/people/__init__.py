@@ -1,4 +1,4 @@
 """Commands for people and their logins.
 
-Of `cli`, it may import `common`.
+From `crewlet.cli` it may import only `common/`.
 """

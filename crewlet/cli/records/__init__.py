@@ -1,4 +1,4 @@
 """Commands that show what has happened and what it cost.
 
-Of `cli`, it may import `common` and `tasks`.
+From `crewlet.cli` it may import only `common/` and `tasks/`.
 """

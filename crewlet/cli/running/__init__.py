@@ -1,4 +1,4 @@
-"""Commands that start a node or keep it running: `up`, `service` and `demo`.
+"""Commands that start a node or keep it running: `up`, `reload`, `service` and `demo`.
 
-Of `cli`, it may import `common`.
+From `crewlet.cli` it may import only `common/`.
 """

@@ -1,4 +1,4 @@
 """Commands for a seat, its tools and its checkouts.
 
-Of `cli`, it may import `common`.
+From `crewlet.cli` it may import only `common/`.
 """

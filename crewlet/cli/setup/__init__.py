@@ -1,4 +1,4 @@
 """Commands that set a company up and check it: `init`, `check`, `doctor`, `secret` and `schema`.
 
-Of `cli`, it may import `common`.
+From `crewlet.cli` it may import only `common/`.
 """

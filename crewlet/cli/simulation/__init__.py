@@ -1,4 +1,4 @@
 """`crewlet simulate`: runs a fleet with seeded faults, in virtual time.
 
-Of `cli`, it may import `common`.
+From `crewlet.cli` it may import only `common/`.
 """

@@ -1,4 +1,4 @@
 """Commands that give a seat a task and follow it: `send`, `chat`, `task`, `run` and `dlq`.
 
-Of `cli`, it may import `common`.
+From `crewlet.cli` it may import only `common/`.
 """

@@ -1,4 +1,4 @@
 """`crewlet work`: the tracker's items and their code.
 
-Of `cli`, it may import `common` and `knowledge`.
+From `crewlet.cli` it may import only `common/` and `knowledge/`.
 """

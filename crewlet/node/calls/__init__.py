@@ -1,4 +1,4 @@
-"""The calls with which a host waits for a task: `Node.request` and its stream.
+"""`Node.request` and `Node.stream`, with which a Python program waits for a task's answer.
 
-Of `node`, it may import `tasks` and the files beside it.
+From `crewlet.node` it may import only `tasks/` and the top-level modules.
 """

@@ -1,4 +1,4 @@
 """`crewlet up` in a terminal: its start, its greeting and its output.
 
-Of `node`, it may import `process`, `revisions` and the files beside it.
+From `crewlet.node` it may import only `process/`, `revisions/` and the top-level modules.
 """

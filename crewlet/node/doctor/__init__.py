@@ -1,4 +1,4 @@
-"""What `crewlet doctor` tries without a node.
+"""The checks of `crewlet doctor` that need no running node.
 
-It imports nothing else of `node`.
+It may import nothing else from `crewlet.node`.
 """

@@ -1,4 +1,4 @@
 """What only a node that owns its process needs: its event loop, output and child processes.
 
-Of `node`, it may import the files beside it.
+From `crewlet.node` it may import only the top-level modules.
 """

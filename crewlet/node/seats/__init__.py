@@ -1,4 +1,4 @@
 """The seats of a node: how they are built, paused and retired.
 
-Of `node`, it may import `revisions` and the files beside it.
+From `crewlet.node` it may import only `revisions/` and the top-level modules.
 """

@@ -1,4 +1,4 @@
 """What a node serves to the dashboard: the API and the live stream.
 
-Of `node`, it may import `seats`, `verbs`, `webhooks` and the files beside it.
+From `crewlet.node` it may import only `seats/`, `verbs/`, `webhooks/` and the top-level modules.
 """

@@ -1,4 +1,4 @@
 """Opens a node's event store and state logs, and serves them to other nodes.
 
-Of `node`, it may import the files beside it.
+From `crewlet.node` it may import only the top-level modules.
 """

@@ -1,4 +1,4 @@
 """The ports of a node, and the webhooks and chat messages that arrive there.
 
-It imports nothing else of `node`.
+It may import nothing else from `crewlet.node`.
 """

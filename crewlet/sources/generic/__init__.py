@@ -1,4 +1,4 @@
 """JSON from any sender, read by a rule of the company file.
 
-Of `sources`, it may import the files beside it.
+From `crewlet.sources` it may import only the top-level modules.
 """

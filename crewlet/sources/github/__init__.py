@@ -1,4 +1,4 @@
 """The webhooks of GitHub, Gitea and Forgejo.
 
-Of `sources`, it may import `gitlab` and the files beside it.
+From `crewlet.sources` it may import only `gitlab/` and the top-level modules.
 """

@@ -1,4 +1,4 @@
 """The webhooks and posts of Mattermost.
 
-Of `sources`, it may import the files beside it.
+From `crewlet.sources` it may import only the top-level modules.
 """

@@ -1,4 +1,4 @@
 """The events and forms of Slack.
 
-Of `sources`, it may import the files beside it.
+From `crewlet.sources` it may import only the top-level modules.
 """

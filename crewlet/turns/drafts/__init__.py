@@ -1,4 +1,4 @@
-"""The words that running turns have written so far.
+"""Keeps the text that running turns have written so far, for callers who stream it.
 
-It imports nothing else of `turns`.
+It may import nothing else from `crewlet.turns`.
 """

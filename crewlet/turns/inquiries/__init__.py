@@ -1,4 +1,6 @@
-"""A seat's open questions to colleagues, and the callers who wait for the answer.
+"""Lets a task's caller wait for the final answer while the seat asks its colleagues.
 
-Of `turns`, it may import `contract`, `ledger`, `runs` and the files beside it.
+An inquiry is the record of those questions and of the callers who wait.
+
+From `crewlet.turns` it may import only `contract/`, `ledger/`, `runs/` and the top-level modules.
 """

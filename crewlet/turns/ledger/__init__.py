@@ -1,4 +1,4 @@
 """The completion ledger, which keeps a finished turn from running again.
 
-It imports nothing else of `turns`.
+It may import nothing else from `crewlet.turns`.
 """

@@ -1,4 +1,4 @@
-"""Reads the messages of a turn, and merges them into one trigger.
+"""Reads the messages of a turn, and merges them into the one input that its handler gets.
 
-Of `turns`, it may import `contract` and `ledger`.
+From `crewlet.turns` it may import only `contract/` and `ledger/`.
 """

@@ -1,4 +1,4 @@
-"""Notes from people to a running turn.
+"""Carries a person's note to a turn that is already running (`crewlet seat tell`).
 
-Of `turns`, it may import `contract`.
+From `crewlet.turns` it may import only `contract/`.
 """

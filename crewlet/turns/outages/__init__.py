@@ -1,4 +1,4 @@
-"""Holds seats while their provider fails, and tells that from one bad message.
+"""Holds seats while their model provider is down, and tells an outage from one bad message.
 
-Of `turns`, it may import `contract`, `pacing` and the files beside it.
+From `crewlet.turns` it may import only `contract/`, `pacing/` and the top-level modules.
 """

@@ -1,5 +1,5 @@
-"""Settles a turn that has ended, and records it.
+"""Records a turn that has ended, and tells the broker what becomes of its messages.
 
-Of `turns`, it may import `contract`, `inquiries`, `ledger`, `messages`, `runs` and the files beside
-it.
+From `crewlet.turns` it may import only `contract/`, `inquiries/`, `ledger/`, `messages/`, `runs/`
+and the top-level modules.
 """

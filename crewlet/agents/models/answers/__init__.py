@@ -1,4 +1,4 @@
 """Reads a model's answer: its pieces, its thinking, and whether it is whole.
 
-Of `models`, it may import the files beside it.
+From `crewlet.agents.models` it may import only the top-level modules.
 """

@@ -1,4 +1,4 @@
 """Keeps a branch in step with its base and with the work that it waits for.
 
-Of `workspaces`, it may import the files beside it.
+From `crewlet.agents.workspaces` it may import only the top-level modules.
 """

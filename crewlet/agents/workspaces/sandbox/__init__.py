@@ -1,4 +1,4 @@
 """Confines the processes of a turn, and gives them the user's toolchains and mirrors.
 
-Of `workspaces`, it may import the files beside it.
+From `crewlet.agents.workspaces` it may import only the top-level modules.
 """

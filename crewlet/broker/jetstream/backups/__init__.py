@@ -1,4 +1,4 @@
 """Copies the streams of a fleet, and puts them back.
 
-Of `jetstream`, it may import `state_logs`, `wire` and the files beside it.
+From `crewlet.broker.jetstream` it may import only `state_logs/`, `wire/` and the top-level modules.
 """

@@ -1,4 +1,4 @@
-"""The mailboxes of seats, which share one stream.
+"""Keeps the mailboxes of all seats in one JetStream stream.
 
-Of `jetstream`, it may import `wire` and the files beside it.
+From `crewlet.broker.jetstream` it may import only `wire/` and the top-level modules.
 """

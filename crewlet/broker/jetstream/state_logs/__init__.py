@@ -1,4 +1,4 @@
 """State logs on JetStream.
 
-Of `jetstream`, it may import `wire` and the files beside it.
+From `crewlet.broker.jetstream` it may import only `wire/` and the top-level modules.
 """

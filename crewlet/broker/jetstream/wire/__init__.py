@@ -1,4 +1,4 @@
 """One connection to a NATS server, and JetStream's requests on it.
 
-Of `jetstream`, it may import the files beside it.
+From `crewlet.broker.jetstream` it may import only the top-level modules.
 """

@@ -1,4 +1,4 @@
 """Turns an answer's Markdown into the text of a vendor's posts.
 
-It imports nothing else of `outbound`.
+It may import nothing else from `crewlet.features.outbound`.
 """

@@ -1,4 +1,4 @@
-"""The verbs for one seat.
+"""The admin commands (verbs) about one seat, such as `why`, its prompt and its tools.
 
-Of `verbs`, it may import the files beside it.
+From `crewlet.node.verbs` it may import only the top-level modules.
 """

@@ -1,4 +1,4 @@
-"""Reads and writes through the copies of other nodes.
+"""Lets a node without a copy of a log read and write through a node that holds one.
 
-Of `statelog`, it may import the files beside it.
+From `crewlet.storage.statelog` it may import only the top-level modules.
 """

@@ -1,4 +1,4 @@
 """The SQLite database of one copy, and the thread that writes it.
 
-Of `statelog`, it may import the files beside it.
+From `crewlet.storage.statelog` it may import only the top-level modules.
 """

@@ -1,4 +1,4 @@
 """Turns the issues of a repository into items, and copies what people write there.
 
-Of `forge`, it may import `vendors` and the files beside it.
+From `crewlet.features.landing.forge` it may import only `vendors/` and the top-level modules.
 """

@@ -1,4 +1,5 @@
 """Opens the pull request of checked work, and follows it to its merge.
 
-Of `forge`, it may import `intake`, `vendors` and the files beside it.
+From `crewlet.features.landing.forge` it may import only `intake/`, `vendors/` and the top-level
+modules.
 """

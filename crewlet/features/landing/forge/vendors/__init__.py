@@ -1,4 +1,4 @@
 """The calls to GitHub and Gitea, and what their answers mean.
 
-It imports nothing else of `forge`.
+It may import nothing else from `crewlet.features.landing.forge`.
 """

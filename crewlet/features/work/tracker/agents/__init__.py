@@ -1,4 +1,4 @@
 """What a model that works on an item is told and offered.
 
-Of `tracker`, it may import `reads` and the files beside it.
+From `crewlet.features.work.tracker` it may import only `reads/` and the top-level modules.
 """

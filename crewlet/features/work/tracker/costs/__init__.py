@@ -1,4 +1,5 @@
-"""What the turns on an item have cost.
+"""Adds the cost of each turn to its item, also if the turn's node was killed.
 
-Of `tracker`, it may import `reads`, `writes` and the files beside it.
+From `crewlet.features.work.tracker` it may import only `reads/`, `writes/` and the top-level
+modules.
 """

@@ -1,4 +1,4 @@
-"""The tracker's reads.
+"""The queries that list items, and that read one item with its history and links.
 
-Of `tracker`, it may import the files beside it.
+From `crewlet.features.work.tracker` it may import only the top-level modules.
 """

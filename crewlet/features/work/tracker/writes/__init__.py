@@ -1,4 +1,4 @@
 """The tracker's writes: from checked arguments to a record, and from a record to rows.
 
-Of `tracker`, it may import the files beside it.
+From `crewlet.features.work.tracker` it may import only the top-level modules.
 """
