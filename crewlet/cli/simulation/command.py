@@ -211,16 +211,14 @@ def _company(file: Path, seeds: range, minutes: float, out: Output) -> int:
 
 
 def _state_log(seeds: range, profile: Any, jobs: int, trace: Path | None, out: Output) -> int:
-    from crewlet.cli.simulation import statelog as simulate_statelog
+    from crewlet.cli.simulation import statelog
 
     if _is_given("minutes"):
         raise click.UsageError(f"a seed of {profile} has a fixed length; leave out --minutes")
     text = "seeds, {task.fields[broken]} broken"
     with simulated.stoppable() as stop, _progress(len(seeds), text) as step:
-        summary = simulate_statelog.run(
-            seeds, profile, jobs=jobs, trace=trace, stop=stop, step=step
-        )
-    simulate_statelog.show(summary, out)
+        summary = statelog.run(seeds, profile, jobs=jobs, trace=trace, stop=stop, step=step)
+    statelog.show(summary, out)
     if stop.asked and not summary.violations:
         click.echo(f"crewlet: stopped after {simulated.counted(summary.seeds, 'seed')}", err=True)
         return INTERRUPTED

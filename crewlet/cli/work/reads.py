@@ -17,7 +17,7 @@ from crewlet.cli.common.remote_command import group
 from crewlet.cli.common.state import Json, StateCall, read_options
 from crewlet.cli.common.table import columns_of
 from crewlet.cli.common.web import open_page, web_option
-from crewlet.cli.work import writes as work_write
+from crewlet.cli.work import writes
 from crewlet.cli.work.code import branches_of, diff, verdict_on
 from crewlet.cli.work.text import change_text, item_text
 from crewlet.cli.work.writes import STATES, examples, given
@@ -179,7 +179,7 @@ def projects(call: StateCall, out: Output) -> None:
     out.rows(map(encode, call("work.projects")["projects"]), PROJECTS)
 
 
-_COMMANDS: Final = (ls, show, diff, *work_write.EDITING, history, load, projects, work_write.purge)
+_COMMANDS: Final = (ls, show, diff, *writes.EDITING, history, load, projects, writes.purge)
 
 _ALSO: Final = "`create`, `view` and `edit` are other names of `new`, `show` and `set`."
 

@@ -38,7 +38,7 @@ from crewlet.company.sections.models import ModelSpec
 from crewlet.company.sections.program import PACKAGES
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
-from crewlet.node.doctor import connections as doctor_connections
+from crewlet.node.doctor import connections
 
 WAIT_S: Final = 60.0
 PROBE_TOKENS: Final = 256
@@ -70,7 +70,7 @@ async def findings(
     redaction.register(use_env_file(company, folder))
     for found in (*await _env_file(folder), *_programs(company, folder), *_sandbox(company)):
         yield found
-    for line in doctor_connections.ignored_urls(company, folder):
+    for line in connections.ignored_urls(company, folder):
         yield Finding(*line)
     specs = sorted(company.workspaces.values(), key=must_push)  # the last of equal ones counts
     repos = {(one.repo, one.token, one.base): one for one in specs}
@@ -86,7 +86,7 @@ async def findings(
         yield await task
     for found in _mirrors(company):
         yield found
-    for line in doctor_connections.network_settings(folder):
+    for line in connections.network_settings(folder):
         yield Finding(*line)
 
 

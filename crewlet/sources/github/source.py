@@ -11,9 +11,7 @@ from crewlet.sources.body import header
 from crewlet.sources.compose import UNKNOWN, bounded, each_once, kind_of, refused
 from crewlet.sources.event_facts import with_facts
 from crewlet.sources.fields import Payload
-from crewlet.sources.github import acts as github_acts
-from crewlet.sources.github import rules as github_rules
-from crewlet.sources.github import text as github_text
+from crewlet.sources.github import acts, rules, text
 from crewlet.sources.mentions import Names
 from crewlet.sources.notification import Notification, Parsed, Verdict
 from crewlet.sources.signatures import signed
@@ -23,7 +21,7 @@ _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,63}")
 _BOT: Final = "[bot]"
 
 _CONTEXT: Final = ("repository", "organization", "enterprise", "installation", "sender")
-_OF_THREAD: Final = (*_CONTEXT, *github_rules.THREADS.values(), "comment", "review", "label")
+_OF_THREAD: Final = (*_CONTEXT, *rules.THREADS.values(), "comment", "review", "label")
 """The parts of a payload that give no side fields: the body and the metadata cover them."""
 
 
@@ -75,9 +73,9 @@ class GitHub(Source):
             return [refused(self.name, event, detail)]
         event, payload = self.translated(event, payload)
         action = _action(payload)
-        payload = github_rules.with_subject(event, action, payload)
-        named = github_rules.identities(event, payload)
-        if not named and event in (*github_rules.THREADS, github_rules.COMMIT_COMMENT):
+        payload = rules.with_subject(event, action, payload)
+        named = rules.identities(event, payload)
+        if not named and event in (*rules.THREADS, rules.COMMIT_COMMENT):
             detail = "the payload does not name its conversation"
             return [refused(self.name, _type(event, action), detail)]
         return [_notification(self, event, action, payload, key) for key in named or ("",)]
@@ -87,14 +85,14 @@ def _notification(
     source: GitHub, event: str, action: str, payload: Payload, identity: str
 ) -> Notification:
     sender = fields.name(payload, "sender", "login") or UNKNOWN
-    addressed = github_rules.addressed(event, action, payload, source.mention_syntax())
-    redundant = github_acts.is_redundant(event, action, payload, wraps=source.sends_line_comments)
+    addressed = rules.addressed(event, action, payload, source.mention_syntax())
+    redundant = acts.is_redundant(event, action, payload, wraps=source.sends_line_comments)
     # A repetition may arrive first. It must not wake the other assignees as mere followers.
-    repeats = redundant or github_acts.repeats_opening(event, action, payload)
+    repeats = redundant or acts.repeats_opening(event, action, payload)
     others = tuple(login for login in addressed if login.casefold() != sender.casefold())
     key = f"{source.name}:{identity}" if identity else ""
-    metadata = github_text.metadata(event, action, payload)
-    if event in github_rules.RUNS and identity:
+    metadata = text.metadata(event, action, payload)
+    if event in rules.RUNS and identity:
         metadata["number"] = int(identity.rpartition("#")[2])
     verdict = "nothing" if redundant else _verdict(event, action, others, key)
     found = Notification(
@@ -105,25 +103,25 @@ def _notification(
         conversation_identity=key,
         sender=sender,
         addressed=() if redundant else others,
-        subject=github_text.subject(event, payload, metadata),
-        body=github_text.body(event, action, payload, metadata),
-        lead=github_text.lead(event, action, metadata),
-        occurrence=github_acts.occurrence(event, action, payload, key),
+        subject=text.subject(event, payload, metadata),
+        body=text.body(event, action, payload, metadata),
+        lead=text.lead(event, action, metadata),
+        occurrence=acts.occurrence(event, action, payload, key),
         metadata=metadata,
-        involved=() if repeats else each_once(github_rules.involved(event, payload)),
+        involved=() if repeats else each_once(rules.involved(event, payload)),
         sender_follows=verdict != "nothing",
         previous_identity=metadata.get("moved_from", ""),
-        description=bounded(fields.text(payload, github_rules.THREADS.get(event, ""), "body")),
+        description=bounded(fields.text(payload, rules.THREADS.get(event, ""), "body")),
     )
-    if github_text.says_all(event, action):
+    if text.says_all(event, action):
         return found
-    return with_facts(found, payload, _OF_THREAD if event in github_rules.THREADS else _CONTEXT)
+    return with_facts(found, payload, _OF_THREAD if event in rules.THREADS else _CONTEXT)
 
 
 def _verdict(event: str, action: str, others: tuple[str, ...], key: str) -> Verdict:
     if others:
         return "wake"
-    return "follow" if key and github_rules.followed(event, action) else "nothing"
+    return "follow" if key and rules.followed(event, action) else "nothing"
 
 
 def _action(payload: Payload) -> str:

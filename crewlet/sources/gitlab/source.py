@@ -10,8 +10,7 @@ from crewlet.sources.body import RECEIVED, header
 from crewlet.sources.compose import VendorReading, compose, kind_of, refused
 from crewlet.sources.event_facts import with_facts
 from crewlet.sources.fields import MAX_TEXT, first
-from crewlet.sources.gitlab import rules
-from crewlet.sources.gitlab import text as gitlab_text
+from crewlet.sources.gitlab import rules, text
 from crewlet.sources.notification import Parsed
 from crewlet.sources.signatures import is_token, signed_standard
 from crewlet.sources.source import Source
@@ -71,18 +70,18 @@ class GitLab(Source):
         identity = rules.identity(payload)
         if not identity and kind in (*rules.ITEMS, "note"):
             return [refused(self.name, event_type, "the payload does not name its conversation")]
-        facts = gitlab_text.metadata(header(headers, "X-Gitlab-Event")[:MAX_TEXT], payload)
+        facts = text.metadata(header(headers, "X-Gitlab-Event")[:MAX_TEXT], payload)
         read = VendorReading(
             event_type=event_type,
             identity=identity,
             sender=rules.sender(payload),
             addressed=tuple(rules.addressed(payload)),
             notify_followers=rules.followed(payload),
-            superseded=gitlab_text.superseded(payload),
-            occurrence=gitlab_text.occurrence(payload),
-            subject=gitlab_text.subject(payload, facts),
-            body=gitlab_text.body(payload, facts),
-            happening=gitlab_text.happening(facts),
+            superseded=text.superseded(payload),
+            occurrence=text.occurrence(payload),
+            subject=text.subject(payload, facts),
+            body=text.body(payload, facts),
+            happening=text.happening(facts),
             description=fields.text(rules.about(payload)[1], "description"),
             metadata=facts,
             involved=tuple(rules.involved(payload)),

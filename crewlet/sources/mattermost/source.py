@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from crewlet.sources import fields
 from crewlet.sources.body import Unreadable, decode, decode_form, header, is_form
-from crewlet.sources.mattermost import posts as mattermost_posts
+from crewlet.sources.mattermost import posts
 from crewlet.sources.mattermost.posts import PostReading
 from crewlet.sources.notification import Notification, Parsed, Reply, Skip, Verdict
 from crewlet.sources.signatures import is_token, without_tokens
@@ -53,12 +53,12 @@ class Mattermost(Source):
 
     def payload_key(self, headers: Mapping[str, str], payload: object) -> str:
         """Return the post id. A frame and a webhook share it, so a post wakes a seat once."""
-        if fields.text(payload, "event") == mattermost_posts.POSTED:
-            post, _ = mattermost_posts.inner(fields.obj(payload, "data"), "post")
-            return mattermost_posts.identifier(post, "id")
+        if fields.text(payload, "event") == posts.POSTED:
+            post, _ = posts.inner(fields.obj(payload, "data"), "post")
+            return posts.identifier(post, "id")
         return fields.first(
             (
-                mattermost_posts.identifier(payload, "post_id"),
+                posts.identifier(payload, "post_id"),
                 fields.name(payload, "trigger_id"),
             )
         )
@@ -69,7 +69,7 @@ class Mattermost(Source):
 
     def reply(self, payload: object) -> Reply | None:
         """Answer a slash command with `200 {}`. Mattermost shows any other status as an error."""
-        is_command = isinstance(payload, dict) and mattermost_posts.is_command(payload)
+        is_command = isinstance(payload, dict) and posts.is_command(payload)
         return Reply({}) if is_command else None
 
     def published(self, body: bytes) -> bytes:
@@ -84,12 +84,12 @@ class Mattermost(Source):
         if "event" in payload and not _EVENT.fullmatch(event):
             return [_refused("", "the frame does not name its event")]
         if event:
-            return _read(event, mattermost_posts.of_frame(payload))
+            return _read(event, posts.of_frame(payload))
         if not {"channel_id", "user_id", "post_id"} & payload.keys():
             return [_refused("", "this is neither a frame nor an outgoing webhook")]
-        command = mattermost_posts.is_command(payload)
-        name = mattermost_posts.COMMAND if command else mattermost_posts.OUTGOING
-        return _read(name, mattermost_posts.of_hook(payload))
+        command = posts.is_command(payload)
+        name = posts.COMMAND if command else posts.OUTGOING
+        return _read(name, posts.of_hook(payload))
 
 
 def _read(event: str, reading: PostReading) -> list[Parsed]:
@@ -98,7 +98,7 @@ def _read(event: str, reading: PostReading) -> list[Parsed]:
     if reading.fault:
         return [read, _refused(event, reading.fault)]
     keyless = reading.from_human and not reading.place.partition
-    if keyless and event != mattermost_posts.COMMAND:
+    if keyless and event != posts.COMMAND:
         return [read, _refused(event, "the post does not name its channel and id")]
     return [read]
 
@@ -120,7 +120,7 @@ def _notification(event: str, reading: PostReading) -> Notification:
         sender=reading.sender,
         addressed=reading.addressed,
         subject=f"{kind if from_human else happened} in {where}" if where else happened,
-        body=mattermost_posts.body_of(reading) or (f"{happened} in {where}" if where else happened),
+        body=posts.body_of(reading) or (f"{happened} in {where}" if where else happened),
         occurrence=f"mattermost:{reading.occurrence}" if reading.occurrence else "",
         metadata=facts,
         involved=reading.involved,
@@ -129,11 +129,11 @@ def _notification(event: str, reading: PostReading) -> Notification:
 
 
 def _verdict(event: str, reading: PostReading, partition: str) -> Verdict:
-    if event == mattermost_posts.COMMAND:
+    if event == posts.COMMAND:
         return "wake"
     if not reading.from_human or not partition:
         return "nothing"
-    if event == mattermost_posts.OUTGOING or reading.addressed:
+    if event == posts.OUTGOING or reading.addressed:
         return "wake"
     return "follow"
 

@@ -13,8 +13,7 @@ from crewlet.sources.fields import Payload
 from crewlet.sources.notification import Notification, Parsed, Reply, Skip, Verdict
 from crewlet.sources.signatures import signed, without_tokens
 from crewlet.sources.skip_reasons import PARSER_REFUSED
-from crewlet.sources.slack import actions as slack_actions
-from crewlet.sources.slack import events as slack_events
+from crewlet.sources.slack import actions, events
 from crewlet.sources.slack.events import SlackReading
 from crewlet.sources.source import Source, Unverified
 
@@ -48,7 +47,7 @@ class Slack(Source):
 
     name = "slack"
     contact = "slack_user_id"
-    kept = ("x-slack-retry-num", "x-slack-retry-reason", *slack_events.CONTEXT)
+    kept = ("x-slack-retry-num", "x-slack-retry-reason", *events.CONTEXT)
 
     def verify(self, headers: Mapping[str, str], body: bytes, secret: bytes) -> bool:
         """Check the signature of `v0:TIME:BODY`, and that TIME is within five minutes.
@@ -97,7 +96,7 @@ class Slack(Source):
         """Return one result. A message without a location yields a notification and a skip."""
         if not isinstance(payload, dict) or not payload:
             return [_refused("", "the payload is not a non-empty object")]
-        kind = fields.text(payload, "type") or slack_actions.form_type(payload)
+        kind = fields.text(payload, "type") or actions.form_type(payload)
         event = fields.obj(payload, "event")
         named = (fields.text(event, "type"), fields.text(event, "subtype")) if event else (kind, "")
         if kind == _CALLBACK and not event:
@@ -106,12 +105,12 @@ class Slack(Source):
             return [_refused("", "the payload does not name its type")]
         event_type = ".".join(part for part in named if _NAME.fullmatch(part))
         if kind == _CALLBACK:
-            return _event(event_type, slack_events.read(event, payload, headers), event)
+            return _event(event_type, events.read(event, payload, headers), event)
         return [_form(kind, payload)]
 
 
 def _event(event_type: str, reading: SlackReading, event: Payload) -> list[Parsed]:
-    subject, body = slack_events.said_in(reading)
+    subject, body = events.said_in(reading)
     read = _notification(event_type, reading, subject, body)
     if reading.from_human and not reading.place.partition:
         return [read, _refused(event_type, "the message does not name its channel and time")]
@@ -121,22 +120,22 @@ def _event(event_type: str, reading: SlackReading, event: Payload) -> list[Parse
 
 def _form(kind: str, payload: Payload) -> Notification:
     """Parse a payload that is not an event: a form, or a Slack notice about the connection."""
-    if kind == slack_actions.SLASH_COMMAND:
-        text = slack_actions.command_text(payload)
-        return _notification(kind, slack_actions.command(payload), text[: fields.MAX_TEXT], text)
-    if kind in (_CHALLENGE, _LIMITED, slack_actions.SSL_CHECK):
+    if kind == actions.SLASH_COMMAND:
+        text = actions.command_text(payload)
+        return _notification(kind, actions.command(payload), text[: fields.MAX_TEXT], text)
+    if kind in (_CHALLENGE, _LIMITED, actions.SSL_CHECK):
         return Notification(
             source=Slack.name,
             event_type=kind,
             verdict="nothing",
-            sender=slack_events.UNKNOWN,
+            sender=events.UNKNOWN,
             subject=kind.replace("_", " "),
             body=kind.replace("_", " "),
             metadata={"event": kind},
         )
-    text = slack_actions.action_text(payload)
-    reading = slack_actions.action(payload)
-    found = _notification(kind, reading, slack_events.subject(reading), text)
+    text = actions.action_text(payload)
+    reading = actions.action(payload)
+    found = _notification(kind, reading, events.subject(reading), text)
     entries = fields.obj(fields.obj(payload, "view") or payload, "state", "values")
     return with_facts(found, entries)
 
@@ -162,7 +161,7 @@ def _notification(event_type: str, reading: SlackReading, subject: str, body: st
 
 
 def _verdict(reading: SlackReading, event_type: str, partition: str) -> Verdict:
-    if event_type == slack_actions.SLASH_COMMAND:
+    if event_type == actions.SLASH_COMMAND:
         return "wake" if reading.addressed else "nothing"
     if not reading.from_human or not partition:
         return "nothing"
