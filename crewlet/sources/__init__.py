@@ -5,7 +5,7 @@ router then calls `parse` on them. All functions are pure, and header lookup ign
 
 Each vendor has a folder, and `generic/` serves any other sender of JSON. `source` is their base
 class, `notification` their result, and `registry` finds them by name. The other top-level modules
-are helpers. Of other packages, it may import only `common`.
+are helpers. Of other packages, it may import only `errors`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,26 @@
-"""Reads, cancels and times the tasks that have an id (docs/internals/adr/0037).
+"""Sends, reads, cancels and times tasks (docs/internals/adr/0037). Which row says what:
 
-`state` decides a task's state, and `service` answers callers on any node. The seat's owner decides
-cancels and expiries in `owner`, and `ending` records them. `timers` acts on the times in
-`crewlet.node.timer_rows`. `sweep` erases the rows of all work that is not among the `open_work`.
+| Row               | Module                   | What it says about a task                      |
+|-------------------|--------------------------|------------------------------------------------|
+| `TaskRow`         | `rows`                   | it exists; is delayed, cancelled or dead       |
+| `Timer`           | `node.timer_rows`        | when it is due, with its text; when it expires |
+| its message       | the seat's inbox         | it waits for a turn, or has one now            |
+| `Worked`, begun   | `turns.ledger`           | it has begun, so it can no longer expire       |
+| `Worked`          | `turns.ledger`           | its result; without one, its turn is suspended |
+| `Run`             | `turns.runs`             | it waits for a program, a worker or a person   |
+| `Inquiry`         | `turns.inquiries`        | it waits for a colleague's reply               |
+| `StepRow`         | `turns.durable.rows`     | the result of one `turn.step`                  |
+| `Cancel`          | `cancels`                | who cancelled it; its messages get no turn     |
+| its dead letter   | the broker               | it has failed for good, until a retry          |
+| `Retried`         | `rows`                   | it was retried, and where a listing shows it   |
+
+A task is a message that `send` or `request` gives to one seat. It is *named* if it has an id of its
+own, and only then has a `TaskRow`. A seat's *owner* is the node that runs the seat now. Only the
+owner knows whether a turn is running, because no row says so.
+
+`state` combines these facts into one state, and `service` answers callers on any node. `owner`
+decides cancels and expiries, and `ending` records them. `timers` releases delayed tasks. `sweep`
+erases the rows a week after a task's end.
+
+From `crewlet.node` it may import only `revisions/`, `webhooks/` and the top-level modules.
 """

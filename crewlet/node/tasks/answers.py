@@ -1,10 +1,12 @@
-"""`Answers` follows tasks to their end, with one listener for all callers of a node.
+"""Lets a caller wait for the answer to a task, as `Node.request` and `send --wait` do.
 
-The listener may miss an event, for example while the connection is down. So a caller that has heard
-nothing for REREAD_S, or that comes after the send, also reads what is stored.
+One listener hears the events of turns for all callers of a node. It may miss an event, for example
+while the connection is down. So a caller that has heard nothing for REREAD_S, or that comes after
+the send, also reads what is stored.
 
-The seat's owner publishes a task's events itself, and hears them all while it stays connected. A
-caller there stops reading, and rests until the node has lost its connection or the seat.
+The node that runs the seat publishes a task's events itself, and hears them all while it stays
+connected. A caller on that node therefore *rests*: it stops reading until the node has lost its
+connection or the seat. Without that, each waiting caller would poll the store.
 """
 
 from __future__ import annotations
@@ -30,6 +32,7 @@ from crewlet.turns.messages.cancelled import SAME_TASK
 from crewlet.turns.turn_events import inquiry_state
 
 REREAD_S: Final = 10.0
+"""How long a caller waits for an event before it reads what is stored."""
 RECENT: Final = 200
 """The newest stored events of each watched type that one read takes, for all waiters."""
 
@@ -44,6 +47,7 @@ REST_S: Final = 600.0
 """When a resting caller reads all the same, in case its task has ended without an event."""
 
 MAX_EXPECTED: Final = 128
+"""For how many sent tasks the node collects events before any caller waits for them."""
 
 Hearing: TypeAlias = tuple[int, int] | None
 """The epoch of this node's lease on a seat, and the number of its reconnects. While they stay the
@@ -85,7 +89,7 @@ class Waiter:
 
 
 class Answers:
-    """It subscribes at the first wait, so a node without one pays nothing."""
+    """The waiting callers of one node. It subscribes only when the first one comes."""
 
     def __init__(
         self, core: NodeCore, ledger: Ledger, own_epoch: Callable[[str], int | None]
@@ -208,6 +212,7 @@ class Answers:
                 del self._waiters[id]
 
     def _hear(self, topic: str, event: Event) -> None:
+        """Pass an event's progress to each caller whose task it is about."""
         for waiter in [one for id in ids_in(event) for one in self._waiters.get(id, ())]:
             if not waiter.is_before_task(event) and (row := waiter.tracker.progress(event)):
                 waiter.rows.put_nowait(row)
@@ -251,8 +256,11 @@ class Answers:
     # -- what is stored ---------------------------------------------------------------
 
     async def _catch_up(self, waiter: Waiter, left_s: float, *, with_events: bool) -> None:
-        """Read what the waiter may have missed. It rests if it has missed nothing since its last
-        read, and now has the stored events too, which tell it of earlier progress."""
+        """Read what the waiter may have missed, and let it rest if it can miss nothing more.
+
+        That needs a read since which the node has heard every event, and one read of the stored
+        events, which tell of earlier progress.
+        """
         named = is_named(waiter.event_id)
         was_resting = waiter in self._resting
         self._resting.pop(waiter, None)
@@ -303,7 +311,7 @@ class Answers:
             await self._read_inquiry(waiter, task.handle)
 
     async def _read_inquiry(self, waiter: Waiter, handle: str) -> None:
-        """The events of its turns may be lost, or too old to be read."""
+        """Read the seat's questions to colleagues, whose events may be lost or too old."""
         tracker = waiter.tracker
         for inquiry in await self._inquiries.of(handle, [waiter.event_id]):
             if inquiry.result is not None or inquiry.awaits != tracker.awaits:
@@ -313,9 +321,11 @@ class Answers:
                     self._index(waiter, id)
 
     async def _confirmed(self, waiter: Waiter, heard: Progress) -> Progress | None:
-        """Only the rows end a named task. They are written before the event.
+        """Return the task's stored end, or None if the event that was heard is not its end.
 
-        The event may be of a second turn, of an old failure, or of an earlier task with this id."""
+        The event may be of a second turn, of an old failure, or of an earlier task with this id. So
+        only the rows end a named task. They are written before the event.
+        """
         task = waiter.task
         known = None if task is None else final_row(task, waiter.worked)
         if known is not None and known.outcome == "ack":  # a failure may have been replayed since

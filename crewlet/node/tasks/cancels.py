@@ -1,7 +1,8 @@
-"""The stored cancels of one seat, as its owner has them under one lease.
+"""Stores which tasks of a seat are cancelled, and keeps a copy on the node that runs the seat.
 
-A cancel has a row for as long as a message of its task may come. The owner reads the rows once, so
-a turn pays for no read.
+A cancelled task's message stays in the inbox. The seat drops it on arrival, because it finds the
+cancel here. So a cancel keeps its row for as long as a message of its task may come. The node reads
+the rows once for each lease on the seat, so a turn pays for no read.
 """
 
 from __future__ import annotations
@@ -24,14 +25,14 @@ CANCELS: Final = Bucket("cancels", log=OWNERSHIP)
 
 
 KEPT: Final = timedelta(hours=1)
-"""Covers a send, a release or the end of a run that is still on its way to the inbox."""
+"""The least time for which a cancel is kept. A message may still be on its way to the inbox."""
 
 SAME_TASK: Final = timedelta(days=6)
-"""An id is free for a new task after seven days at the earliest."""
+"""Times less than this apart are of one task, because an id is free only after seven days."""
 
 
 class Cancel(Struct, frozen=True):
-    """`id` is the task's own id, and `by` the caller, if it has a name."""
+    """The request to cancel the task `id`. `by` is the caller, if it has a name."""
 
     id: str
     by: str
@@ -54,9 +55,10 @@ _TOMBSTONES: Final = ROWS.aged(24 * 3600.0)
 
 
 class SeatCancels:
-    """`rows` are by the ids of the tasks' events. Methods raise StoreUnavailable.
+    """The cancels of one seat, in `rows` by event id. Methods raise StoreUnavailable.
 
-    A removed seat has no owner. Any node acts for it, without a `lease`."""
+    A removed seat has no owner. Any node acts for it, without a `lease`.
+    """
 
     def __init__(self, store: Store, handle: str, lease: SeatLease | None) -> None:
         self.handle = handle

@@ -1,8 +1,9 @@
-"""The singleton that announces each dead letter: an event, a warning, and a task for a seat.
+"""Announces each dead letter with an event, a warning, and a task for `dead_letters.to`.
 
-It reads the stored dead letters and keeps a cursor in the store, so it also announces one whose
-node died right after storing it. Event ids derive from the dead letter, so a successor that repeats
-a step adds no second turn.
+A dead letter is a message that has failed for good. One node of the fleet runs this. It reads the
+stored dead letters and keeps a cursor in the store, so it also announces one whose node died right
+after storing it. Event ids derive from the dead letter, so a successor that announces it again
+starts no second turn.
 """
 
 from __future__ import annotations
@@ -37,13 +38,13 @@ from crewlet.turns.messages.constituent import whatever_of
 from crewlet.turns.settling.reflect_outbox import send_unsent
 
 POLL_S: Final = 60.0
-"""Covers a lost broadcast and a failed pass."""
+"""How often it looks without being woken, in case a broadcast was lost or a pass has failed."""
 
 REPLAYS_S: Final = 300.0
 """How often it looks for replays that were cut, which takes one read for each dead letter."""
 
 SETTLE_S: Final = 1.0
-"""The broadcast of a dead letter arrives before the dead letter can be read."""
+"""The wait after a broadcast, which arrives before its dead letter can be read."""
 
 NOTICE_TRACE: Final = "dead1e77"
 """The start of a notice's trace id. Everything that the notice causes inherits the trace, so its
@@ -53,7 +54,7 @@ log = structlog.get_logger(__name__)
 
 
 class DeadLetterAlarm:
-    """`run` is the singleton's task. It also finishes the replays that were cut."""
+    """Announces dead letters while `run` runs, and finishes replays that a crash interrupted."""
 
     def __init__(
         self, company: Callable[[], Company], broker: CompanyBroker, queue: Publisher, clock: Clock
@@ -140,7 +141,7 @@ class DeadLetterAlarm:
         await self._queue.publish(topics.event(event.type), event)
 
     async def _reflect(self, handle: str, dead: Event) -> None:
-        """A node can die after the last attempt has finished, and before it is reflected."""
+        """Send the reflection on a finished attempt, if its node died before it could."""
         store = self._broker.store
         for worked in (await Ledger(store).worked(handle, [dead.id])).values():
             await send_unsent(store, self._queue, handle, worked)
@@ -175,7 +176,7 @@ class DeadLetterAlarm:
 
 
 def _is_outsiders(letter: DeadLetter, company: Company) -> bool:
-    """A handler's error can quote the message, and the notice has that error."""
+    """Whether an outsider sent the message. The notice has its error, which may quote it."""
     dead = event_of(letter)
     if dead is None or not topics.handle_of(letter.mailbox.topic):
         return False

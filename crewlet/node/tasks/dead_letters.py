@@ -1,4 +1,9 @@
-"""Lists, shows and replays dead letters for operators."""
+"""Lists, shows and replays dead letters, for `crewlet dlq`.
+
+A dead letter is a message that has failed for good. A replay puts a copy back into its mailbox and
+then drops the letter. It first writes a row into the ledger of finished turns, so that a replay
+that a crash has *cut* (interrupted) is finished later, and never runs twice.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,9 @@
-"""`DraftReaders` reads the draft of a turn on any node.
+"""Streams the text that a running turn has written so far (its draft) to readers on any node.
 
-A reader on the seat's owner is woken by the write. Another node asks the owner, once for all its
-readers of that seat. The owner replies as soon as one of them has new text, or after ASK_EVERY_S.
-Each question has the readers' cursors, so the owner keeps nothing between two of them.
+The draft is only in the memory of the seat's owner, the node that runs the seat. A reader there is
+woken by the write. Another node asks the owner, once for all its readers of that seat. The owner
+replies as soon as one of them has new text, or after ASK_EVERY_S. Each question has the readers'
+cursors, so the owner keeps nothing between two of them.
 """
 
 from __future__ import annotations
@@ -76,7 +77,7 @@ class _Seat:
 
 
 class DraftReaders:
-    """`owner_of` returns the node of a seat, or None if it has none."""
+    """The readers of one node. `owner_of` returns the node of a seat, or None if it has none."""
 
     def __init__(self, core: NodeCore, owner_of: Callable[[str], str | None]) -> None:
         self._core = core

@@ -1,6 +1,8 @@
-"""Ends a task outside a turn: records its result, closes what it waits for, and tells its callers.
+"""Ends a task outside a turn: after a cancel, an expiry, or the removal of its seat.
 
-Each step may be repeated, also by the seat's next owner. The first result in the ledger stands.
+It writes the result into the ledger of finished turns, tells the waiting callers, and closes the
+questions, runs and timers that the task has open. Each action may be repeated, also by the seat's
+next node. The first result in the ledger stands.
 """
 
 from __future__ import annotations
@@ -51,7 +53,7 @@ def open_runs(host: TaskHost, handle: str, messages: Collection[str]) -> list[Ru
 
 
 class TaskEnder:
-    """Methods raise Fenced, and StoreUnavailable or a BrokerError if the result is unknown."""
+    """Ends tasks. Methods raise Fenced, StoreUnavailable or a BrokerError, and may be repeated."""
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host

@@ -1,4 +1,8 @@
-"""Decides what has become of a conversation's tasks, from the recorded events. No I/O."""
+"""Pairs each task of a chat with its answer or state, for `history`. No I/O.
+
+An exchange is one such pair. Each recorded event about a task, such as the start of a turn or a
+dead letter, becomes a `Mark`. The first mark that ends the task decides, or else the latest one.
+"""
 
 from __future__ import annotations
 

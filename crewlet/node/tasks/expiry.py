@@ -1,4 +1,8 @@
-"""Whether a task with `expires_s` has begun in time, and the record of its start."""
+"""Decides whether a task with `expires_s` is too late to begin, and records that it has begun.
+
+A task that has begun never expires. Without the record, a retry after the deadline would drop a
+task that is half done.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +21,16 @@ from crewlet.turns.ledger.store import begun_key
 
 
 async def has_begun(host: TaskHost, handle: str, task: str) -> bool:
-    """A program runs its own tools before the node reads of them, so its open run counts too."""
+    """Whether the task's start is recorded, or it has an open run.
+
+    An agent program calls its own tools before the node reads of them, so its run counts as a
+    start.
+    """
     return bool(open_runs(host, handle, {task})) or await host.ledger.has(handle, begun_key(task))
 
 
 async def is_expired(host: TaskHost, handle: str, message: ReceivedMessage) -> bool:
+    """Whether the message's deadline has passed before its task began."""
     at = expiry_of(event_of(message))
     if at is None or host.clock.now() < at:
         return False

@@ -1,7 +1,8 @@
-"""Reads a page of what a conversation has asked and what was answered.
+"""Reads a page of a chat's history: the tasks that were sent, each with its answer or state.
 
-The texts come from the fleet's event stores, which index them by conversation. A task whose end is
-not there gets its state from its own rows, as `status` does.
+The texts come from the event stores of all nodes, which index them by conversation. A task whose
+end is not there gets its state from its own rows, as `status` does. If a crash may have lost a task
+or an answer, the page says that it is not `complete`.
 """
 
 from __future__ import annotations
@@ -79,7 +80,7 @@ async def read_history(
 
 
 class _PageReader:
-    """One call."""
+    """Collects one page: first its tasks, and then the end of each."""
 
     def __init__(
         self, core: NodeCore, events: FleetHistory, tasks: Tasks, handle: str, conversation: str
@@ -116,8 +117,11 @@ class _PageReader:
         return HistoryPage(exchanges=tuple(kept[::-1]), before=cursor, complete=self._is_complete)
 
     async def _find_ends(self, until: datetime | None) -> None:
-        """Most tasks end before the conversation's next one, which begins the newer page at
-        `until`. So the time after it is read only for the others, in growing periods."""
+        """Find how each task of the page has ended.
+
+        Most tasks end before the conversation's next one, which begins the newer page at `until`.
+        So the time after it is read only for the others, in growing periods.
+        """
         since = self._page.tasks[-1].timestamp - SKEW
         await self._read_turns(since, until)
         await self._for_each_open(self._read_rows)
@@ -129,8 +133,11 @@ class _PageReader:
         await self._for_each_open(self._read_other_ends)
 
     async def _may_lack_task(self, cursor: str, until: datetime | None) -> bool:
-        """A crash has left a gap in some node's tasks. A task that was lost there still waits in
-        the inbox, or has had a turn, whose events the broker has given back."""
+        """Whether a gap that a crash has left in an event store may hide a task of this page.
+
+        A task that was lost there still waits in the inbox, or has had a turn, whose events the
+        broker has given back.
+        """
         waiting = await self._broker.peek(topics.inbox_of(self._handle), PEEKED)
         starts = structs.replace(
             self._own, type=types.AGENT_TURN_STARTED, since=_time_of(cursor), until=until
@@ -193,7 +200,7 @@ class _PageReader:
             )
 
     async def _read_other_ends(self, task: Event) -> None:
-        """For a task without rows of its own. These ends are recorded in no conversation."""
+        """Look for a dead letter or a cancel of the task, which are in no conversation's events."""
         dead = EventsArgs(trace=task.trace.trace_id, type=types.DEAD_LETTER_STORED, limit=MAX_PAGE)
         for event in self._opened(await self._events.details(dead)):
             self._page.add(event)

@@ -1,4 +1,4 @@
-"""The parts of a node that the control of tasks uses."""
+"""`TaskHost` bundles the parts of a node that this package uses, so that it needs no `Node`."""
 
 from __future__ import annotations
 

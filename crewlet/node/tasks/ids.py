@@ -1,4 +1,8 @@
-"""Decides whether a task's id is free again, so that no caller depends on the time of a sweep."""
+"""Decides whether a task's id may be used again, and erases the old task's rows if so.
+
+An id is free seven days after its task has ended. The periodic sweep erases such rows too, but it
+may run hours later. Without this check, a send in those hours would be turned away as a repeat.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +18,11 @@ from crewlet.turns.inquiries.store import InquiryStore
 from crewlet.turns.ledger.store import Ledger
 
 KEPT: Final = timedelta(days=7)
-"""From the end of a task or a turn to the end of its rows."""
+"""How long the rows of a task or a turn are kept after its end."""
 
 
 class TaskIds:
-    """Methods raise StoreUnavailable or a BrokerError, and may then be repeated."""
+    """Looks up task ids. Methods raise StoreUnavailable or a BrokerError, and may be repeated."""
 
     def __init__(self, broker: CompanyBroker) -> None:
         self._broker = broker

@@ -1,7 +1,8 @@
-"""Brings the rows of tasks up to date with the stored dead letters.
+"""Marks a task's row as failed once its message has become a dead letter.
 
-A dead letter is stored first, and its task's row is marked later. So whoever is about to conclude
-from a row that its task has not failed first calls `catch_up`. Any node may, also several at once.
+The broker stores the dead letter first, and the row is marked later. In between, a failed task
+would still read `waiting`. So code that is about to conclude from a row that its task has not
+failed first calls `catch_up`. Any node may, also several at once.
 """
 
 from __future__ import annotations
@@ -29,6 +30,8 @@ ANNOUNCED: Final = StoreTable(
 
 
 class LetterMarks:
+    """Marks the rows, and remembers up to which dead letter this node has done so."""
+
     def __init__(self, broker: CompanyBroker, clock: Clock) -> None:
         self._broker = broker
         self._rows = TaskRows(broker.store, clock)
@@ -72,6 +75,7 @@ class LetterMarks:
 
 
 async def take[T](items: AsyncGenerator[T], count: int) -> list[T]:
+    """Return the next `count` items, or fewer at the end."""
     taken: list[T] = []
     while len(taken) < count and (item := await anext(items, None)) is not None:
         taken.append(item)

@@ -1,4 +1,8 @@
-"""Finds the ids of all work that has not ended. What is stored about these ids must stay."""
+"""Finds the ids of all work that has not ended, so that `sweep` erases none of its rows.
+
+Work is open while it is in an inbox, has a timer or a run, is a dead letter, or waits for a
+colleague. Its age does not matter: a task that has waited a month still needs its rows.
+"""
 
 from __future__ import annotations
 
@@ -39,10 +43,11 @@ class OpenWork(Struct, frozen=True):
 
 
 async def open_work(broker: CompanyBroker, further: Sequence[OpenIds] = ()) -> OpenWork:
-    """Raises StoreUnavailable or a BrokerError.
+    """Collect the open ids. Raises StoreUnavailable or a BrokerError.
 
     Work moves between an inbox and the other places, and is stored in the new place before it
-    leaves the old one. So these are read before and after the inboxes."""
+    leaves the old one. So these are read before and after the inboxes.
+    """
     found = OpenWork(await _outside_inboxes(broker, further))
     async for handle, message, event in inbox_messages(broker):
         found.waiting_since.setdefault(handle, message.at)

@@ -1,7 +1,11 @@
-"""The seat's owner decides what a cancel or an expiry does to a task.
+"""Carries out cancels and expiries on the seat's owner, which is the node that runs the seat.
 
-A turn first enters `_serving` and then looks for cancels. A cancel is first stored and then looks
-for a turn. So one of them always sees the other, without a lock.
+Only that node knows whether a task has a turn now. It stops such a turn, ends a task that has none,
+and takes the messages of ended tasks out of the pipeline before they get a turn.
+
+A cancel can race with the start of a turn. A turn first enters `_serving` and then looks for
+cancels. A cancel is first stored and then looks for a turn. So one of them always sees the other,
+without a lock.
 """
 
 from __future__ import annotations
@@ -50,9 +54,11 @@ OUTAGES: Final = (CrewletError, BrokerError, TimeoutError)
 
 
 class TaskOwner:
-    """`event_id` names a task by its event, and `task_id` is the id that its sender gave.
+    """Cancels and expires the tasks of this node's seats.
 
-    Methods for one task raise one of OUTAGES, and may be repeated."""
+    `event_id` and `task` name a task by its event, and `task_id` is the id that its sender gave.
+    Methods for one task raise one of OUTAGES, and may be repeated.
+    """
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host
@@ -64,7 +70,7 @@ class TaskOwner:
         self._serving: dict[PendingTurn, None] = {}
 
     def seat(self, handle: str) -> SeatCancels | None:
-        """None unless this node has the seat. That includes a hand-off that waits for a turn."""
+        """Return the seat's cancels if this node has the seat, also during a hand-off."""
         seat = self._seats.get(handle)
         lease = None if seat is None else seat.lease
         return seat if lease and lease.may_settle(self._host.clock.monotonic()) else None
@@ -80,6 +86,7 @@ class TaskOwner:
     # -- asked by any node --------------------------------------------------------------
 
     async def look(self, seat: SeatCancels, task: str) -> Activity:
+        """Return whether the task has a turn, a run or an open question now."""
         asked = await self._inquiries.of(seat.handle, [task])
         inquiries = [one for one in asked if not one.result]
         messages = messages_of(task, inquiries)
@@ -101,7 +108,11 @@ class TaskOwner:
         return frozenset().union(*[await self._tasks_of(handle, one) for one in messages])
 
     async def cancel(self, seat: SeatCancels, task: str, cancel: Cancel) -> bool:
-        """Return False if a turn for this task and others has begun during the write."""
+        """Store the cancel, and stop or end the task.
+
+        Return False, and change nothing, if a turn for this task and others has begun during the
+        write. Stopping that turn would fail the others too.
+        """
         await seat.remove_if_outdated(task, cancel.at)
         await seat.store(task, cancel)
         turns = self._turns_of(seat.handle, {task})
@@ -126,7 +137,10 @@ class TaskOwner:
         return True
 
     async def _end_expired(self, seat: SeatCancels, task: str, id: str) -> None:
-        """The note keeps its text from the next turn, if a failed request has left it in a log."""
+        """Record the expiry, and keep the task's text from the conversation's next turn.
+
+        A failed model request may have left that text in the log, where the model would act on it.
+        """
         if await self._host.ledger.with_result(seat.handle, task) is None:
             await note_cancelled(self._host.store, seat.handle, [task], self._host.clock.now())
         await self._ender.record(seat.handle, task, id, EXPIRED, seat.fence)
@@ -219,7 +233,7 @@ class TaskOwner:
         return await self._checked(work, self._drop)
 
     async def serve(self, work: PendingTurn, run: Callable[[], Awaitable[Outcome]]) -> Outcome:
-        """Look again, and call `run` for the messages that are left."""
+        """Call `run` for the messages whose tasks may still run, and let cancels find the turn."""
         if (seat := self._seat_of(work)) is None:
             return await run()
         self._serving[work] = None
@@ -234,7 +248,7 @@ class TaskOwner:
         return outcome if work.messages or isinstance(outcome, Ack) else deferral or Ack()
 
     async def end_answers(self, work: PendingTurn, taken: Collection[ReceivedMessage]) -> None:
-        """A task that has answered a question gets no turn, so it is done."""
+        """Record as done the tasks that were taken as a question's answer. They get no turn."""
         handle = work.seat.handle
         for message in (one for one in taken if is_named(one.id)):
             with suppress(*OUTAGES):
@@ -251,14 +265,15 @@ class TaskOwner:
         return self._seat_under(work.seat.handle, lease)
 
     async def _checked(
-        self, work: PendingTurn, step: Callable[[SeatCancels, PendingTurn], Awaitable[None]]
+        self, work: PendingTurn, action: Callable[[SeatCancels, PendingTurn], Awaitable[None]]
     ) -> Defer | None:
+        """Apply `action` with the seat's cancels loaded. Defer the messages if the store fails."""
         if (seat := self._seat_of(work)) is None:
             return None
         first = work.messages[0]
         try:
             await seat.load()
-            await step(seat, work)
+            await action(seat, work)
         except Fenced:
             raise
         except OUTAGES as error:
@@ -267,6 +282,7 @@ class TaskOwner:
         return None
 
     async def _drop(self, seat: SeatCancels, work: PendingTurn) -> None:
+        """Finish the messages of cancelled and expired tasks, so that they get no turn."""
         for message in work.messages:
             await seat.remove_if_outdated(message.id, event_of(message).timestamp)
             has_cancels = seat.rows or seat.unreadable
@@ -283,9 +299,11 @@ class TaskOwner:
                 work.finish([message.id])
 
     async def _is_dead_letter(self, message: ReceivedMessage) -> bool:
-        """A message comes again if its node was killed right after it had stored the dead letter.
+        """Whether this very message is already stored as a dead letter.
 
-        If it ran, a task that reads `failed` would finish, and a replay would then repeat it."""
+        It comes again if its node was killed right after storing that. If it ran, a task that reads
+        `failed` would finish, and a replay would then repeat it.
+        """
         delivery = message.delivery
         if not is_named(message.id) or delivery.count == 1:
             return False

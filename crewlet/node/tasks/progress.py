@@ -1,4 +1,8 @@
-"""What events and stored rows say about the progress of one task. No I/O."""
+"""Turns the events and rows about one task into the updates that its caller gets. No I/O.
+
+One task may take several turns: a retry, a resumed run, or a turn on a colleague's reply.
+`TaskTracker` follows those, and marks the update that ends the task as `final`.
+"""
 
 from __future__ import annotations
 
@@ -63,6 +67,7 @@ class TaskTracker:
         self._suspended.add(turn_id)
 
     def progress(self, event: Event) -> Progress | None:
+        """Return the event's update, or None if it is about another task or was seen before."""
         ids = ids_in(event)
         outcome = self._outcome(event, ids)
         if not outcome or event.id in self._seen:

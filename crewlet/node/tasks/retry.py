@@ -1,4 +1,8 @@
-"""Runs a task's dead letter again, under the task's id."""
+"""Runs a failed task again under its own id, for `crewlet task retry`.
+
+Only a dead letter, a message that has failed for good, still has the task's text. So a retry finds
+that letter and replays it.
+"""
 
 from __future__ import annotations
 
@@ -20,9 +24,11 @@ NO_LETTER: Final = "only a dead letter keeps its text: send the task again with 
 
 
 async def retry(host: TaskHost, task: str, row: TaskRow | None, status: TaskStatus) -> str:
-    """Return why nothing has changed, or ''. Raises StoreUnavailable or a BrokerError.
+    """Replay the task's dead letter and return '', or return why it cannot be retried.
 
-    It also finishes a retry that was cut, after which the task reads `waiting`."""
+    It also finishes a retry that a crash has interrupted, after which the task reads `waiting`.
+    Raises StoreUnavailable or a BrokerError.
+    """
     if row is None:
         return NO_SUCH_TASK
     may_have_letter = status.outcome == DEAD or (row.replayed and not status.has_ended)

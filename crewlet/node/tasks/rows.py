@@ -1,7 +1,8 @@
-"""The row of a task that its sender has named with an id: where it is stored, and if it is dead.
+"""Stores one row for each task with an id: its seat, and if it is delayed, cancelled or failed.
 
-The row keeps a repeat out of the inbox after the broker has forgotten the id. The task's answer is
-in the completion ledger (docs/internals/adr/0037).
+A second send with the same id finds the row and stores nothing. The broker's own duplicate check
+cannot do that, because it forgets an id after two minutes. The task's answer is not here, but in
+the ledger of finished turns (docs/internals/adr/0037).
 """
 
 from __future__ import annotations
@@ -31,15 +32,16 @@ from crewlet.turns.runs.events import triggers_of
 
 
 class TaskRow(Struct, frozen=True, omit_defaults=True):
-    """`dead_letter` is the summary of its dead letter, until a person has `replayed` that.
+    """One task of the seat `handle`. `id` is the id that its sender gave.
 
-    `id` is the sender's own. `due_at` is set while the task is delayed. A task is never both
-    `cancelled` and a dead letter. `at` is when it was sent, released or replayed, and `position`
-    its place in the inbox.
-
-    `letter` is the id of its latest dead letter, and `letter_at` that letter's time. `failed_at`
-    is the time of the letter's event. That and `was_due_at` keep the task's place in a
-    listing that it has left."""
+    - `at` is when it was sent, released or replayed, and `position` its place in the inbox.
+    - `due_at` is set while it is delayed.
+    - `dead_letter` is the summary of its dead letter, until a person has `replayed` that. A task is
+      never both `cancelled` and a dead letter.
+    - `letter` and `letter_at` are the id and the time of its latest dead letter.
+    - `failed_at`, the time of that letter's event, and `was_due_at` keep its place in a listing
+      that it has left.
+    """
 
     handle: str
     position: int = 0
@@ -96,11 +98,11 @@ class TaskRows:
         return await ROWS.get(self._store, event_id)
 
     async def add(self, event_id: str, row: TaskRow) -> None:
-        """An existing row stays."""
+        """Store the row, unless the task has one."""
         await ROWS.try_write(self._store, event_id, structs.replace(row, at=self._clock.now()))
 
     async def mark_released(self, handle: str, event_id: str, position: int, id: str) -> None:
-        """A delayed task is in the inbox."""
+        """Record that a delayed task has entered the inbox."""
         now = self._clock.now()
         await self._update(
             handle,
@@ -115,7 +117,7 @@ class TaskRows:
         await self._update(handle, event_id, move)
 
     async def mark_cancelled(self, handle: str, event_id: str) -> bool:
-        """Return False for a dead letter, which stays as it is."""
+        """Mark the task as cancelled. Return False for a dead letter, which stays as it is."""
 
         def cancel(row: TaskRow) -> TaskRow | None:
             is_settled = row.dead_letter or row.cancelled
@@ -126,7 +128,7 @@ class TaskRows:
     async def mark_dead(
         self, handle: str, message: Event, letter: DeadLetter, summary: str
     ) -> None:
-        """A late or repeated call does not undo the letter's replay."""
+        """Mark the message's tasks as failed. A late call does not undo the letter's replay."""
 
         def fail(row: TaskRow) -> TaskRow | None:
             if row.knows(letter):
@@ -136,7 +138,7 @@ class TaskRows:
         await self._change(handle, message, fail)
 
     async def mark_replayed(self, handle: str, message: Event, letter: DeadLetter) -> None:
-        """A late or repeated call does not undo a later failure."""
+        """Mark the message's tasks as retried. A late call does not undo a later failure."""
         now = self._clock.now()
 
         def put_back(row: TaskRow) -> TaskRow | None:
@@ -147,7 +149,7 @@ class TaskRows:
         await self._index(handle, await self._change(handle, message, put_back), 0)
 
     async def mark_stored(self, handle: str, message: Event, position: int) -> None:
-        """The copy of a replay is in the inbox."""
+        """Record where in the inbox the copy of a replay is."""
         rows = await self._change(handle, message, partial(structs.replace, position=position))
         await self._index(handle, rows, position)
 

@@ -1,4 +1,8 @@
-"""Puts a task into a seat's inbox, for `Node.send` and `crewlet send`."""
+"""Puts a task into a seat's inbox, for `Node.send` and `crewlet send`.
+
+A task with an id is stored once, however often it is sent. A task with a delay goes into a timer's
+row instead, and `timers` puts it into the inbox when it is due.
+"""
 
 from __future__ import annotations
 

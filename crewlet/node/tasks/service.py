@@ -1,4 +1,9 @@
-"""`Tasks` reads, lists and changes tasks on any node, with the help of the seat's owner."""
+"""`Tasks` serves a task's status, listing, cancel, retry and reschedule on any node.
+
+Any node can read a task's rows. But only the seat's owner, the node that runs the seat, knows
+whether a turn is running and can stop it. So `Tasks` sends a `Question` to that node, and also
+answers the questions of other nodes.
+"""
 
 from __future__ import annotations
 
@@ -67,7 +72,7 @@ class NoOwner(NodeRefused):
 
 
 class Question(Struct, frozen=True):
-    """For the seat's owner. `by` is who cancels, and `at` when the task expires."""
+    """A request to the seat's owner. `by` is who cancels, and `at` when the task expires."""
 
     verb: Literal["look", "view", "cancel", "retry", "expire"]
     handle: str
@@ -77,8 +82,11 @@ class Question(Struct, frozen=True):
 
 
 class Answer(Struct, frozen=True):
-    """Without `is_done`, ask again. `may_have_acted`: the owner failed part of the way, or was
-    silent. `note` is why a cancel or a retry changed nothing."""
+    """The owner's reply. Unless it `is_done`, the caller asks again.
+
+    `may_have_acted`: the owner failed part of the way, or was silent. `note` is why a cancel or a
+    retry changed nothing.
+    """
 
     is_done: bool = False
     may_have_acted: bool = False
@@ -155,7 +163,7 @@ class Tasks:
         return True
 
     async def status(self, handle: str, id: str) -> TaskStatus:
-        """Raises NodeRefused for a wrong seat or id, and StoreUnavailable."""
+        """Return the task's state. Raises NodeRefused for a wrong seat or id, StoreUnavailable."""
         await self._check(handle, id)
         facts = await self._facts(handle, id)
         if (status := status_of(handle, id, facts)).has_ended or status.state == "delayed":
@@ -167,7 +175,7 @@ class Tasks:
         return status_of(handle, id, structs.replace(facts, activity=activity))
 
     async def status_with_steps(self, handle: str, id: str) -> TaskStatus:
-        """Raises as `status`."""
+        """Like `status`, with the task's finished steps."""
         status = await self.status(handle, id)
         event_id = named_id(handle, id)
         if status.state in ("unknown", "delayed") or not (row := await self._rows.get(event_id)):
@@ -175,7 +183,7 @@ class Tasks:
         return structs.replace(status, steps=await steps_of(self._host.store, event_id, row))
 
     async def cancel(self, handle: str, id: str, *, by: str = "", within_s: float) -> TaskStatus:
-        """Raises as `status`, and NoOwner."""
+        """Cancel the task, or say in `note` why not. Raises as `status`, and NoOwner."""
         deadline = self._host.clock.monotonic() + within_s
         status = await self.status(handle, id)
         if status.has_ended:
@@ -183,13 +191,19 @@ class Tasks:
         return await self._have_done(Question("cancel", handle, id, by), deadline, within_s)
 
     async def retry(self, handle: str, id: str, *, within_s: float) -> TaskStatus:
-        """Raises as `cancel`. The seat's owner does it, so that two calls never overlap."""
+        """Retry a failed task. The seat's owner does it, so that two calls never overlap.
+
+        Raises as `cancel`.
+        """
         deadline = self._host.clock.monotonic() + within_s
         await self._check(handle, id)
         return await self._have_done(Question("retry", handle, id), deadline, within_s)
 
     async def reschedule(self, handle: str, id: str, delay_s: float) -> TaskStatus:
-        """Raises as `status`. The timer's one write decides; the row only follows it."""
+        """Make a delayed task due in `delay_s`. Raises as `status`.
+
+        The one write to its timer decides a race with the release. The task's row only follows it.
+        """
         check_delay(delay_s)
         await self._check(handle, id)
         event_id = named_id(handle, id)
@@ -205,7 +219,7 @@ class Tasks:
     async def page(
         self, handle: str, state: str | None, limit: int, after: str
     ) -> list[TaskStatus]:
-        """Raises as `status`."""
+        """List up to `limit` tasks after the task `after`. Raises as `status`."""
         await self.check_seat(handle)
         check_page(state, limit, after)
         view = SeatView()

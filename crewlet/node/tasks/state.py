@@ -1,4 +1,8 @@
-"""Decides the state of a task from what is stored and what its seat's owner sees. No I/O."""
+"""Decides whether a task is delayed, waiting, running, done or failed. No I/O.
+
+No single row has that state. It follows from the task's own row, its result in the ledger of
+finished turns, and what the node that runs its seat sees.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,10 @@ class Activity(Struct, frozen=True, kw_only=True):
 
 
 class Facts(Struct, frozen=True, kw_only=True):
-    """`worked` is the task's row in the ledger. Without a result, its turn has suspended."""
+    """All that is known of a task.
+
+    `worked` is its row in the ledger. If that row has no result, the task's turn is suspended.
+    """
 
     task: TaskRow | None = None
     worked: Worked | None = None
@@ -38,7 +45,7 @@ class Facts(Struct, frozen=True, kw_only=True):
 
 
 def status_of(handle: str, id: str, facts: Facts) -> TaskStatus:
-    """A recorded end outranks all else."""
+    """Return the task's status. A recorded end outranks all else."""
     task = facts.task or TaskRow(handle)
     status = TaskStatus(handle=handle, id=id, state="unknown", cancel_requested=task.cancelled)
     if (end := final_row(task, facts.worked)) is not None:

@@ -1,4 +1,8 @@
-"""Ties the stored steps to the row of their task: which it lists, and when they go."""
+"""Lists the stored results of a task's `turn.step` calls, and erases them after the task.
+
+A task's id can be used again after a week. So steps are stored under the id and the time of the
+send, and those of an earlier task with the same id are neither listed nor kept.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,10 @@ async def steps_of(store: Store, event_id: str, row: TaskRow) -> tuple[StepStatu
 
 
 class EndedSteps:
-    """One sweep, after that of the tasks' rows. Methods raise StoreUnavailable."""
+    """Erases the steps that no task needs any more. Methods raise StoreUnavailable.
+
+    Use it after the tasks' rows are swept, because a step is kept while its task has a row.
+    """
 
     def __init__(
         self, store: Store, rows: TaskRows, open_ids: Collection[str], now: datetime
@@ -48,7 +55,7 @@ class EndedSteps:
         await erase_ended(self._store, rule, self._now)
 
     async def erase_of(self, handle: str, event_id: str) -> None:
-        """For a task that has lasted long, whose steps a sweep has moved behind younger ones."""
+        """Erase the steps of a long task, which a sweep has moved behind younger ones."""
         for row in await STEPS.readable(self._store, task_prefix(handle, event_id)):
             if row.value.at + KEPT <= self._now and not await self._is_needed(row):
                 await STEPS.discard(self._store, row.key, row.revision)

@@ -1,7 +1,10 @@
-"""Erases what is stored about work that has ended (docs/internals/adr/0041).
+"""Erases the rows of tasks and turns a week after their end (docs/internals/adr/0041).
 
-A task's row goes after its result. A row that a crash leaves behind counts as forgotten
-(`crewlet.node.tasks.ids`), whereas a result without a row would answer a new task.
+The rows cannot simply expire, because work that is still open needs them at any age. So every six
+hours one node collects the open work (`open_work`), and erases the old rows of all other work.
+
+A task's row is erased after its result. A row that a crash leaves behind counts as forgotten
+(`ids`), whereas a result without a row would answer a new task with the same id.
 """
 
 from __future__ import annotations
@@ -43,7 +46,7 @@ from crewlet.turns.messages.cancelled import erase_cancelled
 from crewlet.turns.settling.reflect_outbox import UNSENT, erase_unsent
 
 EVERY: Final = timedelta(hours=6)
-"""A deletion must be checked for covered values before its tombstone expires, after a day."""
+"""The time between two sweeps. One must see each tombstone, which expires after a day."""
 
 LOOK_S: Final = 60.0
 """The first sweep begins this late, so that the seats' own requests go first."""
@@ -60,9 +63,10 @@ log = structlog.get_logger(__name__)
 
 
 async def erase_covered_values(store: Store) -> None:
-    """For the buckets in which a value without a TTL gets a tombstone with one.
+    """Erase the deleted values that still lie below their tombstones. Raises StoreUnavailable.
 
-    Raises StoreUnavailable."""
+    In these buckets a tombstone expires and a value does not, so such a value would come back.
+    """
     for bucket in (TIMERS, CANCELS, UNSENT):
         await erase_covered(store, bucket)
 
@@ -77,7 +81,7 @@ class Sweeps:
         self.chore = Chore("ended-work", self._sweep_if_due, LOOK_S, first_s=LOOK_S)
 
     async def _sweep_if_due(self) -> None:
-        """The wall clock decides, because it goes on during a sleep."""
+        """Sweep if EVERY has passed by the wall clock, which goes on while the machine sleeps."""
         host = self._host
         now = host.clock.now()
         is_due = self._swept_at is None or abs(now - self._swept_at) >= EVERY
@@ -88,7 +92,7 @@ class Sweeps:
         self._has_looked = True
 
     async def at_stop(self) -> None:
-        """A node that runs only within a script never lives until `LOOK_S`."""
+        """Sweep if that is overdue. A node within a short script never lives until `LOOK_S`."""
         try:
             if not self._has_looked:
                 await _sweep_if_overdue(self._host)
@@ -125,7 +129,10 @@ async def sweep(host: TaskHost) -> None:
 
 
 async def _delete_returned_timers(host: TaskHost) -> None:
-    """A covered timer returns if no node runs on the last day of its tombstone."""
+    """Delete the timers of cancelled tasks that have come back from below a tombstone.
+
+    That happens if no node runs on the tombstone's last day.
+    """
     rows = TaskRows(host.store, host.clock)
     for timer in await timer_rows.ROWS.readable(host.store, "due."):
         row = await rows.get(timer.value.event_id)
