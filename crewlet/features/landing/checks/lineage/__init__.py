@@ -1,5 +1,8 @@
-"""Reads the lineage of work: where it comes from, and what people have done there.
+"""Finds all that people have said or done about a branch's work, before the node merges it.
 
-places.py follows a landing back to all its items and conversations, and reader.py finds the acts
-in each. machine/consent.py decides what they mean for the work.
+A person may write "do not merge" on the goal above an item, or in the chat in which the item was
+filed. So the node reads the work's *lineage*: each item and conversation that it descends from.
+
+places.py follows a branch back to all of these, and reader.py finds the acts in each.
+machine/consent.py decides what they mean for the work.
 """

@@ -1,4 +1,9 @@
-"""Finds what people did on one item of a lineage, and agents to its blockers. No I/O."""
+"""Finds, in one item's history, the acts that make the node ask before a merge. No I/O.
+
+The item is one that the work descends from: its own, a goal above it, or one whose turn filed it.
+`touches_on` yields what people wrote or changed there after an agent got the item. `blocker_doubts`
+finds blockers that a person has set and an agent has closed or removed.
+"""
 
 from __future__ import annotations
 
@@ -53,9 +58,11 @@ def touches_on(
     approvers: Collection[str],
     own_words: Collection[int] | None,
 ) -> Iterator[Touch]:
-    """`forge` has a post for each change, and those that the item has no copy of.
+    """Yield each act of a person on the item that is not harmless.
 
-    On the work's own item, its thread has decided that the comments at `own_words` are words."""
+    `forge` has a post for each change, and those that the item has no copy of. On the work's own
+    item, its thread has decided that the comments at `own_words` are words.
+    """
     posts = {one.position: one for one in forge.posts}
     names = own_names(company, place.item.assignee, forge.login)
 
@@ -113,9 +120,11 @@ def _described(act: Act) -> str:
 def blocker_doubts(
     places: Sequence[ItemPlace], company: Company, yes_at: datetime
 ) -> Iterator[str]:
-    """An agent cannot lift what a person has set. A person's yes accepts what came before it.
+    """Yield a sentence for each blocker that requires a person's yes.
 
-    Nor can an agent drop a blocker: "Delete the file" may need "Copy the file"."""
+    An agent cannot lift what a person has set. Nor can it drop any blocker: "Delete the file" may
+    need "Copy the file". A person's yes at `yes_at` accepts what came before it.
+    """
     keys = {one.item.key for one in places}
     for place in (one for one in places if one.relation != "origin"):
         key = place.item.key
@@ -132,6 +141,7 @@ def blocker_doubts(
 
 
 def _lifting(blocker: Blocking, *, is_persons: bool) -> tuple[Act, str] | None:
+    """Return the act with which an agent got rid of the blocker, and its verb, if it counts."""
     closing, unlinking = blocker.closing, blocker.unlinking
     if unlinking is not None and not unlinking.turn:
         return None

@@ -1,4 +1,12 @@
-"""Follows work back to each item and conversation that it descends from."""
+"""Follows a branch's work back to each item and conversation that led to it.
+
+These *places* are the work's lineage, and a person's objection in any of them holds its merge. From
+an item the walk goes up to its goals, and to the place of the turn that filed it. From a
+colleague's question it goes to the place of the turn that asked.
+
+Each place also says where its *task* ends. What people wrote up to there is the order for the work,
+and only what came later can be an objection.
+"""
 
 from __future__ import annotations
 
@@ -152,10 +160,12 @@ class Places:
             self.gaps.append(f"the conversation in which {item.filing.by} has filed {item.key}")
 
     def _end_of_task(self, item: Traced, descendant: int) -> int:
-        """An agent first had the item there, unless work had descended from it before.
+        """Return the position up to which the item's changes are its task.
 
-        If no agent has had it, no agent may have read its comments, so none is a task. A seat that
-        has left the company may have been an agent."""
+        That is where an agent first had the item, unless work had descended from it before. If no
+        agent has had it, no agent may have read its comments, so none is a task. A seat that has
+        left the company may have been an agent.
+        """
         company = self._host.company()
         given = (one for one in item.assignments if one.new and not is_person(company, one.new))
         handed_over = next((one.position for one in given), 0)

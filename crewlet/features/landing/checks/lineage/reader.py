@@ -1,4 +1,11 @@
-"""Reads the lineage of a landing, and what it says. It raises LogRefusal and StoreUnavailable."""
+"""Collects what people have done on all items and conversations that a branch descends from.
+
+The node does this before a merge, because an objection anywhere in this *lineage* counts. The acts
+come from the tracker, the forge, the stored marks (marks/store.py), and messages that still wait in
+a mailbox. If a part cannot be read, the result says so, and a person decides.
+
+Calls raise LogRefusal and StoreUnavailable.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +63,10 @@ _WITHOUT_TEXT: Final = {
 
 
 async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
-    """With `exact`, it includes every confirmed write to the tracker."""
+    """Return the objections that stand against the work, and whether `automerge` is set.
+
+    With `exact`, it includes every confirmed write to the tracker.
+    """
     consent = consent_of(await LineageReader(host, row, exact=exact).read())
     known = {one.key: one for one in row.words or ()}
     opened_at = await upgrade.shown_until(host, row)
@@ -71,7 +81,7 @@ async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
 
 
 async def _with_text(host: Host, words: Words) -> Words:
-    """The lineage keeps no text of a conversation. The history has it, unless it was erased."""
+    """Add the text from the event history, unless it was erased. A mark stores none."""
     if not words.text and words.event_id:
         recorder = host.find(Recorder)
         if recorder is not None and (text := recorder.unread_note(words.event_id)):
@@ -171,7 +181,10 @@ class LineageReader:
     # -- conversations ------------------------------------------------------------------
 
     async def _in_conversation(self, place: ConversationPlace) -> list[Touch]:
-        """The mailbox is read first, because a message is recorded before it leaves."""
+        """Return the acts in a conversation, with those that still wait in its mailbox.
+
+        The mailbox is read first, because a message gets its mark before it leaves.
+        """
         row = self._row
         is_task = event_of_log(place.conversation) is not None
         is_own = place.seat == row.seat and place.conversation in (
@@ -213,7 +226,10 @@ class LineageReader:
         ]
 
     async def _counts(self, mark: Mark, place: ConversationPlace) -> bool:
-        """`automerge` may come with the task. A yes in a chat is only for its request."""
+        """Whether the mark counts for the work: it came after the task, and is no yes.
+
+        `automerge` may come with the task. A yes in a chat is only for its request.
+        """
         if mark.effect == "automerge":
             return mark.at >= place.since and await self._may_give(mark)
         return mark.effect != "yes" and mark.at > place.since
@@ -257,7 +273,10 @@ class LineageReader:
 
 
 def _touch(mark: Mark, place: str, where: str, *, is_own: bool) -> Touch:
-    """A note or a stop is shown in no thread, and the agent may not have had it."""
+    """Describe a stored mark as an act in its place.
+
+    A note or a stop is shown in no thread, and the agent may not have had it.
+    """
     is_aside = mark.effect == "words" and bool(mark.operation)
     words = Words(
         by=mark.by,

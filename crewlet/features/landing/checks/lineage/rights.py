@@ -1,4 +1,8 @@
-"""Decides who can set `automerge`, and whether it counts for the work of a seat."""
+"""Decides who may set `automerge`, a yes in advance, and whether it counts for a seat's work.
+
+`signer_of` notes who gave it. `may_approve` judges that person again at each merge, so the
+`automerge` of someone who has since left or lost their role merges nothing.
+"""
 
 from __future__ import annotations
 

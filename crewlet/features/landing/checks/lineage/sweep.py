@@ -1,4 +1,8 @@
-"""Erases the stored parts of lineages from which no open work descends."""
+"""Erases the stored records of where work came from and who objected, once none needs them.
+
+These rows (marks/store.py) cannot simply expire: an item may stay open for months, and an objection
+must hold for as long. So a row goes only if it is 30 days old and no open work descends from it.
+"""
 
 from __future__ import annotations
 
@@ -25,11 +29,11 @@ from crewlet.sources.native import TRACKER
 from crewlet.turns.context import log_of_event
 
 KEPT: Final = timedelta(days=30)
-"""The least time, in which an item may be reopened, or a message wait for its turn."""
+"""The least age of an erased row. Until then an item may be reopened, or a message may wait."""
 
 
 async def sweep(host: Host) -> None:
-    """Raises CrewletError, and may then be repeated."""
+    """Erase the old rows that no open work needs. Raises CrewletError, and may be repeated."""
     before = host.clock.now() - KEPT
     tables: tuple[StoreTable[Any], ...] = (ORIGINS, IN_CONVERSATIONS, ON_ITEMS)
     old: list[tuple[StoreTable[Any], Row[Any]]] = [

@@ -1,4 +1,9 @@
-"""Releases up to 0.10.0 stored no origins, and no words on a landing. This derives them."""
+"""Works out where work came from, if a release up to 0.10.0 has begun it.
+
+Before a merge, the node looks for objections in the item or conversation whose turn filed or asked
+for the work. Those releases did not store that origin, so it is derived from other records. If it
+cannot be, a person decides.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +19,7 @@ from crewlet.turns.context import log_of_event
 
 
 def filer_of(item: Traced) -> Origin | None:
-    """A turn on an item is charged to it. Of a turn in a chat, no words were kept."""
+    """Return the item whose turn has filed this one. For a turn in a chat, nothing was kept."""
     if not item.filed_on:
         return None
     conversation = f"{TRACKER}:{item.filed_on}"
@@ -35,7 +40,7 @@ async def asker_of(host: Host, task: str) -> Origin | None:
 
 
 async def shown_until(host: Host, row: Landing) -> datetime | None:
-    """Return when such a landing's request was opened. Earlier words do not renew it."""
+    """Return when an older release opened the request. Earlier words do not renew it."""
     if row.words is not None or not row.request:
         return None
     run = await host.runs.find(row.seat, row.request)

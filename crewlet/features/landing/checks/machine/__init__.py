@@ -1,1 +1,18 @@
-"""The states of a landing, and the rules that move it. No I/O."""
+"""The state machine that takes an agent's branch to its merge. No I/O.
+
+A *landing* (row.py) is the stored state of one branch. `step` in rules.py applies one input
+(inputs.py) to it, and returns the new row with the effects that the caller must carry out.
+reason.py has the one rule that allows a merge. Read those four first.
+
+Words that all files here use:
+
+- The *base* is the branch that the work is merged into, and the *head* the work's last commit.
+- A *claim* is the agent's statement that the head is finished.
+- A *request* asks a person to merge; to *offer* work is to open one. A *yes* is their consent.
+- *Words* are any act of a person that is neither a yes nor harmless. They end a yes.
+- A *hold* is what passed work waits for. A *doubt* is a reason why only a person may merge it.
+- `auto` and `ask` are values of `workspace.merge`. `automerge` is a person's yes in advance.
+- The *lander* moves landings on outside turns. The *follower* does that for pull requests.
+
+It may import no module of `checks` that does I/O.
+"""

@@ -1,6 +1,9 @@
-"""Decides which step merges work that waits for a person. No I/O.
+"""Works out what a person must do so that waiting work is merged. No I/O.
 
-The hint (hint.py) and the status comment (forge/status_text.py) only put that step into words.
+That may be a comment, a command, an approving review, or the dismissal of a review. It depends on
+what the forge (GitHub or Gitea) demands, and on who has objected. The reply to a comment (hint.py)
+and the status comment (forge/status_text.py) only put this answer into words, so they never
+disagree.
 """
 
 from __future__ import annotations
@@ -76,7 +79,7 @@ def step_for(
 
 
 def who_objects(objections: Objections, audience: Audience) -> str:
-    """Return the start of a sentence."""
+    """Name the people whose comments stand against a review, as the start of a sentence."""
     others = [one for one in objections.by if one not in objections.approving]
     waiting = f"{audience.listed(others) or 'A person'} may have asked to wait"
     if not objections.approving:

@@ -1,4 +1,8 @@
-"""Makes an approving review the yes of its landing, once, and ends that yes. No I/O."""
+"""Decides whether an approving review on a pull request counts as the yes to merge. No I/O.
+
+It counts if it is of the current change, has no text, and no objection stands against it. Each
+review counts only once. Otherwise an old approval would merge work that a person has stopped since.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +65,7 @@ def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
 
 
 def _without_words(reviews: Iterable[Review], seen: Seen) -> list[Review]:
-    """The words of an approval may be a condition, so it is no yes."""
+    """Leave out the approvals with a text, which may be a condition."""
     worded = {one.review for one in seen.remarks}
     return [one for one in reviews if one.id not in worded]
 
@@ -77,7 +81,10 @@ def _moved_on(row: Landing) -> Landing:
 
 
 def _with_objections(row: Landing, approvals: Iterable[Review], seen: Seen) -> Landing:
-    """A word after an approval counts also if a new commit or a dismissal has ended it since."""
+    """Require a person's yes if anyone has commented after an approval.
+
+    That holds also if a new commit or a dismissal has ended the approval since.
+    """
     for review in () if row.yes or row.needs_person else approvals:
         if later := objection(_yes_of(review, row), seen.remarks):
             word = "yes" if review.approves else "review"  # GitHub hides a dismissed verdict

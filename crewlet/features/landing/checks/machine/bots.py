@@ -1,4 +1,8 @@
-"""What the review of an installed bot does to a landing. It is never a yes. No I/O."""
+"""Decides what the review of an installed bot does to a pull request's work. No I/O.
+
+The review goes back to the agent, a limited number of times. It never counts as a yes. A bot is an
+outsider, so if the agent changes the code after reading it, a person must approve the merge.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,10 @@ ADVICE: Final = (
 
 
 def unheard(row: Landing, seen: Seen) -> list[BotReview]:
-    """A bot's comments on lines go back only once, because it finds more in each new commit."""
+    """Return the bots' reviews that the agent has yet to get.
+
+    Comments on lines go back only once, because a bot finds more in each new commit.
+    """
     heard = row.pull.heard if row.pull else Heard()
     new = (one for one in seen.bots if one.id not in heard.reviews)
     return [
@@ -32,7 +39,10 @@ def unheard(row: Landing, seen: Seen) -> list[BotReview]:
 
 
 def sent_back(row: Landing, seen: Seen) -> Landing | None:
-    """The claim and a yes stay, so an answer without a commit asks no one."""
+    """Send new reviews to the agent. None if there are none, or no round is left.
+
+    The claim and a yes stay, so an answer without a commit asks no one.
+    """
     pull = row.pull
     assert pull is not None
     reviews = unheard(row, seen)
@@ -55,7 +65,11 @@ def sent_back(row: Landing, seen: Seen) -> Landing | None:
 
 
 def after_answer(row: Landing) -> Landing:
-    """Another turn may answer before the one that reads the bot."""
+    """Require a person if the agent has changed the work since a bot's review.
+
+    Another turn may answer before the one that reads the review, so the note stays until that one
+    has answered.
+    """
     pull = row.pull
     if pull is None or not pull.heard.commit:
         return row

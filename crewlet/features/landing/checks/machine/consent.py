@@ -1,7 +1,12 @@
-"""Decides what the acts of people in a lineage mean for its work. No I/O.
+"""Decides which objections of people still stand against a merge, and if `automerge` holds.
 
-Each act that is not harmless is words or a no, and stands. Only two things end it: its own writer's
-later `automerge`, and on a goal an approver's later yes there.
+The input is the work's *lineage*: all that people did on its item, on the goals above it, and in
+the conversations that led to it. Each act that is not harmless is *words*, such as any comment, or
+a *no*. Either makes the node ask before it merges. Only two things end it: the same person's later
+`automerge` (a yes in advance), and on a goal an approver's later yes there.
+
+Ada comments "Use tabs", and then sets `automerge`: her comment is now an instruction, and the work
+may merge. If Bob comments afterwards, the node asks again. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -101,6 +106,7 @@ class Consent(Struct, frozen=True, kw_only=True):
 
 
 def consent_of(lineage: Lineage) -> Consent:
+    """Sort the acts into those that stand and those that have ended."""
     touches = sorted(lineage.touches, key=lambda one: (one.words.at, one.position))
     objections = [one for one in touches if one.effect in ("words", "no")]
     offs = [one for one in touches if one.effect == "off"]
@@ -131,6 +137,7 @@ def consent_of(lineage: Lineage) -> Consent:
 
 
 def _is_instruction(words: Touch, automerge: Touch, lineage: Lineage) -> bool:
+    """Whether this `automerge` ends the words: it is their writer's, later, and covers them."""
     is_covered = any({words.place, automerge.place} <= piece for piece in lineage.pieces)
     return words.words.by == automerge.words.by and is_covered and not is_later(words, automerge)
 
@@ -140,7 +147,11 @@ def _any_later(touches: Sequence[Touch], other: Touch) -> bool:
 
 
 def is_later(one: Touch, other: Touch) -> bool:
-    """If the order is in doubt, `one` is the later. What came in one act is not."""
+    """Whether `one` came after `other`. If the order is in doubt, it did.
+
+    Two things that came in one act, such as a comment with `automerge`, are not later than each
+    other.
+    """
     has_positions = bool(one.position and other.position)
     if has_positions and (one.position == other.position or not (one.is_copied or other.is_copied)):
         return one.position > other.position
@@ -153,6 +164,7 @@ def is_later(one: Touch, other: Touch) -> bool:
 
 
 def _latest(words: Sequence[Words]) -> tuple[Words, ...]:
+    """Keep the newest words, within MAX_OF_WRITER and MAX_WORDS."""
     counts = Counter[tuple[str, str]]()
     kept = []
     for one in reversed(words):

@@ -1,4 +1,9 @@
-"""What the acts of people in its lineage do to a landing. No I/O."""
+"""Updates a landing after the node has read what people did around its work. No I/O.
+
+consent.py has judged those acts. New objections are noted on the landing, the stored state of the
+branch. If a person has since set `automerge` or approved the goal, an open request to merge is
+withdrawn, and the work goes on by itself.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +29,7 @@ ASKING: Final = ("waiting", "declined")
 
 
 def consented(row: Landing, given: Consented) -> Landing:
+    """Note the objections that stand, and withdraw a request that is no longer needed."""
     consent = given.consent
     if row.state in ENDED or (consent.awaits_yes and given.shown_at is None):
         return row  # a new request would be later than that yes, and so void it

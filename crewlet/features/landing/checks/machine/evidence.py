@@ -1,4 +1,8 @@
-"""What the node has seen of the work on an item. It names commits, so it outlasts the checkout."""
+"""The types that show an agent's work to a person: `Work` on an item, `Review` for a decision.
+
+They hold what the node has seen in git, beside what the agent says. They name commits, so they
+outlast the checkout.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""Decides when a person who has commented is told what merges the work, and says it. No I/O."""
+"""Tells a person who has commented why the work is not merged yet, and what would merge it.
+
+A comment such as "Looks good" merges nothing, and its writer would not know. So the node answers
+where they wrote: "This is not merged yet: it needs an approval. Comment `crewlet approve` to
+merge." advice.py works out the action. This module decides when to say it, and has the wording. No
+I/O.
+"""
 
 from __future__ import annotations
 
@@ -81,7 +87,7 @@ def hints(
 
 
 def without_hint(reply: str) -> str:
-    """An item's hint names handles, so the reply gets a new one on a forge."""
+    """Take the hint off an item's reply. It names handles, so a forge gets one with logins."""
     words, _, last = reply.rpartition("\n\n")
     return words if words and last.startswith(NOT_YET) and last.endswith("to merge.") else reply
 
@@ -103,6 +109,7 @@ def _has_place(post: Post) -> bool:
 
 
 def _what_is_missing(row: Landing, thread: Thread, found: Effects, audience: Audience) -> str:
+    """Return why the work is not merged, or '' if it needs nothing from a person."""
     yeses, ended_by = _yeses_since_words(found)
     commits = ("", row.head, *head_of(row).earlier)
     if any(post.commit in commits and threads.is_pending(row, thread, post) for post in yeses):
@@ -148,7 +155,7 @@ def _yeses_since_words(found: Effects) -> tuple[list[Post], str]:
 
 
 def _needs_yes(row: Landing, thread: Thread, found: Effects) -> bool:
-    """While CI runs, this foresees that `auto` will ask."""
+    """Whether the work needs a yes. While CI runs, this foresees that `auto` will ask."""
     if row.is_freed and not row.words and row.state not in ("waiting", "declined", "passed"):
         return row.state == "submitted" and row.pull is not None and row.pull.needs_yes
     if thread.merge != "auto" or row.needs_person or row.state in ("waiting", "declined", "passed"):

@@ -1,4 +1,8 @@
-"""What can happen to a landing. rules.py says what each input does. No I/O."""
+"""The inputs of a landing, the stored state of one branch on its way to a merge. No I/O.
+
+Each class is one thing that has happened: a turn has pushed, the check has passed, a person has
+decided. rules.py says what each does. pull_inputs.py has those of a pull request.
+"""
 
 from __future__ import annotations
 
@@ -108,9 +112,11 @@ class Answered(Input, frozen=True, kw_only=True):
 
 
 class Passed(Input, frozen=True):
-    """`merge` and `reviewer` are the seat's now. It `submits` work if it has a `forge`.
+    """The check has passed.
 
-    The other fields are as in `reason.Facts`."""
+    `merge` and `reviewer` are the seat's settings now. The seat `submits` work if it has a `forge`.
+    The other fields are as in `reason.Facts`.
+    """
 
     found: Finding
     merge: str
@@ -154,7 +160,7 @@ class Reviewed(Input, frozen=True):
 
 
 class Failed(Input, frozen=True):
-    """With `is_rerun`, an earlier attempt of the turn may have had this verdict."""
+    """The check has failed. With `is_rerun`, an earlier attempt may have had this verdict."""
 
     found: Finding
     mender: Mender
@@ -171,6 +177,8 @@ class Unchanged(Input, frozen=True):
 
 
 class Held(Input, frozen=True):
+    """Passed work has to wait for something."""
+
     hold: Hold
 
 

@@ -1,6 +1,8 @@
-"""Keeps track of passed work that no item looks after, until it is merged or refused. No I/O.
+"""Keeps passed work that has no open item from being forgotten. No I/O.
 
-leftovers.py finds out when its task has ended. A person is then asked, or the report names it.
+An open item reminds people of its branch. Work for a chat or a colleague has no such item, so its
+landing notes the passed commit as `unmerged`, until that is merged or refused. leftovers.py finds
+out when its task has ended. A person is then asked, or the report names it.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from crewlet.features.landing.checks.machine.transitions import doubted, offered
 
 
 def with_pass(row: Landing) -> Landing:
-    """The head has passed, and the seat merges. An item is chased, so its work needs no note."""
+    """Note the passed head as unmerged, unless an open item already tracks it."""
     return replace(row, unmerged=row.head if row.is_unattended else "")
 
 
@@ -58,6 +60,7 @@ def overlooked(row: Landing, given: inputs.Overlooked) -> Landing:
 
 
 def stranded(row: Landing, given: inputs.Stranded) -> Landing:
+    """Offer passed work to a person, because no turn will take it up."""
     if row.state not in ("held", "passed") or row.check is None or row.check.verdict != "passed":
         raise inputs.Stale(f"the work is {row.state}")
     found = row.check

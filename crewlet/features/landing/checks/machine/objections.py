@@ -1,8 +1,8 @@
-"""Decides whose words stand against an approving review. No I/O.
+"""Decides whose comments keep an approving review from merging a pull request. No I/O.
 
-The node cannot tell "Please wait until Monday" from other words, and a model may claim its work
-whatever it has read. So all words stand, until their writer approves without words or an
-approver says yes.
+The node cannot tell "Please wait until Monday" from any other comment, and a model may call its
+work finished whatever it has read. So each comment stands against a colleague's approval, until its
+writer approves without a text or an approver says yes.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def standing(row: Landing, remarks: Sequence[Remark], approvals: Sequence[Yes]) 
 
 
 def objections(row: Landing, remarks: Sequence[Remark], approvals: Sequence[Yes]) -> Objections:
-    """Apply the rule to a review that is yet to be given."""
+    """Return who objects, and whose approving review would therefore be needed."""
     words = standing(row, remarks, approvals)
     reviewers = {one.by for one in words}
     is_unknown = any(one.is_copied and not one.position for one in words)  # their review is no yes

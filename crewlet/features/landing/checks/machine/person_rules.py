@@ -1,4 +1,8 @@
-"""What a person's yes, no or comment does to a landing. Their latest word decides. No I/O."""
+"""Applies a person's yes, no or comment to a branch that waits for its merge. No I/O.
+
+A yes approves the commit that the person saw. A no with a reason sends the work back to the agent,
+and one without leaves it unmerged. A comment after a yes ends that yes. The latest act decides.
+"""
 
 from __future__ import annotations
 
@@ -42,6 +46,7 @@ MAX_TAKEN: Final = 100
 
 
 def decided(row: Landing, given: Decided) -> Landing:
+    """Apply a yes, a no, or the expiry of a request. The same answer counts only once."""
     if given.run_id and given.run_id == row.answered:
         return row
     verdict = given.verdict
@@ -56,6 +61,7 @@ def decided(row: Landing, given: Decided) -> Landing:
 
 
 def heard(row: Landing, given: Heard) -> Landing:
+    """Note a comment as handled, and apply its yes or no unless a later yes stands."""
     others = (one for one in row.taken if one.position != given.taken.position)
     row = replace(row, taken=(*others, given.taken)[-MAX_TAKEN:])
     if given.decided is None:
@@ -68,6 +74,7 @@ def heard(row: Landing, given: Heard) -> Landing:
 
 
 def remarked(row: Landing, given: Remarked) -> Landing:
+    """Hold approved work again if a person has written after the yes."""
     new = after_remarks(row, given.remarks)
     if new.yes == row.yes or new.state not in ("approved", "submitted"):
         return new

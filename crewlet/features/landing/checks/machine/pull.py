@@ -1,4 +1,8 @@
-"""What a forge says about a pull request, and what a landing keeps of it. No I/O."""
+"""The types for a pull request: what GitHub or Gitea (the forge) reports, and what we store.
+
+`PullRequest`, `Job` and `Review` come from one read of the forge. `Pull` is the part of a landing
+that outlasts the read, and its `Head` the part that a new commit resets.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""What can happen to a landing's pull request. pull_rules.py says what each input does. No I/O."""
+"""The events in the life of a pull request, as inputs to its landing. No I/O.
+
+A landing is the stored state of one branch on its way to a merge. The main input is `Seen`, one
+read of GitHub or Gitea. pull_rules.py says what each input does.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,10 @@
-"""What each input does to a landing that goes through a pull request. No I/O.
+"""The rules for work that is merged through a pull request: opening, following and ending it.
 
-Such a row is `submitted` where another would be `approved`, so the lander never pushes its base.
+Each function takes the branch's stored state (its landing) and one input of pull_inputs.py, and
+returns the new state. No I/O.
+
+Such work is `submitted` where other work would be `approved`. The node pushes only approved work to
+the base, so it never goes around the pull request.
 """
 
 from __future__ import annotations
@@ -69,7 +73,7 @@ FOREIGN: Final = sentences.FOREIGN
 
 
 def passed(row: Landing, given: Passed) -> Landing:
-    """The rule for a pass with `workspace.forge`."""
+    """Decide what follows a passed check with `workspace.forge`: usually a pull request."""
     found = given.found
     row = bots.after_answer(row)
     if row.has_pull and row.state != "submitted":
@@ -120,7 +124,7 @@ def _wanting_pull(row: Landing) -> Landing:
 
 
 def without_pull(row: Landing) -> Landing:
-    """A yes to a pull request is none to a push, which would wait for neither CI nor reviews."""
+    """Drop the pull request and its yes: a push would wait for neither CI nor reviews."""
     return replace(row, pull=None, yes=None if row.has_pull else row.yes)
 
 
@@ -138,7 +142,7 @@ def counted_failure(row: Landing, given: Failed) -> tuple[Landing, Failed]:
 
 
 def _filed(row: Landing, given: pull_inputs.Filed) -> Landing:
-    """From now on, the work goes back to the agent in the item's turns."""
+    """Attach the new item. From now on, the work goes back to the agent in the item's turns."""
     _expect(row, "submitted")
     conversation = f"{TRACKER}:{given.item.key}"
     origin = replace(
@@ -236,7 +240,10 @@ def _seen(row: Landing, given: pull_inputs.Seen) -> Landing:
 
 
 def _not_shown(row: Landing, seen: pull_inputs.Seen) -> Landing:
-    """Gitea keeps showing the old commit of a pull request that its API has reopened."""
+    """Wait for the pull request to show its head, and then ask a person to reopen it.
+
+    Gitea keeps showing the old commit of a pull request that its API has reopened.
+    """
     since = head_of(row).since or seen.at
     row = with_pull(with_head(row, since=since), due="")
     what = f"the pull request to show {seen.found.head[:7]}"
@@ -255,6 +262,7 @@ def _only_reviews(row: Landing, seen: pull_inputs.Seen) -> Landing:
 
 
 def _fetched(row: Landing, given: pull_inputs.Fetched) -> Landing:
+    """Take over a new head: the node's own merge with the base, or else a person's push."""
     _expect_read(row)
     if given.old != row.head:
         raise Stale(f"the branch is at {row.head[:7]} now")
@@ -294,7 +302,7 @@ def _postponed(row: Landing, given: pull_inputs.Postponed) -> Landing:
 
 
 def _not_rebased(row: Landing, *, can_mend: bool) -> Landing:
-    """The node's check merges, so it misses a conflict that only a rebase has."""
+    """Fail work that the forge cannot rebase. The node's check merges, so it has missed that."""
     head = head_of(row)
     conflicts = pull_of(row).conflicts
     text = f"The forge merges by a rebase, and {row.head[:7]} then has a conflict with {row.base}."
@@ -307,6 +315,7 @@ def _not_rebased(row: Landing, *, can_mend: bool) -> Landing:
 
 
 def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
+    """Record that the pull request was closed or merged, by the node or by a person."""
     found = given.found
     if found.state == "closed":
         is_done = row.state in ("submitted", "waiting") and "review" not in row.claims.values()

@@ -1,7 +1,11 @@
-"""The one rule for a merge: it gives the reason, or says what is missing. No I/O.
+"""Decides whether checked work may be merged now, and gives the reason or what is missing.
 
-The node asks it, with facts that it has just read, before each push to a base and each merge on a
-forge. docs/reference/checks.md states the rule in words.
+A merge needs a passed check of this very commit, and one of two reasons. Either a person has said
+yes, or the mode is `auto` and the agent has called the work finished, with no cause to ask a
+person.
+
+The node calls `ruling`, with facts that it has just read, before each push to a base and each merge
+of a pull request. docs/reference/checks.md states the rule in words. No I/O.
 """
 
 from __future__ import annotations
@@ -32,11 +36,13 @@ class Facts(Struct, frozen=True, kw_only=True):
 
 
 class Merge(Struct, frozen=True):
+    """Merge it now. People are shown the `reason`."""
+
     reason: str
 
 
 class Offer(Struct, frozen=True):
-    """Only a yes is missing. With `is_lasting`, no later claim takes its place."""
+    """Ask a person: only a yes is missing. With `is_lasting`, no later claim takes its place."""
 
     why: str = ""
     is_lasting: bool = True
@@ -49,7 +55,10 @@ class Keep(Struct, frozen=True):
 
 
 class Tell(Struct, frozen=True):
-    """`automerge` needs a claim after the agent has read these `words`, and all up to `at`."""
+    """Wake the agent with these `words`, and all up to `at`.
+
+    `automerge` merges only work that the agent has called finished after it has read them.
+    """
 
     words: tuple[Words, ...]
     at: datetime
@@ -59,6 +68,7 @@ Ruling: TypeAlias = Merge | Offer | Hold | Keep | Tell
 
 
 def ruling(row: Landing, facts: Facts) -> Ruling:
+    """Return what to do with the work. The first case that applies decides."""
     found = facts.found
     if found.verdict != "passed" or found.head != row.head:
         return Hold("check", "its check")
@@ -81,7 +91,7 @@ def ruling(row: Landing, facts: Facts) -> Ruling:
 
 
 def outranks(row: Landing, hold: Hold, *, on_forge: bool) -> bool:
-    """On a forge, a yes outranks only the hold that the person saw."""
+    """Whether a person's yes overrides the hold. On a forge, only one that they saw."""
     if row.yes is None or not row.approved_by:
         return False
     return not on_forge or hold.code == row.yes.despite
@@ -97,7 +107,7 @@ def _is_auto(facts: Facts) -> bool:
 
 
 def _doubt(row: Landing, facts: Facts) -> Offer | None:
-    """What no claim can make up for."""
+    """Ask a person for a cause that no claim of the agent can make up for."""
     if row.yes_ended:
         return Offer(f"{row.yes_ended} {facts.doubt}".strip())
     is_about_the_push = facts.doubt == sentences.FOREIGN if facts.doubt else not row.is_claimed
@@ -123,7 +133,7 @@ def _is_refused(row: Landing, consent: Consent) -> bool:
 
 
 def _instruction(row: Landing, facts: Facts) -> Hold | Tell | None:
-    """The agent is woken only if its claim is all that is missing."""
+    """Have the agent read what the giver of `automerge` wrote, if only its claim is missing."""
     consent = facts.consent
     is_persons = consent.words or consent.doubt or facts.found.doubt or row.is_stopped
     if is_persons or not _is_auto(facts) or "review" in row.claims.values():
@@ -138,8 +148,12 @@ def _instruction(row: Landing, facts: Facts) -> Hold | Tell | None:
 
 
 def _need_for_a_yes(row: Landing, facts: Facts) -> Offer | None:
-    """The request names the words itself. What the lineage says is read anew, so it need not last:
-    a yes on a goal, or a person's closing of its blocker, frees the work again."""
+    """Ask a person, unless the mode is `auto` and the agent's claim is enough.
+
+    An objection is not put into `why`, because the request quotes it. One on a goal is read anew
+    each time, so its offer does not last: a yes on the goal, or a person's closing of its blocker,
+    frees the work again.
+    """
     consent = facts.consent
     if row.claims and (row.is_stopped or not row.is_claimed):
         return Offer(sentences.STOPPED if row.is_stopped else sentences.NOT_CLAIMED_AGAIN)

@@ -1,4 +1,9 @@
-"""Decides whether a check runs again, and who acts after a failure. No I/O."""
+"""Decides whether the check of a branch runs again, and who acts after it has failed. No I/O.
+
+A failure first goes back to the agent, a limited number of times. Before a person is asked, the
+check runs once more, in case it is flaky. A `setup` that fails on the base too looks like an
+outage, so the node waits and tries again.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +14,7 @@ from crewlet.features.landing.checks.machine.row import Landing, Mender
 from crewlet.features.landing.checks.machine.verdict import CheckNote, Finding
 
 PASS_HOLDS: Final = timedelta(days=1)
+"""How long a pass counts for the same commits and settings."""
 MAX_CONFLICTS: Final = 10
 
 SETUP_WAITS: Final = tuple(timedelta(minutes=minutes) for minutes in (1, 4, 10))
@@ -46,7 +52,7 @@ def goes_back(found: Finding, earlier: Finding | None, note: CheckNote, retries:
 
 
 def mender_of(found: Finding, rechecks: int) -> Mender:
-    """For a failure that no agent gets."""
+    """Return who acts on a failure that does not go back to the agent."""
     is_outage = found.reason == "base" and found.in_setup
     return "node" if is_outage and rechecks < len(SETUP_WAITS) else "person"
 

@@ -1,4 +1,8 @@
-"""What `workspace.reviewer` does to a landing. It can only hold work back. No I/O."""
+"""Has a second agent (`workspace.reviewer`) review passed work before its merge. No I/O.
+
+The reviewer can only hold work back. Its no returns the work to the author, and after the allowed
+rounds a person decides. Its yes merges nothing: the work then follows the usual rule.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,7 @@ def held_back(row: Landing, given: Passed) -> Landing | None:
 
 
 def _asking(row: Landing, reviewer: str) -> Landing:
-    """The items are not in `review`, because that state asks a person."""
+    """Ask the reviewer. The items stay in `doing`, because `review` would ask a person."""
     opinion = Opinion(reviewer=reviewer, key=min(row.claims), commit=row.head)
     hold = Hold("reviewer", f"a review by {reviewer}")
     row = replace(entered(row, "reviewing"), opinion=opinion, hold=hold)
@@ -45,7 +49,7 @@ def _asking(row: Landing, reviewer: str) -> Landing:
 
 
 def reviewed(row: Landing, given: Reviewed) -> Landing:
-    """Unless the work goes back, the lander looks at the base and the holds once more."""
+    """Send the work back after a no. Otherwise the base and the holds get one more look."""
     opinion = given.opinion
     if row.open_review is None or row.open_review.commit != opinion.commit:
         raise Stale(f"{opinion.commit[:7]} is not under review")

@@ -1,4 +1,11 @@
-"""The row of one branch on its way to the base, and the effects that it may owe. No I/O."""
+"""`Landing`, the stored state of one agent's branch on its way to a merge. No I/O.
+
+A landing usually goes from `pushed` through `passed`, `waiting` (for a person) and `approved` to
+`merged`. With a pull request it is `submitted` instead of `approved`.
+
+It also stores its *effects*: what the node still has to do, such as asking a person. They are
+written with the state that caused them, so a crash loses none, and each is safe to repeat.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""What each input does to a landing. docs/internals/landing.md has the table. No I/O."""
+"""The state machine of a branch on its way to a merge: `step` applies one input. No I/O.
+
+The state is a `Landing`, and `RULES` at the end names the function for each input. Those for the
+agent's work, the check and the merge are here; the others are in the files beside this one.
+docs/internals/landing.md shows all transitions as a table.
+"""
 
 from __future__ import annotations
 
@@ -79,6 +84,7 @@ def step(row: Landing, given: Input) -> Landing:
 
 
 def _started(row: Landing, given: inputs.Started) -> Landing:
+    """Note what a starting turn knows: its base, its items and its conversation."""
     is_at_tip = given.has_tip or not row.work.unpushed
     begins_anew = not row.starts or (row.state == "merged" and is_at_tip)
     if given.tip:
@@ -108,7 +114,10 @@ def _in_place(row: Landing, place: str) -> Landing:
 
 
 def _in_chat(row: Landing, given: inputs.Started) -> Landing:
-    """The message that begins the work is its task. Of the others, each writer's last matters."""
+    """Note who has written in the chat since the message that began the work.
+
+    That first message is the task, and no objection. Of the others, each writer's last matters.
+    """
     if given.asked_at and not row.has_edits:
         later = (one for one in row.said if one.read_at and one.read_at > given.asked_at)
         row = replace(row, asked_at=given.asked_at, said=tuple(later))
@@ -119,6 +128,7 @@ def _in_chat(row: Landing, given: inputs.Started) -> Landing:
 
 
 def _pushed(row: Landing, given: inputs.Pushed) -> Landing:
+    """Take over the branch as it is now. A new commit needs a new check."""
     work = given.work
     row = replace(row, has_outsider=row.has_outsider or given.has_outsider)
     is_known = work.head in ("", row.head, row.late) or (row.state == "merged" and not work.files)
@@ -148,7 +158,7 @@ def _with_items(row: Landing, items: Iterable[Item]) -> Landing:
 
 
 def _replayed(row: Landing, given: inputs.Replayed) -> Landing:
-    """It is the same change, so a claim and a yes stay. The new head has yet to pass."""
+    """Take over the rebased commit. It is the same change, so a claim and a yes stay."""
     _expect_head(row, given.old)
     row = doubted(row, given.needs_person)
     row = carried_over(row, replace(row, work=replace(given.work, check=None), starts=given.starts))
@@ -164,6 +174,7 @@ def _read(row: Landing, given: inputs.Read) -> Landing:
 
 
 def _answered(row: Landing, given: inputs.Answered) -> Landing:
+    """Store the turn's answer, and whether it has called the work finished."""
     row = stops.after_answer(row, given)
     if row.state == "withdrawn":  # only an open row is told what a turn reads
         for item in given.items:
@@ -202,6 +213,7 @@ def _flagged(row: Landing, given: inputs.Flagged) -> Landing:
 
 
 def _passed(row: Landing, given: inputs.Passed) -> Landing:
+    """Pass the work on: to its reviewer, to a pull request, or to the rule for a merge."""
     found = given.found
     _expect_check(row, found, in_turn=given.in_turn)
     if row.state == "merged":  # by the lander, during the turn's check
@@ -224,7 +236,7 @@ def _passed(row: Landing, given: inputs.Passed) -> Landing:
 
 
 def _as_ruled(row: Landing, given: inputs.Passed) -> Landing:
-    """The node pushes only right after this has left the row approved."""
+    """Do what reason.py rules. The node pushes only right after this has approved the row."""
     found = given.found
     facts = Facts(
         merge=given.merge,
@@ -253,7 +265,10 @@ def _as_ruled(row: Landing, given: inputs.Passed) -> Landing:
 
 
 def _failed(row: Landing, given: inputs.Failed) -> Landing:
-    """The claim and a yes stay, in case the same commit passes later."""
+    """Hand the failure to the agent, the node or a person.
+
+    The claim and a yes stay, in case the same commit passes later.
+    """
     found = given.found
     _expect_check(row, found, in_turn=given.in_turn)
     if row.state in ENDED:
@@ -325,7 +340,7 @@ def _restored(row: Landing, given: inputs.Restored) -> Landing:
 
 
 def _moved(row: Landing, given: inputs.Moved) -> Landing:
-    """The former seat's lander ends its request."""
+    """Give the branch to the item's new assignee. The former seat's lander ends its request."""
     if given.seat == row.seat:
         return row
     work = replace(row.work, seat=given.seat, unpushed="")
@@ -338,6 +353,7 @@ def _moved(row: Landing, given: inputs.Moved) -> Landing:
 
 
 def _refused(row: Landing, given: inputs.Refused) -> Landing:
+    """Ask a person, because the node could not push the merge."""
     _expect(row, "approved", "reviewing")
     _expect_head(row, given.head)
     if row.check is None:
@@ -346,7 +362,7 @@ def _refused(row: Landing, given: inputs.Refused) -> Landing:
 
 
 def _merged(row: Landing, given: inputs.Merged) -> Landing:
-    """The base has the work, whatever was decided meanwhile."""
+    """Record the merge. The base has the work, whatever was decided meanwhile."""
     found = given.found
     _expect_head(row, found.head)
     if row.state == "merged":

@@ -1,7 +1,9 @@
-"""What one read of an open pull request does to its landing. No I/O.
+"""Decides what to do next with a pull request, from one read of its CI and reviews. No I/O.
 
-The first of LINES that applies decides. If none does, the forge is ready, and reason.py decides.
-A merge then still waits for its turn and for a check on the current base: see queue.py.
+`LINES` is an ordered list of obstacles, such as a draft, new commits, red CI or a request for
+changes. Each returns the new state of the branch, or None if it does not apply. The first that
+applies decides. If none does, the forge is ready, and reason.py decides. A merge then still waits
+for its turn and for a check on the current base: see queue.py.
 """
 
 from __future__ import annotations
@@ -152,7 +154,7 @@ def _new_commits(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _failed(row: Landing, seen: Seen) -> Landing | None:
-    """A person may run CI again in place of an answer."""
+    """Leave failed work alone, unless a person has run CI again and it is green now."""
     if row.state != "failed":
         return None
     has_failed_ci = row.check is not None and row.check.on_forge and row.check.reason == "check"
@@ -169,12 +171,12 @@ def _held(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _declined(row: Landing, seen: Seen) -> Landing | None:
-    """Work that a person has refused costs nothing more."""
+    """Spend no further check on work that a person has refused."""
     return row if row.state == "declined" and row.refused_at and not row.approved_by else None
 
 
 def _unchecked(row: Landing, seen: Seen) -> Landing | None:
-    """The check finds the conflict too, and sends it back."""
+    """Have the work checked. That also finds a conflict, and sends it back."""
     has_conflict = pull_of(row).compared.conflicts and not seen.is_checked
     if has_conflict or row.work.verdict != "passed":
         return _doing(row, "check", "its check")
@@ -182,6 +184,7 @@ def _unchecked(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _red_ci(row: Landing, seen: Seen) -> Landing | None:
+    """Send red CI back to the agent. If the same jobs fail on the base, ask a person."""
     red = named(seen.jobs, "red")
     if not red or named(seen.jobs, "running"):
         return None
@@ -213,7 +216,7 @@ def _unfinished_ci(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _hidden_check(row: Landing, seen: Seen) -> Landing | None:
-    """GitHub does not say whether such a check still runs or has failed."""
+    """Wait for a check that the token cannot read. GitHub does not say if it runs or failed."""
     head = head_of(row)
     if seen.found.mergeability != "unstable" or head.green_since is None:
         return None
@@ -255,7 +258,7 @@ def _new_settings(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _protected(row: Landing, seen: Seen) -> Landing | None:
-    """The node asks for no yes while the forge would refuse the merge."""
+    """Wait for what the branch's protection demands. Until then, a yes could merge nothing."""
     if seen.lacks_approval:
         facts = facts_of(row, seen)
         # That review is a yes, so no request will say it.
@@ -361,7 +364,10 @@ def _doing(row: Landing, due: Due, what: str) -> Landing:
 
 
 def _unless_waived(row: Landing, *troubles: Trouble) -> Landing | None:
-    """Only a yes to this very question waives CI. If CI recovers, all is as it was."""
+    """Ask a person whether to merge without CI. None if they have said yes to just that.
+
+    If CI recovers, all is as it was.
+    """
     assert row.check is not None
     why = "; ".join(one.text for one in troubles)
     if pull_of(row).merge == "off":
@@ -378,6 +384,7 @@ def _unless_waived(row: Landing, *troubles: Trouble) -> Landing | None:
 
 
 def _returned(row: Landing, seen: Seen, text: str, output: str) -> Landing:
+    """Send the failure to the agent, or ask a person if the agent cannot mend it."""
     rounds = pull_of(row).rounds
     head = head_of(row)
     found = Finding(

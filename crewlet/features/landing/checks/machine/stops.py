@@ -1,7 +1,7 @@
-"""The acts that stop a merge without words: a move of the item, and a deleted branch. No I/O.
+"""Stops a merge when its item is moved back to `todo` or `doing`, or its branch is deleted.
 
-Each ends the claim and any earlier yes. A later yes counts. After a move, the next claim
-only offers the work.
+Either act ends the agent's claim that the work is finished, and any earlier yes of a person. A
+later yes counts. After a move, the agent's next claim only asks a person to merge. No I/O.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def after_answer(row: Landing, given: Answered) -> Landing:
 
 
 def moved_back(row: Landing, given: MovedBack) -> Landing:
-    """The row may get the same move many times."""
+    """End the claim and an earlier yes. The row may get the same move many times."""
     move = given.move
     row = replace(row, moves=tuple(one for one in row.moves if one != move))
     if row.state == "withdrawn" and row.pull is not None:  # a person has reopened the item
@@ -78,7 +78,7 @@ def _at_rest(row: Landing, move: Move) -> Landing:
 
 
 def with_branch(row: Landing, *, is_deleted: bool) -> Landing:
-    """Git does not say when a branch was deleted, so that counts from when the node sees it."""
+    """Require a person once the branch is found deleted. Git does not say when that happened."""
     if is_deleted and not row.is_deleted:
         row = replace(row, claim="", yes=None, needs_person=sentences.BRANCH_DELETED)
         row = replace(row, is_only_asked=False)

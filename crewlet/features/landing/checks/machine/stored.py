@@ -1,4 +1,4 @@
-"""A landing as JSON. No I/O."""
+"""Encodes the stored state of a branch (`Landing`) as JSON, and reads older rows too. No I/O."""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
-"""Decides what each comment does while passed work waits. No I/O.
+"""Decides what each comment on waiting work is: a yes, a no, mere courtesy, or words. No I/O.
 
-An item, its issue and its pull request are one thread. No comment's meaning depends on another.
+An item, its issue and its pull request count as one thread. Only an approver's command, such as
+`crewlet approve`, is a yes or a no, and a yes only for a commit that they could see. Courtesy, such
+as "Thanks!", does nothing. All else is *words*, which end a yes. No comment's meaning depends on
+another.
 """
 
 from __future__ import annotations
@@ -148,7 +151,10 @@ def objections_in(row: Landing, thread: Thread, found: Effects) -> Objections:
 
 
 def is_yes(post: Post, effect: CommentEffect) -> bool:
-    """A yes to a call is no words. But it is, if it takes the place of a question's answer."""
+    """Whether the post is a yes to the merge or to a tool call, and so no objection.
+
+    A yes that takes the place of a question's answer is words.
+    """
     is_for_call = effect == "answer" and post.meaning == "go-ahead"
     return effect == "yes" or (is_for_call and not post.is_asked)
 

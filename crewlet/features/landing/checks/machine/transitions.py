@@ -1,4 +1,9 @@
-"""The changes of a landing from which its rules are built. No I/O."""
+"""The small changes to a branch's stored state, from which the merge rules are built. No I/O.
+
+Each function returns a changed copy of the `Landing`, and is named for the result:
+`held(row, hold)` is the row once it is held. Some add effects, which the node carries out after it
+has stored the row.
+"""
 
 from __future__ import annotations
 
@@ -42,6 +47,7 @@ MAX_OUTDATED: Final = 20
 
 
 def owing(row: Landing, *effects: Effect) -> Landing:
+    """Add effects for the node to carry out."""
     return replace(row, effects=(*row.effects, *effects))
 
 
@@ -59,6 +65,7 @@ def with_check(row: Landing, found: Finding) -> Landing:
 
 
 def judged(row: Landing, found: Finding) -> Landing:
+    """Store the check's verdict, and have it recorded as an event."""
     return owing(with_check(row, found), Record(replace(found, output="")))
 
 
@@ -77,6 +84,7 @@ def stamped(row: Landing, now: datetime) -> Landing:
 
 
 def quoted(row: Landing, now: datetime) -> Landing:
+    """Note that a person has now been shown each objection."""
     words = tuple(replace(one, shown_at=one.shown_at or now) for one in row.words or ())
     return replace(row, words=words) if words else row
 
@@ -98,7 +106,10 @@ def asked(row: Landing, why: str) -> Landing:
 
 
 def with_consent(row: Landing, consent: Consent) -> Landing:
-    """Words that the row's request does not quote outdate it. `renewed` then asks anew."""
+    """Store the objections that stand. If an open request does not quote one, it is outdated.
+
+    `renewed` then asks anew, so that no one says yes without having seen it.
+    """
     known = {one.key: one for one in row.words or ()}
     words = tuple(
         known.get(one.key) or replace(one, text=redacted_for_storage(one.text)[:WORDS_CHARS])
@@ -182,7 +193,7 @@ def posted(row: Landing, text: str) -> Landing:
 
 
 def held(row: Landing, hold: Hold) -> Landing:
-    """Each hold but a pause brings news for the agent."""
+    """Make the work wait. Each hold but a pause is news for the agent, and ends its claim."""
     if row.check is not None:
         row = with_check(row, row.check.held_by(f"Not merged: it waits for {hold.text}."))
     return replace(entered(row, "held"), hold=hold, claim=row.claim if hold.code == PAUSED else "")
@@ -213,7 +224,7 @@ def asking(row: Landing, found: Finding, offer: Offer, *, has_doubt: bool = Fals
 
 
 def approved(row: Landing, reason: str = "", *, in_turn: bool) -> Landing:
-    """A request with a yes stays until the merge."""
+    """Mark the work as ready for its merge. A request with a yes stays until then."""
     if row.request != row.answered or row.open_review:
         row = entered(row, "approved")
     return replace(row, state="approved", hold=None, in_turn=in_turn, reason=reason, left_at=None)
@@ -253,7 +264,7 @@ def _shortened(row: Landing) -> Landing:
 
 
 def with_new_work(row: Landing, work: Work) -> Landing:
-    """Neither a verdict nor a yes holds for another change."""
+    """Begin again with a new change, for which neither the verdict nor a yes holds."""
     work = replace(work, check=None)
     row = replace(row, passed=None, yes_ended="")
     if row.state == "merged":  # it has kept the count for the report

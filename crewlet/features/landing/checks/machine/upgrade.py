@@ -1,4 +1,8 @@
-"""Completes a landing that an earlier release has stored. No I/O."""
+"""Fills in the newer fields of a branch's state (`Landing`) that an older release has stored.
+
+Each row passes through here when it is read, so that an open claim or yes survives an upgrade. No
+I/O.
+"""
 
 from __future__ import annotations
 

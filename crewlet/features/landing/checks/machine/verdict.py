@@ -1,4 +1,8 @@
-"""The node's verdict on a branch, and what a conversation keeps of its checks. No I/O."""
+"""`Finding` is the result of checking a branch; `CheckNote` is what a turn remembers of that.
+
+The note is kept in the conversation's log. So a turn that continues after a crash knows what it has
+called finished, and how often the check has sent it back. No I/O.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +73,7 @@ class Finding(Struct, frozen=True, kw_only=True):
         return NOT_CHECKED if self.skipped and self.verdict == "passed" else self.verdict
 
     def held_by(self, obstacle: str) -> Finding:
-        """It takes the place of an earlier obstacle."""
+        """Say why the pass was not merged, in place of an earlier reason."""
         bare = structs.replace(self, text=self.text.removesuffix(self.obstacle).strip())
         return structs.replace(bare.adding(obstacle), obstacle=obstacle)
 

@@ -1,8 +1,9 @@
-"""A person's yes, and the later words that end it. No I/O.
+"""Decides whether a person's comment came after a yes to merge, and so ends it. No I/O.
 
 A yes comes as a command, a comment or an approving review. thread.py says which comments are
-words. Words before a yes do not matter, because the person has said yes in spite of them. Words
-after it end it. So all depends on their order, of which there are two records:
+*words*, that is, possible objections. Words before a yes do not matter, because the person has said
+yes in spite of them. Words after it end it. So all depends on their order, of which there are two
+records:
 
 - The tracker's positions are exact. But a comment from a forge gets one only when the node copies
   it, a minute or a night later, and a review without words gets none.

@@ -1,5 +1,8 @@
-"""What the node stores of a lineage, because the tracker does not have it.
+"""Stores the facts for a merge that the tracker lacks: origins of work, and acts in chats.
 
-declared.py says which acts of people are harmless. recorder.py stores where filed items and
-questions come from, and who has acted in a conversation. store.py has those rows.
+A lead files an item from a chat, and a person then writes "stop" there. To hold that item's merge,
+the node must know the chat that it came from (an *origin*) and that the person wrote (a *mark*).
+
+declared.py says which acts of people are harmless. recorder.py writes origins and marks, and
+store.py has their rows. `lineage` reads them.
 """

@@ -1,7 +1,9 @@
-"""Says what each act of a person does to the work in whose lineage it is. No I/O.
+"""Lists the acts of people that are harmless to work that waits for its merge. No I/O.
 
-Only the harmless acts are listed for the node: whatever is missing here is words. The operations
-are all listed, and a test fails for one that is not.
+Reading an item or changing its priority is harmless. Any act that is missing here is *words*: a
+possible objection, after which the node asks before it merges. So a new kind of event on GitHub can
+never let work through. The node's own operations are all listed, and a test fails for one that is
+not.
 """
 
 from __future__ import annotations

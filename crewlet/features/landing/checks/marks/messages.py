@@ -1,4 +1,9 @@
-"""Reads what one message in a conversation means for the work that descends from it. No I/O."""
+"""Decides whether a chat message objects to the work that began in its chat, or allows it.
+
+The result is a list of *marks*, each with who and when. "Thanks!" gives none, `crewlet approve` a
+yes, and `crewlet automerge` a yes in advance. Any other text is *words*, which make the node ask
+before a merge. No I/O.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +44,7 @@ def marks_in(event: Event, seat: str, company: Company) -> list[Mark]:
 
 
 def _of_task(event: Event, seat: str, company: Company) -> list[Mark]:
-    """Only the operation can set `automerge` here. The text and the sender cannot."""
+    """Return the marks of a sent task. Only its signed flag sets `automerge`, never its text."""
     signer = event.value("signed", Giver, None)
     by = signer.name if signer else person_named(company, event.value("sender", str, ""))
     read = read_comment(event.value("text", str, ""), own_names(company, seat))

@@ -1,4 +1,8 @@
-"""Stores the parts of lineages that only a seat's node sees: its turns, and its messages.
+"""Records where filed items and questions come from, and who writes in those conversations.
+
+Before a merge, the node looks for objections wherever the work came from. Only the node that runs a
+seat sees its turns and messages, so it stores them here: an *origin* when a turn files an item or
+asks a colleague, and a *mark* when a person writes.
 
 A conversation has a row only once work descends from it, or a person has acted on its turn. The
 seat's node knows these rows, so a message in any other conversation costs no request.
@@ -88,7 +92,10 @@ class Recorder:
     # -- messages -----------------------------------------------------------------------
 
     async def take_messages(self, work: PendingTurn) -> Defer | None:
-        """It comes before the steps that take an answer out of the messages."""
+        """Store the marks of arriving messages, or defer the messages if the store is down.
+
+        It runs before the stages that take an answer out of the messages.
+        """
         handle = work.seat.handle
         by_conversation = defaultdict(list)
         for event in map(event_of, work.messages):
@@ -145,7 +152,7 @@ class Recorder:
     # -- acts ---------------------------------------------------------------------------
 
     async def mark(self, handle: str, conversation: str, *marks: Mark) -> None:
-        """For a conversation that is no item, call it only on the seat's node."""
+        """Store marks in an item or a conversation. For the latter, only on the seat's node."""
         kind, _, key = conversation.partition(":")
         if kind != TRACKER:
             await self._change(handle, conversation, lambda row: row.adding(*marks))
@@ -178,6 +185,7 @@ class Recorder:
     # -- turns --------------------------------------------------------------------------
 
     async def wrap(self, call: Call, turn: Turn) -> Outcome | Stopped:
+        """Keep track of the turn while it runs, so that its filings and questions find it."""
         running = self.running[turn.turn_id] = Running(turn)
         try:
             await self._mark_restored_notes(turn)
@@ -209,7 +217,7 @@ class Recorder:
         return next((note.text for note in notes if fate_id(note) == event_id), "")
 
     async def place_of(self, turn: Turn) -> str:
-        """The turns of a model on one task have one place, also if it has no checkout."""
+        """Name the turn's conversation, or else its task. All turns on one task get one name."""
         if conversation_in(turn) or open_workspace(turn) is not None:
             return conversation_of(turn)
         return (await origin_of(self._host.store, turn)).conversation
@@ -229,6 +237,7 @@ class Recorder:
         return tasks.time_of(turn, still_open)
 
     async def before_filing(self, turn: Turn) -> None:
+        """Store the turn's origin, before its first item is filed."""
         running = self.running.get(turn.turn_id)
         if running is not None and not running.has_filed:
             origin = await self._open_task(running)
@@ -236,7 +245,11 @@ class Recorder:
             running.has_filed = True
 
     async def before_asking(self, turn_id: str, channel: str) -> None:
-        """Outside a conversation, a handler without a model gets the reply as a task of its own."""
+        """Store the turn's origin for the task that its question gives a colleague.
+
+        Outside a conversation, a handler without a model gets the reply as a task of its own, so
+        that has the origin too.
+        """
         if (running := self.running.get(turn_id)) is None:
             return
         origin = await self._open_task(running, channel)

@@ -1,6 +1,9 @@
-"""The stored parts of a lineage. They have names and times, and no text.
+"""The rows that say where work came from (`Origin`) and who has acted there (`Mark`).
 
-A place is an item, or a seat's conversation or task. Its name is as in `conversation_of`.
+The node reads them before a merge, to find objections outside the work's own item. They have names
+and times, and no text, so they can outlast the erasure of a conversation.
+
+A *place* is an item, or a seat's conversation or task. Its name is as in `conversation_of`.
 """
 
 from __future__ import annotations
@@ -73,6 +76,7 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     at: datetime = NEVER
 
     def adding(self, *new: Mark) -> Marks:
+        """Add marks, and keep only each writer's latest. `cut_at` notes if others were lost."""
         counts = Counter[tuple[str, str]]()
         kept = []
         for one in sorted({*self.marks, *new}, key=lambda one: (one.at, one.effect), reverse=True):

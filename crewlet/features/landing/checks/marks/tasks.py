@@ -1,7 +1,8 @@
-"""Finds a turn's task in its conversation: the earliest message whose work is still open.
+"""Finds the message in a chat that ordered a turn's work. Each later one may be an objection.
 
-Ada writes "Add a flag", and the lead files an item. She then writes "Merge nothing today", and the
-lead files another. The second message is words for both items, and is the task of neither.
+That message, the *task*, is the earliest one whose work is still open. Ada writes "Add a flag", and
+the lead files an item. She then writes "Merge nothing today", and the lead files another. The
+second message holds the merge of both items, and is the task of neither.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ MAX_CHANNELS: Final = 50
 
 
 def time_of(turn: Turn, still_open: Sequence[OpenTask]) -> datetime | None:
+    """Return the time of the turn's task: its first message, or an earlier open task."""
     messages = (one.timestamp for one in turn.events if one.type not in FOLLOW_UPS)
     return min((*messages, *(one.since for one in still_open)), default=None)
 
@@ -33,7 +35,10 @@ def time_of(turn: Turn, still_open: Sequence[OpenTask]) -> datetime | None:
 def adding(
     tasks: Sequence[OpenTask], turn_id: str, since: datetime, channels: Sequence[str]
 ) -> tuple[OpenTask, ...]:
-    """Each task has the time of the earliest one that was open then, so the oldest may go."""
+    """Add the turn to a conversation's open tasks.
+
+    Each has the time of the earliest one that was open then, so the oldest may be dropped.
+    """
     earlier = (id for one in tasks if one.turn_id == turn_id for id in one.channels)
     channels = tuple(dict.fromkeys((*earlier, *channels)))[-MAX_CHANNELS:]
     others = (one for one in tasks if one.turn_id != turn_id)
