@@ -1,8 +1,12 @@
-"""Watches the requests that a framework's run makes with the `openai` package.
+"""Detects broken answers and missing token counts when an agent framework calls a model.
 
-No hook of a framework is enough. OpenAI Agents drops the finish reason of a chat completion, none
-can tell `[DONE]` from a stream that was closed, and a graph gives no access to its models' options.
-So two methods of the package's clients are wrapped. Outside a run they do what they did before.
+A framework such as OpenAI Agents or LangGraph calls the `openai` package itself, and may pass on
+half an answer as a whole one. Its hooks are not enough to notice: OpenAI Agents drops the finish
+reason of a chat completion, none can tell `[DONE]` from a stream that was closed, and a graph gives
+no access to its models' options.
+
+So `install` wraps two methods of the package's clients. Inside `watching`, they ask the server for
+usage, and raise for an answer that broke off. Outside it they do what they did before.
 """
 
 from __future__ import annotations
@@ -65,7 +69,7 @@ def watching(watch: Watch | None) -> Iterator[None]:
 
 @cache
 def install() -> None:
-    """It imports the package, which takes a second."""
+    """Wrap the clients of `openai`, if it is installed. Importing it takes a second."""
     if find_spec("openai") is None:
         return
     import openai
@@ -115,7 +119,7 @@ def _asking_async(request: Callable[..., Any], refusal: type[Exception]) -> Call
 
 @contextmanager
 def _unless_option_is_refused(refusal: type[Exception]) -> Iterator[None]:
-    """Some servers refuse the option. The agent must still work with those."""
+    """Swallow a server's refusal of `stream_options`, so that the caller asks without it."""
     try:
         yield
     except refusal as error:
@@ -139,7 +143,10 @@ def _reading(process: Callable[..., Any]) -> Callable[..., Any]:
 
 
 class _Answer:
-    """One response with status 200. The framework itself reports one that is only an error."""
+    """Reads along with one response of status 200, and raises if its answer broke off.
+
+    The framework itself reports a response that is only an error.
+    """
 
     def __init__(self, api: ModuleType, watch: Watch) -> None:
         self._api = api

@@ -1,4 +1,8 @@
-"""One request to one other node, and what its sender knows if no reply arrives."""
+"""Sends one request to one other node, and says why if no reply arrives.
+
+The reason matters to the caller. If nobody listens, the request has certainly not run. After a
+time-out it may have, so only a request that is safe to repeat may be sent again.
+"""
 
 from __future__ import annotations
 

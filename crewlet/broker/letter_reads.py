@@ -1,4 +1,7 @@
-"""Reads and counts dead letters, however many there are and however large.
+"""Lists and counts dead letters (messages that failed for good) without loading them all.
+
+A broker that implements `ReadsLetters` reads them in pages, or without their bodies. For the
+in-memory broker, the functions here work on its whole list.
 
 Each function raises as `CompanyBroker.dead_letters` does.
 """
@@ -29,7 +32,10 @@ class Place(Struct, frozen=True):
     at: datetime
 
     def covers(self, other: Place) -> bool:
-        """The time is compared too, because positions restart if the stream is recreated."""
+        """Whether `other` is this place or an earlier one.
+
+        The time is compared too, because positions restart if the stream is recreated.
+        """
         return other.position <= self.position and other.at <= self.at
 
 

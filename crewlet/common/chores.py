@@ -1,7 +1,8 @@
-"""Chores: work that a node repeats in the background, and that no error ends.
+"""Runs a node's periodic background work, and keeps it running after any error.
 
-A `Chore` says what one round does and how often. `Chores` runs the chores of one node, and knows
-which of them keep failing. docs/internals/adding.md has an example.
+A plain loop ends silently at the first error that it does not catch. A `Chore` says what one round
+does and how often. `Chores` runs the chores of one node, backs off after a failure, and knows which
+of them keep failing, for an alarm. docs/internals/adding.md has an example.
 """
 
 from __future__ import annotations
@@ -173,14 +174,15 @@ class Chores:
         return failure.rounds >= REPEATED and (not failure.is_foreseen or lasted_s >= OUTAGE_S)
 
 
-async def try_each(steps: Iterable[Callable[[], Awaitable[object]]]) -> None:
-    """Run each step, also after one has failed, and then raise the first error.
+async def try_each(actions: Iterable[Callable[[], Awaitable[object]]]) -> None:
+    """Run each action, also after one has failed, and then raise the first error.
 
-    A round uses it for its items, so that one bad item does not keep the others waiting."""
+    A round uses it for its items, so that one bad item does not keep the others waiting.
+    """
     first: Exception | None = None
-    for step in steps:
+    for action in actions:
         try:
-            await step()
+            await action()
         except Exception as error:
             if _is_stopping():
                 raise

@@ -1,4 +1,9 @@
-"""How other parts tell the feature that merges work what people and turns do."""
+"""`Consents`: the interface through which the node reports acts that bear on a later merge.
+
+A person stops a turn, refuses work, or sets `automerge` (a yes in advance). A turn files an item or
+asks a colleague. The feature that merges work must know of each, and implements this class, so the
+callers need not import it.
+"""
 
 from __future__ import annotations
 

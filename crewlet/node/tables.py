@@ -1,4 +1,8 @@
-"""Completes the registry of the store's tables with those that a node imports on first use."""
+"""Lists every table of the shared store, for code that must miss none, such as a backup.
+
+A table registers itself when its module is imported. A node imports the modules in LAZY only on
+first use, so they are imported here.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The chat vendors, with one record each. Other code asks the record, and names no vendor."""
+"""Lists the chat vendors, Slack and Mattermost, with the ways in which they differ.
+
+Other code asks a vendor's record, and names no vendor. So a new one is not missed in some place.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Notes in a conversation's log which calls a person was asked about.
+"""Remembers, in a conversation's log, which tool calls a person was asked to approve.
 
-Such a call needs its verdict even if the company file has since dropped the rule. The request
-itself cannot tell that: it may show a preview in place of the arguments, and it is kept for a day.
+Such a call needs that person's answer even if the company file has since dropped its rule.
+Otherwise an edit of the file would let a refused call through. The stored request cannot tell which
+call it was: it may show a preview in place of the arguments, and it is kept for only a day.
 """
 
 from __future__ import annotations
@@ -18,11 +19,11 @@ NOTE: Final = "asked_calls"
 WAITS: Final = ""
 
 MAX_CALLS: Final = 100
-"""The call of a cancelled task never reads its verdict, and so stays until newer ones come."""
+"""How many calls are noted. That of a cancelled task stays until newer ones push it out."""
 
 
 class AskedCalls:
-    """As the turn `turn_id` sees them. Its methods raise the errors of the log."""
+    """The noted calls, by digest, as one turn sees them. Methods raise the errors of the log."""
 
     def __init__(self, log: ConversationLog, turn_id: str) -> None:
         self._log = log

@@ -1,7 +1,8 @@
-"""Gives each listed server an address in the sandbox, for clients that know no proxy.
+"""Lets programs that know no proxy, such as a database client, connect out of the sandbox.
 
-The relay listens there, and asks the gateway for a tunnel like any other client. So the gateway
-alone decides what is reached.
+Each server that the company file lists gets a loopback address in the sandbox, and a line in its
+/etc/hosts. The relay, a helper inside the sandbox, listens there. It asks the node's gateway for a
+tunnel like any other client, so the gateway alone decides what is reached.
 """
 
 from __future__ import annotations
@@ -43,7 +44,10 @@ class Forward(Struct, frozen=True):
 
 
 def forwards_of(entries: Iterable[str]) -> list[Forward]:
-    """Only the proxy leads to a pattern of names, or to an address outside loopback."""
+    """Return a forward for each listed host and port.
+
+    A pattern of names, or an address outside loopback, gets none and needs the proxy.
+    """
     names = {LOCALHOST: _OWN, os.uname().nodename.lower(): _OWN}
     found: dict[tuple[str, int], Forward] = {}
     for rule in (rule for entry in entries for rule in rules_of(entry)):

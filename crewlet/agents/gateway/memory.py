@@ -1,4 +1,7 @@
-"""Finds how much memory the node may use, from which a command's default limit follows."""
+"""Computes the default memory limit of an agent's command: half of what the node may use.
+
+In a container that is the limit of its cgroup, which may be far less than the machine has.
+"""
 
 from __future__ import annotations
 
@@ -10,15 +13,15 @@ from typing import Final
 
 import psutil
 
-STEP_MB: Final = 512
+ROUNDED_TO_MB: Final = 512
 
 
 @functools.cache
 def half_of_the_memory_mb(root: Path = Path("/")) -> int:
-    """Of the machine or of the node's cgroup, whichever is smaller."""
+    """Return half of the memory of the machine or of the node's cgroup, whichever is smaller."""
     total: int = psutil.virtual_memory().total
     half_mb = min([total, *_limits_of_cgroups(root)]) // 2**21
-    return half_mb if half_mb < STEP_MB else round(half_mb / STEP_MB) * STEP_MB
+    return half_mb if half_mb < ROUNDED_TO_MB else round(half_mb / ROUNDED_TO_MB) * ROUNDED_TO_MB
 
 
 def _limits_of_cgroups(root: Path) -> Iterator[int]:

@@ -1,4 +1,8 @@
-"""Limits the attempts at a failure that is likely to recur, and is paid for each time."""
+"""Gives a turn only three attempts when the model's provider calls its request invalid.
+
+Such a failure is likely to recur, and each attempt may be paid for. A seat's own `retry.attempts`
+counts instead, if the company file sets it.
+"""
 
 from __future__ import annotations
 
@@ -18,5 +22,8 @@ def has_own_attempts(turn: Turn) -> bool:
 
 
 def after_invalid_request(turn: Turn, reason: str) -> Nak:
-    """A retry sends the same request. It helps only if a router then picks another server."""
+    """Fail the turn, and retry it only a few times.
+
+    A retry sends the same request. It helps only if a router then picks another server.
+    """
     return Nak(reason, retry=turn.attempt < FEW_ATTEMPTS or has_own_attempts(turn))

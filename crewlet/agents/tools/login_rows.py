@@ -1,4 +1,7 @@
-"""The table of the tool servers' OAuth tokens, apart from the slow import of `mcp`."""
+"""Declares the table that stores the OAuth tokens of tool servers.
+
+It is a module of its own, so that a backup can list the table without the slow import of `mcp`.
+"""
 
 from __future__ import annotations
 

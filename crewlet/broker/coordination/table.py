@@ -1,4 +1,7 @@
-"""`StoreTable`: the typed rows of one kind in a bucket, and the registry of all such tables.
+"""`StoreTable` reads and writes typed rows in the fleet's shared key-value store.
+
+Each kind of row is declared once, with its key, its type, its lifetime, and its part in backups and
+erasure. `change` is the compare-and-set loop that callers would otherwise each write.
 
 A row that cannot be read may be damaged, or of a later version. It is reported, and it is neither
 replaced nor taken for an absent one: a method that needs its value raises UnreadableRow.
@@ -134,7 +137,7 @@ class StoreTable[T]:
         return re.compile("([^.]+)".join(first) + ("(.+)" if first else "") + last)
 
     def decode(self, store: Store, entry: Entry) -> Row[T]:
-        """For an entry that the caller has read from the store itself."""
+        """Decode an entry that the caller has read from the store itself."""
         return Row(self.key_in(entry.key) or "", self._value(store, entry), entry.revision)
 
     def if_readable(self, store: Store, entry: Entry) -> Row[T] | None:

@@ -1,4 +1,8 @@
-"""The rows that a node has found unreadable, for its alarm."""
+"""Remembers the stored rows that this node could not decode, for the alarm `row_unreadable`.
+
+Such a row is never taken for an absent one, so it may hold up work until a person deletes it. The
+alarm ends when the row has changed or is gone.
+"""
 
 from __future__ import annotations
 

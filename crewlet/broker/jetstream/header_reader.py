@@ -1,4 +1,8 @@
-"""Reads the headers of a stream's messages without their bodies, which only a consumer can do."""
+"""Lists the headers of a JetStream stream's messages, without fetching their bodies.
+
+A listing of dead letters would otherwise download each one whole. Only a consumer can leave bodies
+out, so each read creates a temporary one.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads single keys and texts from a terminal."""
+"""Asks for one key press or a text in a terminal, for `crewlet review`."""
 
 from __future__ import annotations
 

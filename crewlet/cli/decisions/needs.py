@@ -1,4 +1,7 @@
-"""Reads what waits for a person."""
+"""Fetches from the node what waits for a person, for `crewlet todo` and `crewlet review`.
+
+That list is the person's *inbox*: merges, tool calls to approve, questions and failures.
+"""
 
 from __future__ import annotations
 

@@ -221,7 +221,7 @@ def _act_on(key: str, case: Case, draft: str, data: Path) -> str | None:
 
 
 def _wants_automerge(case: Case, said: str, data: Path) -> bool:
-    """Offer it after words, which would otherwise make the node ask again."""
+    """Offer `automerge` after a typed text, which would make the node ask again."""
     is_answer = case.kind in ("question", "asked")
     if not (is_answer or (case.kind in ("merge", "review") and said != "yes")):
         return False

@@ -1,4 +1,11 @@
-"""Gives a person's answer to a row of the inbox. Functions return rows, or raise Failed."""
+"""Carries out `crewlet approve`, `refuse` and `answer`: finds what an id means, and acts.
+
+An id may name a request, a lesson, a dead letter or an item, and each takes another call to the
+node. An item's key is the hard case: it may stand for a request to merge, a question, passed work
+that no request asks about, or only an item in review.
+
+Functions return the rows to print, or raise Failed.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +34,7 @@ _DECIDED: Final = ("approval", "loop", "lesson", "review", "question", "asked")
 
 
 def say_yes(id: str, data: Path) -> list[Row]:
-    """Held work goes before the question that holds it."""
+    """Approve what the id names. Held work goes before the question that holds it."""
     return _decide_work(id, "yes", data, state="held") or decide(id, "yes", data)
 
 
@@ -47,7 +54,10 @@ def _act(data: Path, verb: str, args: Mapping[str, object]) -> list[Row]:
 
 
 def say_no(id: str, reason: str, data: Path, *, automerge: bool = False) -> list[Row]:
-    """On an item it is stored first, so that it also counts for later work and for its parts."""
+    """Refuse what the id names, with a reason or without.
+
+    On an item the no is stored first, so that it also counts for later work and for its parts.
+    """
     text = f"no: {reason}" if reason else "no"
     if not ITEM_KEY.fullmatch(id):
         return decide(id, text, data, automerge=automerge)
@@ -109,7 +119,7 @@ def decide(id: str, text: str, data: Path, *, automerge: bool = False) -> list[R
 
 
 def row_of(id: str, data: Path) -> Row:
-    """An item's key also names the question that a turn has asked on it."""
+    """Find the waiting row that the id names. An item's key also names a question on it."""
     key = id.upper()
     requests: list[Row] = [json.loads(row) for row in ask(data, "todo")]
     found = [row for row in requests if row["id"] == id]
@@ -141,6 +151,7 @@ def _no_request(id: str) -> Failed:
 
 
 def settle(row: Row, text: str, data: Path, *, automerge: bool = False) -> list[Row]:
+    """Give the answer with the call that the row's kind needs."""
     id = row["id"]
     flag = _flag(automerge)
     if automerge and row["kind"] in ("lesson", "failed", "held", "alarm"):
@@ -252,7 +263,7 @@ def _decide_work(
 
 
 def _stop_merge(id: str, data: Path) -> bool:
-    """A no to an item's question is also one to work that would land whatever the answer."""
+    """Also refuse work that would be merged whatever the answer to its item's question is."""
     states = ("failed", "approved", "submitted")
     found = [one for one in _unasked_work(id, data) if one["state"] in states]
     for work in found:

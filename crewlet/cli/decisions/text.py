@@ -1,6 +1,6 @@
-"""Puts a row of the inbox into lines for `crewlet review`. No I/O.
+"""Formats one waiting decision, such as a merge or a question, for `crewlet review`. No I/O.
 
-What agents and people wrote stands behind a bar, so that it cannot pass for the node's words.
+What agents and people wrote stands behind a `|`, so that it cannot pass for the node's words.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Finds the package mirrors that a repository's own files name. No I/O."""
+"""Finds the private package mirrors that a repository names, as in `.npmrc` or `pom.xml`.
+
+The sandbox reaches only the hosts that the company file lists, so an install from an unlisted
+mirror would fail. No I/O.
+"""
 
 from __future__ import annotations
 

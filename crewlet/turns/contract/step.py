@@ -1,4 +1,8 @@
-"""The rules of `Turn.step` that need no node: names, keys and values."""
+"""Implements `turn.step`, which stores a function's result so that no retry repeats the call.
+
+This is the part that needs no node: it checks the step's name, derives its idempotency key, and
+encodes its value. `Steps` stores nothing; on a node, `turns.durable` extends it with storage.
+"""
 
 from __future__ import annotations
 

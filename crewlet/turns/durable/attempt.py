@@ -1,4 +1,9 @@
-"""Runs the steps of one call of a handler on a node, and decides what their failures do to it."""
+"""Runs the `turn.step` calls of one attempt at a turn, and stores their results.
+
+A step that an earlier attempt has finished returns its stored value, and is not run again. If a
+value cannot be stored, no further step begins, and the attempt ends with that failure even if the
+handler has caught it.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,7 @@ from crewlet.turns.pending import PendingTurn
 
 TRIES: Final = 30
 AGAIN_S: Final = 1.0
-"""The same limit as for a completion. A value that is not stored means a repeated effect."""
+"""The pause between the TRIES to store a value. One that is not stored repeats its effect."""
 
 
 class StepContext(Protocol):
@@ -39,7 +44,7 @@ class StepContext(Protocol):
 
 
 class AttemptSteps(Steps):
-    """After a failure of the store or of a value, no further step begins."""
+    """The steps of one call of a handler, kept in the store."""
 
     def __init__(
         self, store: Store, clock: Clock, work: PendingTurn, turn_id: str, context: StepContext
@@ -80,7 +85,7 @@ class AttemptSteps(Steps):
         return Begun(task, name, key)
 
     async def finish(self, step: Begun, value: bytes) -> bytes:
-        """It also stores a step that ends after its turn, if this node still has the seat."""
+        """Store the value, also after the turn has ended, if this node still has the seat."""
         row = StepRow(
             task=step.task,
             at=self._clock.now(),

@@ -1,4 +1,6 @@
-"""Stores the finished steps of tasks, each with one fenced write (docs/internals/adr/0043).
+"""Stores the results of a task's `turn.step` calls, for its retries (docs/internals/adr/0043).
+
+Each write is fenced: the store refuses it if this node has lost the seat meanwhile.
 
 | key, after `HANDLE.TASK.SINCE.` | row                                                  |
 |---------------------------------|------------------------------------------------------|

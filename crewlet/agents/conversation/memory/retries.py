@@ -1,7 +1,8 @@
-"""What a retry takes over from the earlier attempts at its messages. No I/O.
+"""Finds the writing tool calls that earlier attempts have made, so that a retry repeats none.
 
-The summaries in a `start` row are short and few. So the store keeps each unfinished attempt whole
-for as long as its work is open, and a retry copies the writes into its own `events` row.
+If a turn fails after it has sent a mail, its retry must know that. The log's summaries of earlier
+turns are too short and too few for this. So the store keeps each unfinished attempt whole for as
+long as its work is open, and a retry copies the writes into its own `events` row. No I/O.
 """
 
 from __future__ import annotations

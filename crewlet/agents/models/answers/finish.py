@@ -58,5 +58,5 @@ def deciding(earlier: str | None, later: str | None) -> str:
 
 
 def broken_off(reason: str | None) -> str:
-    """Name a `broken` ending for a person."""
+    """Describe a `broken` ending for a person."""
     return f"the model's answer broke off: its finish reason is {cut(repr(reason))}"

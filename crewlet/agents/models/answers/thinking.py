@@ -1,7 +1,7 @@
-"""Drops the thinking with which a model's text begins, from an answer and from its draft. No I/O.
+"""Strips the `<think>...</think>` block from the start of a model's answer, also as it streams.
 
-Some chat templates supply `<think>` themselves, so that the text has only the closing tag. What
-stands around that tag tells it from one that an answer only mentions.
+Some chat templates supply `<think>` themselves, so that the text has only the closing tag. But an
+answer may also just mention that tag. The text around it tells the two apart. No I/O.
 """
 
 from __future__ import annotations

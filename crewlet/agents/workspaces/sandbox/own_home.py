@@ -1,4 +1,8 @@
-"""Gives the user's own command or tool server a home in the sandbox, like that of an agent."""
+"""Makes a private, writable HOME for a user's command or tool server that runs in the sandbox.
+
+The sandbox hides the real home, and many programs fail without one. The new home has links to the
+paths that `workspace.read` shows, so `~/fixtures` still works.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Decides before which of a model's calls `workspace.setup` runs."""
+"""Runs `workspace.setup`, such as `npm install`, only when a model's tool call first needs it.
+
+A turn that only reads or edits files does not wait for it. If `setup` has failed, it runs again
+after the model has edited a file, because that edit may have mended it.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,7 @@ from crewlet.turns.contract.turn import Turn
 
 
 class LazySetup:
-    """It runs before the first command or push. After a failure, an edit earns another try."""
+    """Whether `setup` is due in one turn."""
 
     def __init__(self, shell: Shell) -> None:
         self._shell = shell
@@ -19,7 +23,7 @@ class LazySetup:
         self._note = ""
 
     async def before(self, turn: Turn, tool: str, spec: WorkspaceSpec) -> None:
-        """Raises SeatBlocked, and is then still due."""
+        """Run `setup` if it is due before this tool. Raises SeatBlocked, and is then still due."""
         is_edit = offer.RULES.get(tool) == "edit"
         # After an edit of `package.json`, `setup` would run a command that no person has approved.
         if self._is_due and (not is_edit or "run" in spec.approve):

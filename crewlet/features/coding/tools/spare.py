@@ -1,6 +1,7 @@
-"""Starts the sandbox of a model's next call while the model thinks.
+"""Starts the sandbox for a model's next command in advance, so that the command need not wait.
 
-It has only the relay, which waits for a program on its stdin. It runs one call and ends with it.
+The spare sandbox starts while the model thinks. It has only a helper that waits for a command on
+its stdin, runs it, and ends with it. It is used only if nothing that it depends on has changed.
 """
 
 from __future__ import annotations
@@ -30,8 +31,11 @@ class Plan(Struct, frozen=True):
 def plan_of(
     argv: Sequence[str], variables: Mapping[str, str], folder: Path, writable: Collection[Path]
 ) -> Plan:
-    """A mount belongs to a file and not to its name. An editor that saves a hidden `.env` makes a
-    new file, which a sandbox from before would show."""
+    """Describe a sandbox, with the identity of each file that its command line names.
+
+    A mount belongs to a file and not to its name. An editor that saves a hidden `.env` makes a new
+    file, which a sandbox from before would show.
+    """
     busy = {"/", "/dev", "/dev/shm", "/proc", "/tmp", tempfile.gettempdir()}  # noqa: S108
     busy |= {os.path.realpath(path) for path in writable}
     files = []
@@ -49,7 +53,7 @@ class Spare:
         self._waiting: tuple[Plan, KeptChild, asyncio.Task[bool]] | None = None
 
     def start(self, plan: Plan) -> None:
-        """Call it after `take`. The call that has just ended does not wait for it."""
+        """Start a sandbox in the background. Call it only after `take`."""
         child = KeptChild()
 
         async def starts() -> bool:

@@ -1,6 +1,7 @@
-"""Finds what people did on an issue or a pull request without a text, and is not harmless. No I/O.
+"""Finds the acts without a text on an issue or a pull request that hold its merge. No I/O.
 
-The item gets each such act as a comment, so a label holds a merge just as words do.
+A person may add the label "do not merge", or change the title. Each act that is not listed as
+harmless is copied to the item as a comment, and so makes the node ask before it merges.
 """
 
 from __future__ import annotations
@@ -25,9 +26,12 @@ def words_among(
     hands_over: Callable[[Payload], object],
     own_titles: Collection[str],
 ) -> list[Delivery]:
-    """The issue's item was filed at that time of the forge. The node gives those titles itself.
+    """Return the entries of the timeline that count as a possible objection.
 
-    What came with the hand-over is the task. The edit of an issue has its new title."""
+    The issue's item was filed at `filed_at`, by the forge's clock. What came up to the hand-over to
+    an agent is the task. The node gives `own_titles` itself. An issue's new title is left out,
+    because its edit has it.
+    """
     entries = [one for one in history if one.event == ENTRY]
     of_issue = [one for one in entries if "issue" in one.payload]
     hand_overs = (one.at for one in of_issue if hands_over(one.payload))

@@ -1,4 +1,7 @@
-"""The last way out of `row_unreadable`: a person deletes the row."""
+"""Lets a person delete a stored row that cannot be decoded, to end the alarm `row_unreadable`.
+
+It is the last resort, and refuses any row that can be read.
+"""
 
 from __future__ import annotations
 

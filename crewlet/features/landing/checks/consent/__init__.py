@@ -1,5 +1,5 @@
-"""What a person can say about a lineage, and what they are shown of it.
+"""Takes a person's `automerge`, refusal or stop, and shows what stands against a merge.
 
-service.py and verbs.py take `automerge` and a no, and comments.py takes a comment's last line.
-watch.py renews a waiting request after words, and outdated.py refuses a yes to the earlier one.
+`automerge` is a yes in advance: the work merges when it passes. This folder has the commands and
+hooks. `marks` stores those acts, `lineage` reads them, and machine/consent.py judges them.
 """

@@ -1,6 +1,8 @@
-"""Takes the last line `crewlet automerge` of a comment on an item, before it wakes any seat.
+"""Sets `automerge`, a yes in advance, when a comment on an item ends with `crewlet automerge`.
 
-Only its delivery tells a person from their assistant, and a new comment on a forge from an edit.
+If the comment cannot set it, the node replies with the reason. This runs as the comment is
+delivered, before it wakes any seat. Only the delivery tells a person from their assistant, and a
+new comment on a forge from an edit.
 """
 
 from __future__ import annotations
@@ -22,7 +24,10 @@ from crewlet.storage.statelog.operation_id import derived_op_id
 
 
 async def take(host: Host, delivery: Delivery, change: Change) -> None:
-    """A crash may repeat it. Raises LogRefusal, Rejected and StoreUnavailable."""
+    """Set `automerge` if the comment asks for it. A crash may repeat the call.
+
+    Raises LogRefusal, Rejected and StoreUnavailable.
+    """
     lineages = host.find(Lineages)
     said = str(change.metadata.get("said", ""))
     # A reopening on a forge has the comments of others in its own.

@@ -1,4 +1,8 @@
-"""What lineages add to a node. It comes before approvals, which take answers out of messages."""
+"""Adds `automerge` and the record of people's objections to a node.
+
+It registers the commands, the hooks that note who writes in a conversation, and the sweep of old
+records. It must come before the feature of approvals, which takes answers out of a turn's messages.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ FIRST_SWEEP_S: Final = 600.0
 
 
 def has_merges(company: Company, handle: str = "") -> bool:
-    """Any seat may file or ask for the work of one that merges."""
+    """Whether any seat merges. `handle` does not matter: any seat may file work for that one."""
     return any(spec.merges for spec in company.workspaces.values())
 
 

@@ -1,4 +1,8 @@
-"""Keeps a yes from merging over words that its giver was not shown."""
+"""Refuses a yes to merge if someone has objected since the approver was shown the request.
+
+Ada sees a request, Bob comments "Wait", and Ada then approves it. Her yes merges nothing. She is
+shown Bob's comment, and the id of a new request that quotes it.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,10 @@ from crewlet.framework.feature import Host
 
 
 async def current_request(host: Host, handle: str, run_id: str, *, is_yes: bool) -> str:
-    """Return the request that has renewed `run_id`, or else that. Raises Refused for such a yes."""
+    """Return the id of the request that an answer to `run_id` goes to.
+
+    A no goes on to the request that has replaced it. A yes to a replaced one raises Refused.
+    """
     rows = await LandingStore(host.store).open(handle)
     row = next((one for one in rows if run_id in (one.request, *one.outdated)), None)
     if row is None or row.state in ENDED:

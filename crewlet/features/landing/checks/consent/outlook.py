@@ -1,4 +1,7 @@
-"""Says what an item's lineage means for its work, also before it has any."""
+"""Tells a person whether an item's work would merge by itself, also before there is any work.
+
+It answers `crewlet automerge`, because another person's comment may still make the node ask.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ from crewlet.framework.feature import Host
 
 
 async def consent_on(host: Host, item: Detail) -> Consent:
-    """Raises LogRefusal and StoreUnavailable."""
+    """Return the item's objections and `automerge`. Raises LogRefusal and StoreUnavailable."""
     return await read_consent(host, await _row_of(host, item), exact=False)
 
 
@@ -34,7 +37,10 @@ async def outlook(host: Host, item: Detail) -> str:
 
 
 async def _row_of(host: Host, item: Detail) -> Landing:
-    """The rights for a goal are those for the seat of one of its parts."""
+    """Return the state of the item's branch, or a blank one if it has none yet.
+
+    The rights for a goal are those for the seat of one of its parts.
+    """
     rows = await LandingStore(host.store).of_item(item.id)
     if own := [row for row in rows if row.seat == item.assignee and row.state not in ENDED]:
         return own[0]

@@ -1,4 +1,7 @@
-"""Gathers what `crewlet review` and the inbox show of a merge."""
+"""Gathers what a person needs to decide on a merge, for `crewlet review` and the dashboard.
+
+That is the agent's summary, the check's result, why the node asks, and what people have written.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +72,7 @@ async def _review(host: Host, row: Landing, reader: str) -> Review:
 
 
 def _why(row: Landing) -> str:
-    """A finding is a reason by itself."""
+    """Say why the node asks. It is empty if a finding in the change is the only reason."""
     assert row.check is not None
     if row.state == "withdrawn":
         return f"Its item was closed or reassigned. A yes gives the item back to {row.seat}."

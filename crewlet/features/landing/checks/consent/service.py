@@ -1,4 +1,9 @@
-"""Takes the acts of people that an operation brings: notes, stops, a no and `automerge`."""
+"""Stores the acts of people that bear on a merge: a note to a turn, a stop, a no, `automerge`.
+
+Commands elsewhere in the node call `Lineages` when a person does one of these. It finds the item or
+conversation that the act belongs to, and stores a mark there. Before a merge, the node reads the
+marks of all places that the work descends from (its lineage).
+"""
 
 from __future__ import annotations
 
@@ -31,6 +36,8 @@ if TYPE_CHECKING:
 
 
 class Lineages(Consents):
+    """Implements `Consents`, which describes the methods."""
+
     def __init__(self, host: Host, recorder: Recorder) -> None:
         self._host = host
         self.recorder = recorder
@@ -106,7 +113,10 @@ class Lineages(Consents):
         return item
 
     async def why_it_covers_nothing(self, giver: Giver, handle: str, item: Detail | None) -> str:
-        """A seat that manages others, or has no repository, may pass its work on to any seat."""
+        """Return why this person's `automerge` could merge no work, or '' if it could.
+
+        A seat that manages others, or has no repository, may pass its work on to any seat.
+        """
         company = self._host.company()
         handle = handle or (item and item.assignee) or ""
         seat = company.seat(handle)

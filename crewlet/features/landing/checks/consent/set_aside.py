@@ -1,4 +1,4 @@
-"""Prepares passed work for a person's yes, after its item was closed, reassigned or sent back."""
+"""Lets a person approve passed work whose item was since closed, reassigned or sent back."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ from crewlet.features.landing.checks.machine.row import Landing
 
 
 async def restore(keeper: Keeper, row: Landing, key: str, commit: str) -> Landing:
-    """Give the item back to the work's seat first, or the lander would withdraw the row again.
+    """Give the item back to the work's seat, and make the work mergeable again.
 
-    That seat also mends the work if it fails on the current base. Raises as `Keeper`."""
+    Without the first, the node would withdraw the work again. That seat also mends it if it fails
+    on the current base. Raises as `Keeper`.
+    """
     if not await items_of(keeper.host, row).take_back(key):
         raise Stale(f"{key} is closed; reopen it to merge its work")
     return await keeper.apply(row, Restored(commit))

@@ -1,4 +1,8 @@
-"""For a person: a yes in advance, and a no that needs no work yet."""
+"""The operations behind `crewlet automerge KEY` and `crewlet refuse KEY`, and their read.
+
+`automerge` is a yes in advance: the item's work merges when it passes. A refusal holds the work
+until a later yes. Both can be given before there is any work, and cover the item's parts.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Notices new acts in the lineages of a seat's waiting requests."""
+"""Keeps each open request to merge up to date with what people do around its work.
+
+A new comment on the item's goal must appear in the request, and a new `automerge` may end it. To
+read all items and conversations that the work descends from takes many requests. So a few cheap
+signs of change are compared first.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +28,10 @@ class _Seen(Struct, frozen=True):
 
 
 class LineageWatch:
-    """A look makes no request to the broker unless something has changed, or it `is_full`.
+    """Watches one seat's requests. A look costs no request unless something has changed.
 
-    Only a full one finds what waits in a mailbox, or what another node has marked."""
+    Only a look that `is_full` finds what waits in a mailbox, or what another node has marked.
+    """
 
     def __init__(self, keeper: Keeper) -> None:
         self._keeper = keeper
@@ -34,7 +40,7 @@ class LineageWatch:
         self._seen: dict[str, _Seen] = {}
 
     async def look(self, row: Landing, merge: str, *, is_full: bool) -> None:
-        """Raises as `Keeper` and `read_consent`."""
+        """Update the request if anything has changed. Raises as `Keeper` and `read_consent`."""
         seen = self._seen.get(row.id)
         if seen and not is_full and seen.signs == await self._signs(row, seen.item_ids):
             return

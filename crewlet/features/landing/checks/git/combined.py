@@ -1,6 +1,8 @@
-"""Combines several changes of one repository into one diff, without what others did between them.
+"""Combines the changes of several branches into one diff, such as those of a goal's parts.
 
-Two changes of a file join if the second begins with the content that the first ends with.
+A plain diff from the first commit to the last would also show what others merged in between. So it
+is built file by file. Two changes of a file join if the second begins with the content that the
+first ends with.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Tells a person why the repository has refused a merge, and what removes that cause."""
+"""Turns git's error for a refused merge into a message that tells a person what to do."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ _REMEDIES: Final = {
 
 
 def refusal_of(error: GitFailed, url: str, branch: str) -> str:
-    """The server's own words come first. If there are none, git's are kept."""
+    """Return the server's reason, or else git's, followed by the remedy."""
     said = re.split(r"\nTo .+\n! |\nAborting", error.said)[0]
     start = f"Not merged: the repository refused ({one_line(said, SAID_CHARS)})."
-    steps = [
+    remedies = [
         _REMEDIES[kind].format(listed([shown(name) for name in names.split("\n")]))
         for kind, names in _IN_THE_WAY.findall(error.said)
     ]
-    if steps:
-        return f"{start} {'. '.join(steps)}, and then approve."
+    if remedies:
+        return f"{start} {'. '.join(remedies)}, and then approve."
     general = f"{start} Remove the cause, or merge {branch} yourself, and then approve."
     if "[remote rejected]" in error.said and folder_of(url) is None:
         return f"{general} A protected branch needs pull requests: set `workspace.forge`."

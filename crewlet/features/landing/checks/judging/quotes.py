@@ -1,4 +1,8 @@
-"""Quotes the changed lines of protected files, so that a person need not open the diff."""
+"""Quotes the changed lines of protected files in a request to merge.
+
+A change of such a file, as of the `Makefile`, could weaken the check, so a person must approve it.
+With the quotes, they need not open the diff.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,7 @@ LINE_CHARS: Final = 200
 async def quotes_of(
     repository: Repository, base: str, commit: str, paths: Sequence[str]
 ) -> tuple[Quote, ...]:
-    """Lock files and binary files get none. Raises GitFailed and OSError."""
+    """Quote these files, except lock files and binary ones. Raises GitFailed and OSError."""
     readable = [path for path in paths if not is_lock_file(path)][:QUOTED_FILES]
     if not readable:
         return ()
@@ -45,6 +49,6 @@ def _changed_lines(patch: str) -> Iterator[str]:
 
 
 def _shortened(line: str) -> str:
-    """The mark is explicit, because blanks could push a command out of the quote."""
+    """Cut a long line, and say so: blanks could push a command out of the quote unseen."""
     rest = len(line) - LINE_CHARS
     return f"{line[:LINE_CHARS]} [and {rest} more characters]" if rest > 0 else line

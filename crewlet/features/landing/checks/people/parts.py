@@ -1,4 +1,7 @@
-"""Finds the work of a goal and of its parts at any depth, for their combined diff."""
+"""Builds one diff of all the work on a goal, an item that is split into parts.
+
+It collects the merged and the open branches of the goal and of its parts at any depth.
+"""
 
 from __future__ import annotations
 

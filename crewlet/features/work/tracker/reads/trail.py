@@ -1,4 +1,8 @@
-"""What people have done to an item and to the goals above it, and what became of their blockers."""
+"""Reads an item's *trail*: what people did to it and to the goals above it, and its blockers.
+
+The node reads this before a merge, to find a person's objection, or a blocker that an agent has
+lifted. The queries here only collect those facts; `landing.checks.lineage` judges them.
+"""
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
@@ -223,7 +227,10 @@ TRAIL_QUESTIONS: Final = (TRAIL, LAST_ACT, OPEN_FILINGS)
 
 
 async def open_filings(logs: StateLogService, turns: Sequence[str] = ()) -> dict[str, str]:
-    """As far as this node knows. It is empty without a tracker. Raises LogRefusal."""
+    """Return the turn that has filed each open item, by its key. Raises LogRefusal.
+
+    It reads this node's copy as it is, and is empty without a tracker.
+    """
     if all(domain.name != NAME for domain in logs.domains()):
         return {}
     known = Freshness(level="stale", min_position=logs.floors.of(STREAM))
