@@ -8,7 +8,6 @@ from collections import Counter
 from datetime import timedelta
 
 import msgspec
-from crewlet.agents.session import agent_session
 
 from crewlet import Nak, Node, Suspend
 from crewlet.agents.models.reply import Call
@@ -21,9 +20,11 @@ from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.ledger import Result, ledger_key
 
 try:
+    from crewlet.agents.calls.session import agent_session
     from crewlet.agents.conversation.transcripts.sweeper import Sweeper
     from crewlet.framework.feature import Parts
 except ImportError:  # their paths in 0.9.1
+    from crewlet.agents.session import agent_session
     from crewlet.agents.transcripts.sweeper import Sweeper
     from crewlet.features.feature import Parts
 

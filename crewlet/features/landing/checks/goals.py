@@ -1,7 +1,7 @@
 """Answers a person who writes on a goal whose parts `auto` merges, and records an approver's yes.
 
 Only the delivery of a comment tells a person from their assistant. So the node notes each yes in a
-comment of its own, which tracker/surroundings.py finds.
+comment of its own, which tracker/reads/surroundings.py finds.
 """
 
 from __future__ import annotations
