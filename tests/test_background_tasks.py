@@ -26,8 +26,6 @@ LOOPS_OF_THEIR_OWN = {
     "crewlet/storage/statelog/copy/applier.py": "it survives any error, and has alarms of its own",
     "crewlet/web/mattermost_socket.py": "it reconnects after any error, and `status` shows that",
     "crewlet/web/slack_socket.py": "it reconnects after any error, and `status` shows that",
-    "crewlet/broker/jetstream/copies.py": "the broker starts it, before a node has chores",
-    "crewlet/broker/server/leaf_monitor.py": "the broker starts it, before a node has chores",
     "crewlet/features/outbound/mattermost.py": "it ends with its turn",
     "crewlet/features/outbound/slack.py": "it ends with its turn",
     "crewlet/node/tasks/draft_readers.py": "it ends with its readers",

@@ -197,7 +197,7 @@ class LeafBroker(EmbeddedBroker):
 
     async def _provision(self) -> None:
         """Raises Unavailable, which is retried, until the leaf has a link to a member."""
-        self._link.start()
+        self._link.start(self.chores)
         if not self._connection.connected:
             reason = self._link.trouble or "none answered yet"
             raise Unavailable(f"the leaf has no connection to a member: {reason}")

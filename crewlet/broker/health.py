@@ -1,4 +1,4 @@
-"""What a broker that runs its own server reports about that server."""
+"""What a broker reports about its own server and its background work."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from collections.abc import Callable
 from typing import Final, Protocol, runtime_checkable
 
 from msgspec import Struct
+
+from crewlet.common.chores import Chores, Failure
 
 STORAGE_FULL: Final = "storage_full"
 SERVER_DOWN: Final = "broker_down"
@@ -41,3 +43,9 @@ def trouble_of(broker: object) -> Trouble | None:
     """Return the trouble of the broker's own server; None for a broker without one."""
     trouble: Callable[[], Trouble | None] | None = getattr(broker, "trouble", None)
     return None if trouble is None else trouble()
+
+
+def failing_chores_of(broker: object) -> list[Failure]:
+    """Return the broker's failing chores. It runs its own, because it starts before a node."""
+    chores: Chores | None = getattr(broker, "chores", None)
+    return [] if chores is None else chores.failing()

@@ -7,15 +7,15 @@ itself. A durable source consumer feeds the copy, and its ack floor says how far
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
+from functools import partial
 from typing import Any, Final
 
 import structlog
 
 from actors.delivery import Mailbox
 from actors.machines.retry_policy import Backoff
-from actors.ports import NotLive, Unavailable
+from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.shared_mailboxes import Mailboxes
@@ -29,6 +29,7 @@ from crewlet.broker.jetstream.wire.api import (
     ApiError,
     as_port_errors,
 )
+from crewlet.common.chores import Chore
 
 POLL_S: Final = (0.002, 0.25)
 """First and longest pause between two requests for the progress of a copy."""
@@ -97,13 +98,14 @@ class Copies:
                     raise Unavailable(f"the stream {stream} has not copied message {position} yet")
                 await asyncio.sleep(next(waits))
 
-    async def watch(self, mailbox: Mailbox) -> None:
-        """Reset the copy's source consumer whenever it stalls. Runs until it is cancelled."""
-        with contextlib.suppress(NotLive):
-            while True:
-                await asyncio.sleep(STALL_S)
-                with contextlib.suppress(ApiError, Unavailable):
-                    await self._check_source(topics.digest(mailbox))
+    def chore(self, mailbox: Mailbox) -> Chore:
+        """Return the chore that resets the copy's source consumer whenever it stalls."""
+        name = f"copy-source {mailbox.group} {mailbox.topic}"
+        return Chore(name, partial(self._reset_if_stalled, mailbox), STALL_S, first_s=STALL_S)
+
+    async def _reset_if_stalled(self, mailbox: Mailbox) -> None:
+        with as_port_errors():
+            await self._check_source(topics.digest(mailbox))
 
     async def _check_source(self, digest: str) -> dict[str, Any] | None:
         """The source consumer's info. A reset returns to the ack floor, so it loses nothing."""

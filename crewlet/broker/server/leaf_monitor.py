@@ -19,6 +19,7 @@ from actors.ports import NotLive, Unavailable
 from actors.tasks import cancel_and_wait
 from crewlet.broker.jetstream.wire.api import Api, ApiError
 from crewlet.broker.server.log_monitor import LogTail
+from crewlet.common.chores import Chore, Chores
 
 log = structlog.get_logger(__name__)
 
@@ -56,27 +57,25 @@ class LinkWatch:
         self._connection.set_linked(False)
         self._connection.on_down.append(lambda: self._connection.set_linked(False))
 
-    def start(self) -> None:
+    def start(self, chores: Chores) -> None:
         if self._task is None:
-            self._task = asyncio.create_task(self._follow())
+            self._task = chores.create_task(Chore("leaf-link", self._look, LOOK_S))
 
     async def stop(self) -> None:
         task = self._task
         self._task = None
         await cancel_and_wait(task)
 
-    async def _follow(self) -> None:
-        while True:
-            status = self._read()
-            if self._connection.connected:
-                if status.broke:
-                    log.warning("broker_leaf_unlinked", reason=status.trouble)
-                    self._connection.set_linked(False)
-            elif await self._answers() and "connection closed" not in self._tail.new_lines():
-                self.trouble = ""
-                log.info("broker_leaf_linked")
-                self._connection.set_linked(True)
-            await asyncio.sleep(LOOK_S)
+    async def _look(self) -> None:
+        status = self._read()
+        if self._connection.connected:
+            if status.broke:
+                log.warning("broker_leaf_unlinked", reason=status.trouble)
+                self._connection.set_linked(False)
+        elif await self._answers() and "connection closed" not in self._tail.new_lines():
+            self.trouble = ""
+            log.info("broker_leaf_linked")
+            self._connection.set_linked(True)
 
     def _read(self) -> LinkStatus:
         status = news(self._tail.new_lines())

@@ -91,4 +91,4 @@ def stalled_copy_is_not_reset(patch: Patches) -> None:
     async def idle(copies: Copies, mailbox: object) -> None:
         return None
 
-    patch.set(Copies, "watch", idle)
+    patch.set(Copies, "_reset_if_stalled", idle)

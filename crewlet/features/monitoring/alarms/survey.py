@@ -14,7 +14,7 @@ from actors.delivery import Mailbox
 from actors.ports import BrokerError, MailboxState
 from crewlet import topics
 from crewlet.broker.coordination.unreadable import still_unreadable
-from crewlet.broker.health import trouble_of
+from crewlet.broker.health import failing_chores_of, trouble_of
 from crewlet.broker.letter_reads import (
     Counts,
     LetterHead,
@@ -115,7 +115,7 @@ class Survey:
             partial_reads=partial_reads,
             missing=self._vitals.history.recently_missing(),
             copies=host.state_logs.statuses(),
-            failing_chores=tuple(host.chores.failing()),
+            failing_chores=(*host.chores.failing(), *failing_chores_of(host.broker)),
             unreadable_rows=() if mail is None else await still_unreadable(host.store),
         )
 
