@@ -99,7 +99,7 @@ class GitRoute:
                 moved = urljoin(url, location)
                 if moved.startswith(f"{self._site}/"):
                     answered[b"location"] = (self._base + moved[len(self._site) :]).encode()
-            chunks = response.aiter_raw()
+            chunks: AsyncIterator[bytes] = response.aiter_raw()
             chunks = chunks if push is None else self._reported(push, chunks)
             await exchange.stream(response.status_code, answered.items(), chunks)
 

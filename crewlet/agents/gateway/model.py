@@ -166,7 +166,7 @@ class ModelRoute:
         query = f"?{exchange.query}" if exchange.query else ""
         url = self._provider.url.rstrip("/") + exchange.path + query
         async with self._upstream.request("POST", url, headers, body) as response:
-            chunks = response.aiter_bytes()
+            chunks: AsyncIterator[bytes] = response.aiter_bytes()
             self.failed_with = response.status_code if response.is_error else 0
             if not response.is_success:
                 if paid is not None:
