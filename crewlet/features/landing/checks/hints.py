@@ -90,15 +90,13 @@ async def tell_on_items(host: Host, row: Landing) -> None:
         for hint in (one for one in found if not one.post.place):
             if _is_told(host, hint, record) or await awaits_reply(host, row, hint, record):
                 continue
-            op_id = derived_op_id(
-                max(hint.since, hint.post.at), row.id, key, hint.step, step="hint"
-            )
+            op_id = derived_op_id(max(hint.since, hint.post.at), row.id, key, hint.way, step="hint")
             await items_of(host, row).comment(op_id, key=key, text=hint.text)
 
 
 def _is_told(host: Host, hint: Hint, record: Record) -> bool:
     return any(
-        one.text.endswith(hint.step) and datetime.fromisoformat(one.at) >= hint.since
+        one.text.endswith(hint.way) and datetime.fromisoformat(one.at) >= hint.since
         for one in record.item.comments
         if one.turn or is_nodes(host.company(), one)
     )

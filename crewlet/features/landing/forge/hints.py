@@ -81,4 +81,4 @@ class Hints:
 
 
 def _marker(hint: Hint, number: int) -> str:
-    return "hint-" + digest_of(f"{number} {hint.since.timestamp()} {hint.step}".encode())[:16]
+    return "hint-" + digest_of(f"{number} {hint.since.timestamp()} {hint.way}".encode())[:16]

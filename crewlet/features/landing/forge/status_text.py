@@ -10,7 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.common.wording import counted
-from crewlet.features.landing.checks.machine.advice import Audience, Step, step_for, who_objects
+from crewlet.features.landing.checks.machine.advice import Audience, Way, way_to_merge, who_objects
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
 
@@ -50,8 +50,8 @@ def of_open(wait: str, row: Landing | None, audience: Audience = _ANY_READER) ->
     if row.state == "reviewing":
         return _WORKING
     if row.state == "declined":
-        step = _step(row, audience)
-        how = f"An {_yes(step)}" if step.needs_approver else "An approving review"
+        way = _way(row, audience)
+        how = f"An {_yes(way)}" if way.needs_approver else "An approving review"
         return f"**Not merged:** it has no yes.{_objects(row, audience)} {how} merges it."
     if row.state == "failed" and row.mender == "person" and wait == "question":
         return "**Waiting for a person:** the work does not pass. A comment reaches the agent."
@@ -68,28 +68,28 @@ def _of_pull(row: Landing, audience: Audience) -> str:
         return "**Waiting for its turn to merge.**" if is_next else "**Waiting for CI.**"
     if row.state == "waiting" and head.waiver:
         return "**Waiting for a person:** CI has not passed, and the agent cannot mend that."
-    step = _step(row, audience)
+    way = _way(row, audience)
     objects = _objects(row, audience)
-    also = f" and for an {_yes(step)}" if step.needs_approver else ""
-    if step.needs_dismissal:
+    also = f" and for an {_yes(way)}" if way.needs_approver else ""
+    if way.needs_dismissal:
         return f"**Waiting for a person** to dismiss a request for changes{also}.{objects}"
-    if step.reviewers:
-        return f"**Waiting for a review** by {audience.listed(step.reviewers)}{also}.{objects}"
-    if also and step.needs_review:
+    if way.reviewers:
+        return f"**Waiting for a review** by {audience.listed(way.reviewers)}{also}.{objects}"
+    if also and way.needs_review:
         return f"**Waiting for an approving review,**{also}.{objects}"
     if also and row.state == "waiting":
-        return f"**Waiting for a yes.**{objects} An {_yes(step)} merges it."
+        return f"**Waiting for a yes.**{objects} An {_yes(way)} merges it."
     if row.reviewers:
         names = ", ".join(f"`{one}`" for one in row.reviewers)
         return f"**Waiting for a review** by {names}.{objects}"
     if row.state == "waiting":
-        return f"**Waiting for a yes:** an approving review, or an {_yes(step)}."
+        return f"**Waiting for a yes:** an approving review, or an {_yes(way)}."
     if row.reviewers is not None:
         return "**Waiting for an approving review.**"
     return "**Waiting for a person to merge it.**" if pull.merge == "off" else _OPERATOR
 
 
-def _step(row: Landing, audience: Audience) -> Step:
+def _way(row: Landing, audience: Audience) -> Way:
     pull = pull_of(row)
     objections = pull.objections
     if row.refused_at is not None and not row.is_claimed:  # the last read may be older
@@ -97,13 +97,13 @@ def _step(row: Landing, audience: Audience) -> Step:
     logins = () if row.state == "declined" else row.reviewers or ()
     asked = [one for one in objections.reviewers if audience.name_of(one) in logins]
     has_yes = bool(row.approved_by) or pull.merge == "off"
-    return step_for(row, objections, audience, has_yes=has_yes, reviewers=asked)
+    return way_to_merge(row, objections, audience, has_yes=has_yes, reviewers=asked)
 
 
-def _yes(step: Step) -> str:
-    if step.comment:
-        return f"approver's comment `{step.comment}`"
-    return f"approver's command `{step.command}`"
+def _yes(way: Way) -> str:
+    if way.comment:
+        return f"approver's comment `{way.comment}`"
+    return f"approver's command `{way.command}`"
 
 
 def _objects(row: Landing, audience: Audience) -> str:

@@ -35,7 +35,7 @@ class Audience(Struct, frozen=True):
         return f" {word} ".join(f"`{self.name_of(one)}`" for one in people)
 
 
-class Step(Struct, frozen=True, kw_only=True):
+class Way(Struct, frozen=True, kw_only=True):
     """What the forge demands, and whether that leaves the work without a yes."""
 
     needs_dismissal: bool = False
@@ -50,14 +50,14 @@ class Step(Struct, frozen=True, kw_only=True):
     command: str = ""
 
 
-def step_for(
+def way_to_merge(
     row: Landing,
     objections: Objections,
     audience: Audience,
     *,
     has_yes: bool,
     reviewers: Collection[str] = (),
-) -> Step:
+) -> Way:
     """`reviewers` are the writers who would approve, unless a request for changes names others."""
     vetoes = row.pull.vetoes if row.pull else ()
     if vetoes:
@@ -68,7 +68,7 @@ def step_for(
     comment = APPROVE
     if audience.has_several:
         comment = f"{APPROVE} {row.request}" if is_asking else ""
-    return Step(
+    return Way(
         needs_dismissal=any(one.is_disabled for one in vetoes),
         reviewers=tuple(one.by for one in vetoes if not one.is_disabled),
         needs_review=row.pull is not None and bool(row.pull.needs_review) and not vetoes,

@@ -17,7 +17,7 @@ from msgspec import Struct
 from crewlet.common.wording import counted
 from crewlet.features.approvals.grammar import APPROVE
 from crewlet.features.landing.checks.machine import thread as threads
-from crewlet.features.landing.checks.machine.advice import Audience, Step, step_for, who_objects
+from crewlet.features.landing.checks.machine.advice import Audience, Way, way_to_merge, who_objects
 from crewlet.features.landing.checks.machine.objections import words_in
 from crewlet.features.landing.checks.machine.pull import Objections
 from crewlet.features.landing.checks.machine.row import Landing
@@ -35,13 +35,13 @@ READ_LATE: Final = timedelta(days=1)
 
 
 class Hint(Struct, frozen=True):
-    """The `text` for the place of `post`. It is said once for each `step`, `since` the commit
+    """The `text` for the place of `post`. It is said once for each `way`, `since` the commit
     passed or had its last yes, also one that did not count. If `follows_words`, the agent is
     going to reply to the post."""
 
     post: Post
     text: str
-    step: str
+    way: str
     since: datetime
     follows_words: bool
 
@@ -78,9 +78,9 @@ def hints(
     told = []
     for post, effect in written:
         reviewers = [post.by] if _is_writers(post) else []
-        step = step_for(row, objections, audience, has_yes=has_yes, reviewers=reviewers)
-        who, how = _in_words(row, step, post, audience)
-        text = " ".join(filter(None, (_held(step, objections, audience), who, how)))
+        way = way_to_merge(row, objections, audience, has_yes=has_yes, reviewers=reviewers)
+        who, how = _in_words(row, way, post, audience)
+        text = " ".join(filter(None, (_held(way, objections, audience), who, how)))
         follows_words = effect == "words" and bool(post.position)
         told.append(Hint(post, f"{NOT_YET} {why}. {text}", how, since, follows_words))
     return told
@@ -168,31 +168,31 @@ def _needs_yes(row: Landing, thread: Thread, found: Effects) -> bool:
 # -- the words -------------------------------------------------------------------------
 
 
-def _held(step: Step, objections: Objections, audience: Audience) -> str:
-    if step.needs_approver and not objections.allow(step.reviewers):
+def _held(way: Way, objections: Objections, audience: Audience) -> str:
+    if way.needs_approver and not objections.allow(way.reviewers):
         if objections.needs_approver:
             return f"{who_objects(objections, audience)}, and a review alone does not end that."
         needed = f"that of {audience.listed(objections.reviewers)}"
         if objections.approving:
             needed = f"one of {audience.listed(objections.reviewers)} that has no text"
         return f"{who_objects(objections, audience)}, so no review merges it without {needed}."
-    if set(objections.by) <= set(step.reviewers):
+    if set(objections.by) <= set(way.reviewers):
         return ""
     return f"{who_objects(objections, audience)}, so a colleague's review is no yes."
 
 
-def _in_words(row: Landing, step: Step, post: Post, audience: Audience) -> tuple[str, str]:
-    """Return who may say yes, and the step for the writer of the post."""
+def _in_words(row: Landing, way: Way, post: Post, audience: Audience) -> tuple[str, str]:
+    """Return who may say yes, and the way to merge for the writer of the post."""
     names = audience.listed(audience.approvers, "or")
-    may_comment = post.is_approver and bool(step.comment)
-    yes = f"run `{step.command}`"
-    if step.comment:
-        yes = f"{'' if may_comment else f'ask {names} to '}comment `{step.comment}`"
-    review = _review(step, post, audience)
-    if step.needs_dismissal:  # its message may end a yes
-        rest = [review, yes if step.needs_approver else ""]
+    may_comment = post.is_approver and bool(way.comment)
+    yes = f"run `{way.command}`"
+    if way.comment:
+        yes = f"{'' if may_comment else f'ask {names} to '}comment `{way.comment}`"
+    review = _review(way, post, audience)
+    if way.needs_dismissal:  # its message may end a yes
+        rest = [review, yes if way.needs_approver else ""]
         return "", _to_merge(", then ".join(filter(None, ["dismiss that review", *rest])))
-    if step.needs_approver:
+    if way.needs_approver:
         return "", _to_merge(f"{yes}, and also {review}," if review else yes)
     if review:
         is_own = review == _OWN_REVIEW
@@ -201,20 +201,20 @@ def _in_words(row: Landing, step: Step, post: Post, audience: Audience) -> tuple
         but = "" if _is_writers(post) else ", but not by a review if they may not push"
         return f"{names} may approve{but}.", _to_merge(yes)
     who = "No comment can approve."
-    if step.comment:
-        who = f"Only {names} may comment `{step.comment}`."
+    if way.comment:
+        who = f"Only {names} may comment `{way.comment}`."
     if not row.has_pull or head_of(row).waiver:  # a review waives no CI
-        return who, _to_merge(f"run `{step.command}`")
+        return who, _to_merge(f"run `{way.command}`")
     if _is_writers(post):
         return who, BY_REVIEW
     return who, "An approving review merges it if crewlet knows that its author may push."
 
 
-def _review(step: Step, post: Post, audience: Audience) -> str:
+def _review(way: Way, post: Post, audience: Audience) -> str:
     """Return the review that the forge demands, or ''."""
-    if step.reviewers not in ((), (post.by,)):
-        return f"ask {audience.listed(step.reviewers)} to {_OWN_REVIEW}"
-    return _OWN_REVIEW if step.reviewers or step.needs_review else ""
+    if way.reviewers not in ((), (post.by,)):
+        return f"ask {audience.listed(way.reviewers)} to {_OWN_REVIEW}"
+    return _OWN_REVIEW if way.reviewers or way.needs_review else ""
 
 
 def _to_merge(order: str) -> str:
