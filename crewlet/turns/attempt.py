@@ -1,4 +1,8 @@
-"""One attempt at a turn, and the settlement that it ends in."""
+"""The types that carry a running turn from its handler's call to the fate of its messages.
+
+`Attempt` is one try at a turn. `Settlement` is its result for the broker: the messages are done,
+are retried, or wait.
+"""
 
 from __future__ import annotations
 

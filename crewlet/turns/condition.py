@@ -1,4 +1,7 @@
-"""The state of a seat as fields. Its owner reports them beside the text of `crewlet seats`."""
+"""`Condition` has a seat's state as fields, such as the hold or outage that stops it.
+
+The node that runs the seat reports it beside the text of `crewlet seats`.
+"""
 
 from __future__ import annotations
 

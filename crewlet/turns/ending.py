@@ -1,4 +1,8 @@
-"""What the `ended` hooks learn of a turn that will not run again."""
+"""`Ending` describes a turn that will not run again, for the features' `ended` hooks.
+
+The turn has answered, was stopped, or has failed for the last time. A hook uses this to tell a
+person, for example.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Events that record skipped triggers and turns that a guard has ended."""
+"""Builds the events that say why a message got no turn, or why the node gave a turn up.
+
+A message is skipped if an earlier turn has handled it, for example. A *guard* is a limit or a
+safety rule that ends a turn. Without these events, such a message would vanish from the history.
+"""
 
 from __future__ import annotations
 

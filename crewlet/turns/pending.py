@@ -1,4 +1,8 @@
-"""`PendingTurn`, a partition on its way through the pipeline, and the type of a pipeline stage."""
+"""`PendingTurn` holds the messages of one conversation on their way to a turn.
+
+Each stage of the pipeline gets it, and may mark some messages as done or postponed. The rest become
+the turn's input. In the end it gives each message its own outcome.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Collects what the company file says about a seat, for its turns."""
+"""Adds to a turn the texts of the company file about its seat, its units and the company."""
 
 from __future__ import annotations
 

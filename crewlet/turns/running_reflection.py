@@ -1,4 +1,7 @@
-"""A reflection that runs on this node, as `why`, `seats` and the alarms see it."""
+"""`RunningReflection` describes a reflection in progress, for `why`, `seats` and the alarms.
+
+A reflection is a model's request or a user's function that looks back on a finished turn.
+"""
 
 from __future__ import annotations
 

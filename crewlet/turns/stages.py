@@ -1,4 +1,9 @@
-"""The pipeline stages that run before a turn. crewlet.turns.pipeline sets their order."""
+"""The checks that a seat's messages pass before they get a turn. `pipeline` sets their order.
+
+A stage may take out messages that need no turn: duplicates, those that are already done, and
+answers to a question. It may defer the rest, as while the seat is held, or merge them into the
+turn's one input (its trigger). A stage returns None to pass the messages on.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Stores which messages' turns a person has stopped, so that a stop outlasts the node's death."""
+"""Stores that a person has stopped a turn, so that the turn does not run again after a crash.
+
+If the node dies before the stopped turn has ended, the broker delivers its messages again. The stop
+is stored by those messages' ids, so the next node finds it.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Gives a turn only three attempts when the model's provider calls its request invalid.
+"""Gives a turn only three attempts at a failure that is likely to recur and costs money.
 
-Such a failure is likely to recur, and each attempt may be paid for. A seat's own `retry.attempts`
+An example is a request that the model's provider calls invalid. A seat's own `retry.attempts`
 counts instead, if the company file sets it.
 """
 

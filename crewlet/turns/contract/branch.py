@@ -1,4 +1,7 @@
-"""What is on a conversation's branch, and the line in which the node says so."""
+"""`Branch` describes what a turn has pushed, and puts that into the line beside its answer.
+
+The node reads it from git. So a person sees what was really committed, whatever the model says.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The three answers to the question whether a tool call may be made."""
+"""The three answers to whether a tool call may be made: yes, no, or a person was asked."""
 
 from __future__ import annotations
 

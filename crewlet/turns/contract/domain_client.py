@@ -1,4 +1,8 @@
-"""What `turn.work` and `turn.pages` share: a tool's result becomes a dict or an exception."""
+"""The base of `turn.work` and `turn.pages`, a handler's clients of the tracker and the pages.
+
+Their methods call the same tools as a model does. This module turns a tool's result into a dict or
+an exception.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An open checkout, as a turn sees it."""
+"""`Workspace` describes a turn's git checkout, and what its processes need to use it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Finds the inquiries that a turn takes part in, and adds its questions and its end to them.
+"""Records a turn's questions to colleagues, so that its caller waits for the final answer.
+
+An *inquiry* links the caller's message to those questions (see `rules`). This module finds the
+inquiries that one turn takes part in, and adds its questions and its end to them.
 
 A turn without a question reads no row. A reply is known by its type, and a caller whose turn runs
 again by a note in the conversation log, which that turn has read anyway.

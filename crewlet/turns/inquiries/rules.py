@@ -1,7 +1,11 @@
-"""Decides when the callers of a seat that has asked colleagues get their answer, and which. No I/O.
+"""Decides when the callers of a seat that has asked colleagues get their answer, and which.
 
-An inquiry begins with a model's first question about a message. It ends with the turn after which
-no message is due: neither a colleague's reply, nor the caller's own if its turn must run again.
+A caller asks the lead, who asks a developer and ends its turn with "I have asked". The caller
+should get the lead's later answer, after the reply. An *inquiry* tracks that.
+
+It begins with a model's first question about a message. It ends with the turn after which no
+message is due: neither a colleague's reply, nor the caller's own if its turn must run again. No
+I/O.
 """
 
 from __future__ import annotations

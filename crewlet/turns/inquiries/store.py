@@ -1,6 +1,8 @@
-"""Keeps inquiries for as long as one of their messages is open, or in the ledger.
+"""Stores inquiries: which callers wait for a seat's answer while it asks its colleagues.
 
-A link is written first, and counts only once the inquiry has its message.
+An inquiry is found through *links*, one from each of its messages. A link is written first, and
+counts only once the inquiry has its message, so a crash in between does no harm. An inquiry is kept
+for as long as one of its messages is open, or in the ledger of finished turns.
 """
 
 from __future__ import annotations

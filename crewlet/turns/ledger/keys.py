@@ -1,4 +1,8 @@
-"""What a seat's owner knows about its ledger without a read: which keys certainly have no row."""
+"""A Bloom filter that saves a read of the ledger of finished turns for most messages.
+
+Before each turn, the node must know whether its messages were already handled. Most are new. The
+filter says for certain which keys have no row, so only the others are read.
+"""
 
 from __future__ import annotations
 

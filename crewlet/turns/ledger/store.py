@@ -1,4 +1,7 @@
-"""The completion ledger: no node handles a trigger again that a finished turn has handled.
+"""Records which messages have had their turn, so that a redelivered one does not run again.
+
+This is the *completion ledger*. The broker delivers a message again if its node dies between the
+end of the turn and the ack, and the row here then stops it.
 
 Rows are keyed by the ids of the original events, never of a merged one, and by the source identity
 of each thread message that the turn was shown. If the ledger cannot be read, the turn runs: a

@@ -1,8 +1,9 @@
-"""Keeps the messages of cancelled tasks known for as long as a log or a branch has their work.
+"""Remembers which messages were of cancelled tasks, so that no later turn finishes their work.
 
-A task can be cancelled while its turn waits for a person or a retry. Its log then has open calls,
-which the conversation's next turn must not make. Nor may `auto` merge its branch, or those of the
-colleagues that it has asked. An expired task counts as cancelled.
+A task can be cancelled while its turn waits for a person or a retry. Its log then has open tool
+calls, which the conversation's next turn must not make. Nor may the node merge its branch by
+itself, or those of the colleagues that it has asked. So a note is kept for as long as a log or a
+branch has that work. An expired task counts as cancelled.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Merges the events of a partition into one trigger, with a digest text for the handler.
+"""Merges the waiting messages of one conversation into one input, so that they share one turn.
 
-Texts are never truncated, because the handler would answer half a conversation. The digest omits
-only repeated and superseded text.
+That input is the *trigger*, and its text the *digest*. Texts are never truncated, because the
+handler would answer half a conversation. The digest omits only repeated and superseded text.
 """
 
 from __future__ import annotations

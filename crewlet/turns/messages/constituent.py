@@ -1,6 +1,7 @@
-"""Reads one event of a partition into a common form: sender, text, time and type.
+"""Reads any event in a seat's inbox into one form: sender, text, time and type.
 
-A single event is read leniently. An event that is merged with others must match its type.
+Tasks, chat messages and webhooks all differ, and `coalesce` needs one shape to merge them. A single
+event is read leniently. An event that is merged with others must match its type.
 """
 
 from __future__ import annotations

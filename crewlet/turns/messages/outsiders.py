@@ -1,7 +1,8 @@
-"""Reads the mark of an outsider. No I/O.
+"""Tells whether a turn works for an outsider, and so must do without some tools. No I/O.
 
-A task with `outsider=True` has it. So do the questions of any outsider's turn to colleagues, their
-answers and the ends of its runs. So it also passes through a handler that keeps no log.
+An outsider is a sender from outside the company, such as a customer. A task with `outsider=True` is
+marked as theirs. So are the questions of any outsider's turn to colleagues, their answers and the
+ends of its runs. Otherwise an outsider could get a tool by way of a colleague.
 """
 
 from __future__ import annotations

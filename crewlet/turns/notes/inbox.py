@@ -1,4 +1,7 @@
-"""Notes from people to a running turn (`crewlet seat tell`), and the record of their fate."""
+"""Queues a person's notes to a running turn (`crewlet seat tell`) until the turn reads them.
+
+An event records each note's *fate*: it was delivered, or it expired because the turn had ended.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The line in which paced turns wait, and what an admitted turn holds until it starts."""
+"""A waiting line that admits a turn once all its limits have room, such as its seat's `rate`.
+
+`pace` defines the limits. An admitted turn keeps its place at each until it really starts, so that
+two turns cannot both take the last one.
+"""
 
 from __future__ import annotations
 

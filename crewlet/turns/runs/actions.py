@@ -1,4 +1,8 @@
-"""Says what a request for approval asks for: the node's own in words, others as JSON. No I/O."""
+"""Describes what a person is asked to approve, such as a merge or a raised budget. No I/O.
+
+The node's own requests are put into words. Any other tool call is shown as its JSON arguments, with
+invisible characters escaped.
+"""
 
 from __future__ import annotations
 

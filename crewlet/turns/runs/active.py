@@ -1,6 +1,7 @@
-"""A node's cache of the unfinished runs of its seats, and the `run` hold that follows from it.
+"""Caches the unfinished long runs of this node's seats, and holds a seat while one needs that.
 
-The cache is loaded when a seat is acquired, so checking for the hold needs no store read.
+A long run is work that outlasts its turn. While the `run` hold is set, the seat gets no messages.
+The cache is loaded when the node acquires a seat, so checking for the hold needs no store read.
 """
 
 from __future__ import annotations

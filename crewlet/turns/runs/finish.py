@@ -1,7 +1,8 @@
-"""The idempotent actions that follow the end of a run.
+"""Passes on the result of a long run that has ended, so that its suspended turn resumes.
 
-In order: record its triggers in the ledger, return an untaken reply to the inbox, publish the
-result to the inbox and the event log, and mark the row as `told`.
+In order, it records the run's messages in the ledger of finished turns, returns an unread reply to
+the inbox, publishes the result to the inbox and the event log, and marks the row as `told`. Each
+action may be repeated after a crash.
 """
 
 from __future__ import annotations

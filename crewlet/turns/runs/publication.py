@@ -1,6 +1,6 @@
-"""What a request to push or to merge shows to a person. No I/O.
+"""`Publication` is what a person sees before they approve a push or a merge: commit and files.
 
-It is part of the request's arguments, so a yes holds for nothing else.
+It is part of the request's arguments, so a yes holds for exactly this change. No I/O.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Finds requests that ask the same: several turns can wait for one full budget. No I/O."""
+"""Finds requests to raise the same budget, so that a person is asked only once. No I/O.
+
+When a budget is used up, each turn that needs it opens such a request. People see the oldest.
+"""
 
 from __future__ import annotations
 

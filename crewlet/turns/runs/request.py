@@ -1,4 +1,7 @@
-"""A question that the node puts to a person, and its verdict. Both are part of a run's row."""
+"""`Request` is the node's question to a person, such as an approval; `Verdict` is the answer.
+
+Both are stored in the row of a long run, which keeps the turn waiting meanwhile.
+"""
 
 from __future__ import annotations
 

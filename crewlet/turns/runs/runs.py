@@ -1,4 +1,8 @@
-"""The API for long runs, and their handling on the node that owns the seat."""
+"""`Runs` opens, answers and ends long runs: work that goes on after its turn has ended.
+
+Any node may report a run's result or question. That travels as a message in the seat's control
+mailbox, and the node that runs the seat applies it to the run's row.
+"""
 
 from __future__ import annotations
 

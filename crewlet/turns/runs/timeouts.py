@@ -1,7 +1,8 @@
-"""Fails the runs whose `timeout_s` is over.
+"""Fails each long run (work that outlasts its turn) whose `timeout_s` is over.
 
-The failure goes through the seat's control mailbox, like a worker's report. So a result that was
-reported while no node ran comes first, and wins.
+Without it, a worker that never reports would keep its task waiting for good. The failure goes
+through the seat's control mailbox, like a worker's report. So a result that was reported while no
+node ran comes first, and wins.
 """
 
 from __future__ import annotations

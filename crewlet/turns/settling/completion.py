@@ -1,4 +1,9 @@
-"""Completes a turn: stores its pending replies, then records its triggers in the ledger."""
+"""Records a finished turn, and then sends its replies.
+
+The replies are stored first, and the turn's messages are then recorded in the ledger of finished
+turns. So after a crash that follows, the seat's next node can send the replies and need not run the
+turn again.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,11 @@
-"""Sends each finished turn to its seat's reflect topic, at least once.
+"""Hands each finished turn to its seat's reflection, at least once, also across a crash.
 
-For a seat with a reader, the event is stored before the ledger's write, and is published and
-deleted after it. If the node dies in between, the turn's messages come again, and their ledger row
-names the stored event. No ledger row names that of a fenced turn, so a sweep erases it unsent.
+A reflection looks back on a turn, as to draw a lesson, and reads the seat's `reflect` mailbox. For
+a seat that has one, the event is stored before the turn is recorded as finished, and is published
+and deleted afterwards.
+
+If the node dies in between, the turn's messages come again, and their row in the ledger names the
+stored event. If the node had lost the seat, no row names it, so a sweep erases it unsent.
 """
 
 from __future__ import annotations

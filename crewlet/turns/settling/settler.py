@@ -1,7 +1,8 @@
-"""Acts on a turn's outcome, and records a finished turn before its messages are acked.
+"""Acts on what a handler returned: completes, retries, suspends or gives up its turn.
 
-The completion carries the seat's fence. If another node owns the seat by then, the store refuses it
-and nothing more is done for the turn.
+A finished turn is recorded before its messages are acked, so that a crash cannot run it twice. That
+write is *fenced*: if another node owns the seat by then, the store refuses it and nothing more is
+done for the turn.
 """
 
 from __future__ import annotations

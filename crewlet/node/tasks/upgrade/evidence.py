@@ -1,4 +1,7 @@
-"""Reads what `returned` needs to know about a timer."""
+"""Migration: reads the facts from which `returned` decides whether a timer's task has ended.
+
+A timer is the stored time at which a delayed task is due, or a task expires.
+"""
 
 from __future__ import annotations
 

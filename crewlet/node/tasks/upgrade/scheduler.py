@@ -1,4 +1,7 @@
-"""Reads from the leases until when a scheduler has released the tasks that were due."""
+"""Migration: works out from the lease history until when a scheduler has really run.
+
+A delayed task that was due before then has been released, so its timer is a leftover.
+"""
 
 from __future__ import annotations
 

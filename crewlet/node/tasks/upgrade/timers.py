@@ -1,6 +1,7 @@
-"""Removes the timers of ended tasks, which 0.9.0 has left below their tombstones.
+"""Migration: removes the leftover timers of ended tasks, which would run those tasks again.
 
-A timer goes after its task's row, so the next run repeats a step that was cut.
+0.9.0 has left deleted timers below their tombstones. A timer goes after its task's row, so the next
+run repeats a removal that a crash has interrupted.
 """
 
 from __future__ import annotations

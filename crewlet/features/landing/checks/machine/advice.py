@@ -36,7 +36,7 @@ class Audience(Struct, frozen=True):
 
 
 class Way(Struct, frozen=True, kw_only=True):
-    """What the forge demands, and whether that leaves the work without a yes."""
+    """What a person must do: what the forge demands, and whether a yes is missing."""
 
     needs_dismissal: bool = False
     """A disabled person has requested changes."""
