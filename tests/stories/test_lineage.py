@@ -268,13 +268,17 @@ def test_automerge_ends_no_finding(asking):
 @pytest.mark.certifies(3010)
 def test_automerge_ends_a_request_that_only_ask_has_caused(asking):
     key = asking.file("dev")
-    asking.shop.wait(asking.requests)
+    (request,) = asking.shop.wait(asking.requests)
+    asking.shop.wait(lambda: "To merge it" in asking.run("work", "show", key))
     assert "automerge   set by" not in asking.run("work", "show", key)
     asking.shop.call("seat.pause", handle="dev")
     asking.run("automerge", key)
     assert "automerge   set by" in asking.run("work", "show", key)
     asking.shop.call("seat.resume", handle="dev")
     asking.shop.wait(asking.is_merged)
+    asking.shop.wait(lambda: not asking.requests())
+    assert request["id"] not in asking.run("work", "show", key)
+    assert request["id"] in asking.run("work", "show", key, "-o", "json")
 
 
 @also_quick

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
@@ -25,6 +26,12 @@ from crewlet.turns.runs.publication import publication_of
 PASSED_LINES: Final = 5
 """Of the output of a check that has passed. `-o json` has all."""
 
+_OFFERED: Final = re.compile(
+    r"^(?:`To merge it: |Reply `|Run `)crewlet [^`\n]*\b(approval-[0-9a-f]{10})\b.*\n*",
+    re.MULTILINE,
+)
+"""The node's line with the command for a request, in a seat's comment."""
+
 _COLOURS: Final = {"+": "green", "-": "red", "@": "cyan"}
 
 
@@ -44,6 +51,17 @@ def branches_of(data: Path, key: str) -> list[Json]:
         if (asked := publication_of(row["tool"], row["arguments"])) and not asked.tree
     }
     return [{**one, "request": merges.get((one["branch"], one["head"]), "")} for one in branches]
+
+
+def drop_ended_commands(data: Path, item: Json) -> None:
+    """Take out of the seats' comments each command whose request has ended. Raises Failed."""
+    seats = {one["seat"] for one in item.get("branches", ())}
+    offers = [one for one in item["comments"] if one["by"] in seats]
+    if not any(_OFFERED.search(one["text"]) for one in offers):
+        return
+    waiting = {json.loads(row)["id"] for row in ask(data, "todo")}
+    for one in offers:
+        one["text"] = _OFFERED.sub(lambda line: line[0] if line[1] in waiting else "", one["text"])
 
 
 def verdict_on(data: Path, part: Json) -> str:

@@ -18,7 +18,7 @@ from crewlet.cli.common.state import Json, StateCall, read_options
 from crewlet.cli.common.table import columns_of
 from crewlet.cli.common.web import open_page, web_option
 from crewlet.cli.work import writes
-from crewlet.cli.work.code import branches_of, diff, verdict_on
+from crewlet.cli.work.code import branches_of, diff, drop_ended_commands, verdict_on
 from crewlet.cli.work.text import change_text, item_text
 from crewlet.cli.work.writes import STATES, examples, given
 
@@ -122,8 +122,10 @@ def show(call: StateCall, out: Output, key: str, web: bool) -> None:
         if item["state"] not in ("done", "dropped"):
             (consent,) = map(json.loads, ask(call.data, "workspace.consent", {"key": key}))
             item |= {name: consent[name] for name in ("automerge", "refused_by") if consent[name]}
-        for part in item["children"] if out.format == "table" else ():
-            part["verdict"] = verdict_on(call.data, part)
+        if out.format == "table":
+            drop_ended_commands(call.data, item)
+            for part in item["children"]:
+                part["verdict"] = verdict_on(call.data, part)
     if out.format == "table":
         sink.write_text(item_text(item))
     else:
