@@ -99,7 +99,7 @@ def test_a_refusal_holds_against_the_only_commenter(forge, keys, no):
 @pytest.mark.parametrize("way", ["comment", "command"])
 @pytest.mark.certifies(1762)
 def test_the_first_approve_after_the_chases_question_merges(forge, keys, way):
-    with working(forge, **keys, **SOON) as team:
+    with working(forge, at_terminal=way == "command", **keys, **SOON) as team:
         key, pull = held(team, "It waits for 1.4.")
         chase_of(team, key)
         if way == "comment":
@@ -112,6 +112,18 @@ def test_the_first_approve_after_the_chases_question_merges(forge, keys, way):
         if "protection" in keys:
             assert "also approve in a review" in told(forge, pull)[0]
             review(team, pull)
+        team.until_state(key, "done")
+
+
+@pytest.mark.certifies(3003)
+def test_another_persons_approve_of_chased_work_first_shows_the_words(forge, keys):
+    with working(forge, **keys, **SOON) as team:
+        key, _ = held(team, "It waits for 1.4.")
+        chase_of(team, key)
+        first = team.command("approve", key)
+        assert first.returncode == 3
+        assert WAIT.encode() in first.stderr and b"A second yes merges" in first.stderr
+        team.text("approve", key)
         team.until_state(key, "done")
 
 

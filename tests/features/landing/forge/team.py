@@ -1,6 +1,7 @@
 """A real node whose agent works for a forge, with a model that follows a plan for each item."""
 
 import contextlib
+import getpass
 import re
 import tempfile
 from pathlib import Path
@@ -11,12 +12,15 @@ from tests.features.landing.forge.rig import HURRIED
 
 
 class Team(Shop):
-    """Ada is its only person with a role. The node has the token of `account`."""
+    """Ada is its only person with a role. The node has the token of `account`.
+
+    With `at_terminal`, the commands are Ada's, and otherwise those of another operator."""
 
     def __init__(self, folder, vendor, forge, account, keys, env):
         self.forge = forge
         top = {key: keys.pop(key, None) for key in ("stalled_after_s", "work_tools")}
         colleagues = keys.pop("colleagues", [])
+        at_terminal = keys.pop("at_terminal", False)
         (forge.checkout.parent / "check.sh").write_text(CHECK.format(hold=folder / "hold"))
         forge.status(forge.push("main", "cp ../check.sh .; echo hello > hello.txt"), "success")
         forge.add_label("crewlet")
@@ -25,6 +29,7 @@ class Team(Shop):
         if workspace.get("sandbox") != "off":
             workspace.setdefault("read", ["."])  # the check looks for the file `hold`
         ada = {"name": "Ada", "kind": "human", "contact": {f"{forge.vendor}_login": "ada"}}
+        ada |= {"handle": "ada", "name": getpass.getuser()} if at_terminal else {}
         dev = {"name": "Dev", "memory": False, "workspace": workspace}
         roles = [ada, dev, *colleagues]
         if reviewer := keys.get("reviewer"):

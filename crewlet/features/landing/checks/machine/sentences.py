@@ -145,7 +145,7 @@ def not_shown(row: Landing, run_id: str) -> str:
     """The answer to a yes whose giver may not have seen the words."""
     name = ", ".join(row.keys) or row.branch
     start = f"since {run_id} was asked" if run_id else "that you were not shown"
-    way = "Say yes again"
+    way = "A second yes"
     if row.state == "waiting" or (run_id and row.keys):
         way = f"`crewlet approve {row.request if row.state == 'waiting' else row.keys[0]}`"
     elif run_id:
