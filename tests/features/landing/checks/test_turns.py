@@ -113,8 +113,8 @@ def test_the_check_sees_a_submodule_as_the_branch_has_it(shop):
 @pytest.mark.certifies(841, 847)
 def test_a_command_is_checked_once_and_pushes_only_its_own_branches(shop):
     sent = shop.command("send", "script", "Go", "--wait")
-    assert (sent.returncode, sent.stdout) == (1, b"exit 1\n")
-    assert b"Check failed" in sent.stderr
+    assert (sent.returncode, sent.stdout) == (1, b"")
+    assert b"exit 1\n" in sent.stderr and b"Check failed" in sent.stderr
     (ended,) = shop.call("events", type="agent_turn_completed", last=1)
     assert ended["verdict"] == "failed"
     assert shop.git("script", "git branch --list other; git rev-list --all --count") == "2"
