@@ -111,6 +111,7 @@ PARTS = (
             "python -m tests.night",
             "python -m tests.night.forge",
             "python -m tests.night.goal",
+            "python -m tests.night.automerge",
         ),
         needs=(SANDBOX, "python -m tests.real.parts node claude gitea"),
     ),
