@@ -1,4 +1,8 @@
-"""Gives a person's answer to a request to the row that has asked. It starts no turn."""
+"""Applies a person's answer to a request to merge to the branch that it is about.
+
+The request is stored as a run, and the branch's state as a landing. This carries the answer from
+the one to the other, also while the seat is paused. The answer starts no turn of the agent.
+"""
 
 from __future__ import annotations
 

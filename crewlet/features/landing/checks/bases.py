@@ -1,4 +1,7 @@
-"""What a node keeps of each base branch: the queue of its merges."""
+"""Lets the merges into one base branch go one at a time on this node.
+
+Each merge moves the base, and so would void the checks of all other branches that run meanwhile.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Notices that a person has merged waiting work with git. A forge reports that by itself."""
+"""Notices that a person has merged an agent's waiting branch with git, also by a squash.
+
+Otherwise the node would go on asking about work that the base already has. With a pull request, the
+forge reports the merge itself.
+"""
 
 from __future__ import annotations
 

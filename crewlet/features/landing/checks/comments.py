@@ -1,7 +1,8 @@
-"""Applies a person's command or courtesy to the work on its item. It then starts no turn.
+"""Applies a comment such as `crewlet approve` or "Thanks!" to the work on its item.
 
-A yes is taken from the comment's message, and never from the item's history. Only the message
-tells a person from their assistant, and a comment that was handled before has no message.
+Such a comment is for the node, so it starts no turn of the agent. A yes is taken from the comment's
+message, and never from the item's history. Only the message tells a person from their assistant,
+and a comment that was handled before has no message.
 """
 
 from __future__ import annotations

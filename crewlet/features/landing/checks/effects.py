@@ -1,4 +1,8 @@
-"""Carries out the effects of a landing. A crash may repeat each, so each has an id from its row."""
+"""Does what the merge rules have decided: comments on items, asks people, wakes the agent.
+
+The rules (machine/) only store such *effects* in the branch's row. A crash may repeat each, so each
+has an id that derives from that row.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""What checks add to a node. Without `workspace.check`, an item still shows its branch."""
+"""Adds checking and merging to a node: the hooks around a turn, the lander and the commands.
+
+The lander is the task that merges outside turns. Without `workspace.check`, an item still shows its
+branch.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,10 @@
-"""Answers a person who writes on a goal whose parts `auto` merges, and records an approver's yes.
+"""Tells a person that their comment on a goal keeps its parts from merging by themselves.
 
-Only the delivery of a comment tells a person from their assistant. So the node notes each yes in a
-comment of its own, which tracker/reads/surroundings.py finds.
+A goal is an item that is split into parts. Under `merge: auto`, a comment on it may change their
+task, so each then needs a yes. An approver's `crewlet approve` on the goal frees them again.
+
+Only the delivery of a comment tells a person from their assistant. So the node notes each such yes
+in a comment of its own, which tracker/reads/surroundings.py finds.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Tells a person on an item what merges its work. forge/hints.py does the same on a forge."""
+"""Posts on an item what would merge its work, after a person's comment has not done so.
+
+machine/hint.py decides when, and has the wording. forge/hints.py does the same on GitHub and Gitea.
+"""
 
 from __future__ import annotations
 

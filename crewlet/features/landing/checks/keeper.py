@@ -1,4 +1,8 @@
-"""Applies inputs to the landings of one seat, stores them and carries out their effects."""
+"""`Keeper` is the only writer of a seat's landings, the stored states of its branches.
+
+For each input it runs the rules (machine/), stores the new row, and then carries out the row's
+effects. The seat's turns and its lander share one keeper, so two inputs to a branch never overlap.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,10 @@
-"""The lander: moves a seat's landings on outside its turns. It runs while the node has the seat.
+"""The lander is the background task that merges a seat's approved branches outside its turns.
 
-The rows are its queue, so a restart needs no recovery. It calls no model, so it runs also while
-its seat is paused or has no budget.
+It also checks work again when its hold has ended, and withdraws work whose item is gone. It runs
+while the node has the seat.
+
+The branches' stored rows are its queue, so a restart needs no recovery. It calls no model, so it
+runs also while its seat is paused or has no budget.
 """
 
 from __future__ import annotations

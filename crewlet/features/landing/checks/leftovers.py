@@ -1,4 +1,8 @@
-"""Finds a seat's passed work that no turn will take up, and offers it or has the report name it."""
+"""Finds branches that have passed their check and that no turn will take up again.
+
+Work for a chat or a colleague has no open item that would remind anyone of it. So a person is asked
+to merge it, or the report names it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Checks the head of a landing, and pushes its merge once the row is approved."""
+"""Checks a branch on the current base, and pushes its merge if the rules approve it.
+
+A turn does this after the agent's answer, and the lander outside turns. What people have decided is
+read after the check and just before the push, because a check may take long.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Finds in the history of a landing's items who has moved one back to `todo` or `doing`.
+"""Finds who has moved an item back to `todo` or `doing`, which stops the merge of its work.
 
-The seat's own turns report their moves themselves (turn/claims.py), because the history does not
-show that an agent has set an item to the state that it had.
+It reads the items' history. The seat's own turns report their moves themselves (turn/claims.py),
+because the history does not show that an agent has set an item to the state that it had.
 """
 
 from __future__ import annotations

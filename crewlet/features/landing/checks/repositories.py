@@ -1,4 +1,8 @@
-"""Recognises a repository in any spelling. A row keeps the one that it was made with, in its id."""
+"""Tells whether two URLs or paths name the same git repository.
+
+A branch's stored row keeps the spelling that it was made with, because that is part of its id.
+Without this, a new spelling in the company file would lose track of open work.
+"""
 
 from __future__ import annotations
 

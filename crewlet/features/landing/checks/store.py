@@ -1,6 +1,7 @@
-"""Reads and conditionally writes the rows of landings.
+"""Stores each agent's branch on its way to a merge (a `Landing`), with indexes to find it.
 
-A key that lists a row is written before it, so a crash leaves at most a needless key.
+Further keys list the rows by seat and by item. Such a key is written before its row, so a crash
+leaves at most a needless key.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Builds rows from the records of 0.3.1: an item's `=work` row and the request to merge.
+"""Migration: builds a branch's row (`Landing`) from the records that release 0.3.1 kept.
 
-In a fleet of several releases, such a node may also have had the seat since a row was written.
-A record goes once its branch has a row: it would else undo each later change of that row.
+Those are an item's `=work` row and the request to merge. In a fleet of several releases, such a
+node may also have had the seat since a row was written. A record goes once its branch has a row: it
+would else undo each later change of that row.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Releases up to 0.9.1 gave the row of a chat's work 90 days, also if it had a person's hold."""
+"""Migration: keeps a person's hold on a chat's work from expiring.
+
+Releases up to 0.9.1 gave the row of such work 90 days, also if it had a hold.
+"""
 
 from __future__ import annotations
 

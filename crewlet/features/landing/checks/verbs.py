@@ -1,4 +1,7 @@
-"""For a person: an item's branches, the diff of one, and a decision that no request waits for."""
+"""The operations with which a person sees an item's branches and diffs, and says yes or no.
+
+`decide` is for work that no open request asks about. An open request is answered as a run.
+"""
 
 from __future__ import annotations
 

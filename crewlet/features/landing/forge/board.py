@@ -1,4 +1,7 @@
-"""Writes to the tracker for a forge and its people."""
+"""Files and updates the tracker's items for what people do on GitHub or Gitea.
+
+Each write has an id that derives from the forge's event, so a repeated read changes nothing.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Takes one comment or review from a forge to its item. checks/machine/thread.py judges it."""
+"""Copies one comment or review from GitHub or Gitea to the tracker's item.
+
+Only people who may push, or have a role, can direct the agent this way. checks/machine/thread.py
+then decides what the copy means for the merge.
+"""
 
 from __future__ import annotations
 

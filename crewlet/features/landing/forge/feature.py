@@ -1,4 +1,7 @@
-"""What `workspace.forge` adds to a node. The tracker and the clients load on first use."""
+"""Adds `workspace.forge` to a node: issues become items, and checked work a pull request.
+
+The tracker and the HTTP clients are imported on first use.
+"""
 
 from __future__ import annotations
 

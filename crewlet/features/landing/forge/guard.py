@@ -1,4 +1,4 @@
-"""Takes from a seat with `workspace.forge` the events that must start no turn."""
+"""Drops the events that must start no turn of a seat with `workspace.forge`."""
 
 from __future__ import annotations
 

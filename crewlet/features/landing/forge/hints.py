@@ -1,4 +1,8 @@
-"""Tells a person on an issue or a pull request what merges its work."""
+"""Posts on an issue or a pull request what would merge its work, after a person has commented.
+
+checks/machine/hint.py decides when, and has the wording. A hint that the agent's reply has already
+carried is not posted again.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Makes texts harmless on their way to and from a forge. No I/O."""
+"""Makes texts harmless on their way to and from a forge. No I/O.
+
+A title or a commit message must not close an issue or mention a person by accident, and a CI log
+must not break out of its code block.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Tells other features what an item's issue and pull request add to it."""
+"""Gives the merge rules the posts on an item's issue and pull request, with their true times.
+
+It implements `ForgeThreads` of checks/people/elsewhere.py.
+"""
 
 from __future__ import annotations
 

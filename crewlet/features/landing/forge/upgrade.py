@@ -1,4 +1,4 @@
-"""Opens the links and cursors that releases up to 0.9.1 have stored."""
+"""Migration: reads the links to issues, and the poll cursors, of releases up to 0.9.1."""
 
 from __future__ import annotations
 

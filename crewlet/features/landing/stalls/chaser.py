@@ -1,4 +1,7 @@
-"""Comments on stalled items, and withdraws moot questions. The comments are the only state."""
+"""Comments on open items that nothing is going to move, and withdraws outdated questions.
+
+Such a comment is a *chase*; rules.py decides who gets one. The comments are the only state.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""What the chase adds to a node: a task beside the wakes, and a verb for other nodes."""
+"""Adds to a node the periodic search for stalled items, which it *chases* with a comment.
+
+It also adds the verb by which other nodes ask what this node's seats are doing.
+"""
 
 from __future__ import annotations
 

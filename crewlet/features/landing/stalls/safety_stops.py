@@ -1,4 +1,4 @@
-"""Asks a person on an item about which the provider has stopped the model as unsafe."""
+"""Asks a person on an item after the model's provider has stopped a turn on it as unsafe."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Asks the nodes of the fleet what their seats are doing."""
+"""Asks the nodes of the fleet what their seats are doing.
+
+An item is not stalled while its seat is working, and a paused or held seat explains the wait.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Gives the tracker's tools the sentence that the report has for an open item."""
+"""Tells an agent, in the results of the tracker's tools, what each open item waits for.
+
+It is the same sentence that the report shows to people.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Reads the facts for the rules about stalls. Each function raises one of UNREADABLE."""
+"""Collects the facts from which rules.py decides whether an open item has stalled.
+
+Each function raises one of UNREADABLE.
+"""
 
 from __future__ import annotations
 

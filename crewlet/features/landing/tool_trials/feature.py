@@ -1,4 +1,4 @@
-"""What this adds to a node: the scope in which the `tools` verbs start a seat's servers."""
+"""Lets `crewlet tools` start a seat's tool server that needs a checkout, outside any turn."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Gives a tool server that no turn has started the checkout and the sandbox of a turn."""
+"""Provides a checkout and a sandbox for a tool server that `crewlet tools` starts.
+
+A turn would bring its own. An operator's call has no turn, so it gets the seat's latest checkout or
+a temporary one.
+"""
 
 from __future__ import annotations
 

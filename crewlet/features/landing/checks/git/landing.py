@@ -1,4 +1,4 @@
-"""Moves a base branch to the commit that has passed, if it is still where that check found it."""
+"""Pushes a checked merge commit to the base branch, unless the base has moved since the check."""
 
 from __future__ import annotations
 

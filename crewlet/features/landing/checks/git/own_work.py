@@ -1,4 +1,8 @@
-"""Keeps from a merge what is not the item's own: commits that the base has lost, or of others."""
+"""Keeps commits that are not an item's own out of its merge.
+
+If a person removes a commit from the base, an agent's branch may still have it, and its merge would
+bring it back. So the branch is rebuilt without it. Commits of others make the node ask.
+"""
 
 from __future__ import annotations
 

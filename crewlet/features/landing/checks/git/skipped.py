@@ -1,4 +1,7 @@
-"""Recognises a check that ends with 0 although its command does not run. It counts no tests."""
+"""Recognises a check that has exited with 0 although it ran nothing.
+
+For example, `make test` does nothing if a folder named `test` exists. It counts no tests.
+"""
 
 from __future__ import annotations
 

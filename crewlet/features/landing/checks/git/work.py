@@ -1,4 +1,4 @@
-"""Reads from git what a landing keeps of its branch."""
+"""Reads a branch's commits and changed files from git, for its stored row."""
 
 from __future__ import annotations
 

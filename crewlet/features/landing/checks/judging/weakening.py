@@ -1,4 +1,7 @@
-"""Reads from a patch of test files whether later work would meet fewer tests. No I/O."""
+"""Detects that a change of test files removes or skips tests. No I/O.
+
+Such work passes its check, but later work would meet fewer tests. So a person must approve it.
+"""
 
 from __future__ import annotations
 

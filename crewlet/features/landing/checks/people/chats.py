@@ -1,7 +1,8 @@
-"""Finds what people have said about work in the conversation whose checkout has it.
+"""Finds the chat messages that may object to a branch, and that its agent has not yet read.
 
-A message stays in the mailbox until its turn has ended. That turn has the row record it
-(turn/start.py), so the row and the mailbox together have every message.
+They wait in the seat's mailbox. A message stays there until its turn has ended, and that turn
+records it in the branch's row (turn/start.py). So the row and the mailbox together have every
+message.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""What a forge adds to the thread of an item. features/landing/forge provides it."""
+"""The interface through which the merge rules read an item's issue and pull request.
+
+features/landing/forge implements it, so that the checks need not import the forge.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Finds what keeps passed work from the base: unread words, an open question or a blocker."""
+"""Finds why passed work must wait for its merge: an unread comment, a question or a blocker.
+
+It reads the branch's items from the tracker. It also finds what people have written about the work,
+and the items that no longer ask for it.
+"""
 
 from __future__ import annotations
 

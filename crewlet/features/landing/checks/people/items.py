@@ -1,4 +1,8 @@
-"""Reads and changes the items that a turn has claimed. The tracker is imported on first use."""
+"""Updates the tracker's items for the node as their work is checked and merged.
+
+It sets their state, comments, and asks people. No write undoes what a person has just decided. The
+tracker is imported on first use.
+"""
 
 from __future__ import annotations
 

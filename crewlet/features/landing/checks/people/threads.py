@@ -1,4 +1,7 @@
-"""Reads the thread of an item, as machine/thread.py needs it."""
+"""Reads people's comments on an item, its issue and its pull request into one `Thread`.
+
+machine/thread.py then decides which of them is a yes, a no or a possible objection.
+"""
 
 from __future__ import annotations
 

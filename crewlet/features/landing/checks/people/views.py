@@ -1,4 +1,7 @@
-"""An item's work as readers get it, from its rows or from records that no row has adopted."""
+"""Describes an item's branches and their verdicts for `crewlet work show` and the dashboard.
+
+It reads their stored rows, and the records of older releases that have no row yet.
+"""
 
 from __future__ import annotations
 

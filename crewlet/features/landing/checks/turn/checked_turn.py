@@ -1,6 +1,7 @@
-"""Runs a turn that has a checkout: records its branch, and with a check reviews each answer.
+"""Wraps a turn with a git checkout: records its branch, and checks the work of each answer.
 
-The answer is a draft in the log until its verdict, so a turn that is run again pays for no model.
+A failed check goes back to the agent in the same turn. The answer is a draft in the log until its
+verdict, so a turn that is run again pays for no model.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""A seat with a check does not set `review` or `done`. It claims them, and the node sets them."""
+"""Takes an agent's `done` or `review` on an item only as a *claim* that its work is finished.
+
+The item keeps its state. The node sets the claimed one once the work has passed its check, so that
+no agent can close an item with failing work.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The tool with which an agent or a program claims work that has no item."""
+"""The tool `workspace_finish`, with which an agent says that work without an item is finished.
+
+On an item it would set the state to `done`. In a chat or a task it calls this, and the work may
+then merge without a person.
+"""
 
 from __future__ import annotations
 

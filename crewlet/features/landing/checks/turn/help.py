@@ -1,4 +1,7 @@
-"""Gives a seat one branch and one checkout for all that colleagues ask of it on an item."""
+"""Gives a seat one branch and one checkout for all that colleagues ask of it on an item.
+
+Otherwise a correction that a colleague asks for would start from the base, without the draft.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Finds the branch of an item before a turn. It stays with the item for a new assignee.
+"""Chooses the git branch for a turn on an item. A new assignee goes on with the same branch.
 
-A name alone proves nothing, because a restored backup or another company uses the same keys.
+A branch's name alone does not prove that it is the item's, because a restored backup or another
+company uses the same keys. So the stored rows decide.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Keeps track of how far an agent has read the items of its work."""
+"""Records how far an agent has read the comments on its item.
+
+Work is not merged while a person's comment is unread. And once the agent has read a new one, it
+must call its work finished again.
+"""
 
 from __future__ import annotations
 

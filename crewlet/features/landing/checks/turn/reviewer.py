@@ -1,4 +1,8 @@
-"""The reviewer's side of a landing: what its turn is given, and how its verdict is read."""
+"""Prepares the turn of an agent that reviews a colleague's commit, and reads its verdict.
+
+The reviewer (`workspace.reviewer`) gets a checkout of that commit, and answers in a comment on the
+item.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Before a handler runs: finds the branches for its checkout, and records where that starts."""
+"""Finds the git branches that a turn's checkout starts from, and records that start.
+
+They are the branch of its item and those of the item's blockers. The record is written before the
+turn can push, so that a crash cannot lose it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Keeps a stranger's issue from the agent if it may have been edited since its hand-over."""
+"""Keeps a stranger's issue from the agent if it may have changed since a person assigned it.
+
+That person has read the earlier text. Otherwise the stranger could replace it with any order. The
+person is told, and can hand the issue over again.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the steps of one read of a repository's issues share."""
+"""`Round` holds what one poll of a repository's issues needs, and reads a thread's history."""
 
 from __future__ import annotations
 

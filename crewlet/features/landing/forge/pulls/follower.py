@@ -1,4 +1,7 @@
-"""The follower: visits each pull request of a seat. It calls no model."""
+"""The follower is the background task that takes each pull request of a seat to its merge.
+
+It visits them in turn: opening.py opens one, and following.py reads it and acts. It calls no model.
+"""
 
 from __future__ import annotations
 

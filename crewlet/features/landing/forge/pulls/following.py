@@ -1,4 +1,4 @@
-"""Reads one open pull request, and does what the rules then say is due."""
+"""Reads one open pull request, and then does what the rules say: check, update or merge it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Writes what an open pull request shows beside its body: its title and its last words.
+"""Keeps an open pull request's title current, and closes it when its work is dropped.
 
 The body is never edited, because an edit can start CI.
 """

@@ -1,4 +1,4 @@
-"""Reads all that the rules need to know about an open pull request."""
+"""Reads an open pull request's CI, reviews and items into one `Seen`, the input of the rules."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """Goes on with a pull request that a person has closed and reopened.
 
-Only claimed work without news needs no turn. Other work is followed too, so that a yes merges it.
+If the agent had called the work finished and nothing new was written, it needs no turn. Other work
+wakes the agent, and is followed too, so that a yes merges it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Requests a review on the forge when it is a person's turn, once for each commit."""
+"""Asks for a review on GitHub or Gitea when work waits for a person, once for each commit."""
 
 from __future__ import annotations
 

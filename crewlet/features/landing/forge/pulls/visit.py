@@ -1,4 +1,4 @@
-"""What the steps of one visit to a pull request share: its row, its items and the forge."""
+"""`Visit` holds what one look at a pull request needs: its row, its items and the forge."""
 
 from __future__ import annotations
 

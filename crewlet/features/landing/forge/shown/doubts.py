@@ -1,4 +1,8 @@
-"""Finds Markdown that a forge may read otherwise than our parser."""
+"""Finds Markdown that a forge may read otherwise than our parser.
+
+A stranger could use such a difference to hide an order for the agent from the person who reads the
+issue.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Makes HTML of Markdown: its own HTML as it is, and the source of each visible part as text."""
+"""Turns a stranger's Markdown into HTML, so that page.py can find what a browser would show.
+
+HTML inside the Markdown stays as it is. Each visible part becomes text with its original spelling.
+"""
 
 from __future__ import annotations
 

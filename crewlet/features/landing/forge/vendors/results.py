@@ -1,6 +1,7 @@
-"""Turns what a forge lists of CI into the results that count. No I/O.
+"""Turns the CI statuses and runs of GitHub or Gitea into one result for each job. No I/O.
 
-A run that tested nothing replaces no other, and only what a commit can mend is red.
+A skipped run tested nothing, so it replaces no earlier result. Only a failure that a commit can
+mend counts as red; any other needs a person.
 """
 
 from __future__ import annotations
