@@ -1,4 +1,7 @@
-"""Finds the names by which a comment addresses an agent or the node, and no person. No I/O."""
+"""Finds the names by which a comment addresses an agent or the node, and no person. No I/O.
+
+A command may mention these names and still count. One that mentions a person may be meant for them.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Finds the approver whose comment on an item cannot approve, because of their login."""
+"""Finds a person whose login is also an agent's handle.
+
+Their comment on an item cannot approve anything, and they are told why.
+"""
 
 from __future__ import annotations
 

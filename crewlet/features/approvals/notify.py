@@ -1,4 +1,7 @@
-"""Tells people of a question or a change for them: by a post, and as `notify` says."""
+"""Tells people that a question or a change waits for them.
+
+It posts in the conversation or in a direct chat, and sends to the company file's `notify`.
+"""
 
 from __future__ import annotations
 

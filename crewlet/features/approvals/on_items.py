@@ -1,4 +1,7 @@
-"""Lets `run.answer` reach an item: its questions, which are no runs, and its thread."""
+"""The interface through which `crewlet run answer` reaches questions on the tracker's items.
+
+Those are comments and no runs. It also lets the node comment there about a request.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds where a turn's answer goes, outside that turn."""
+"""Finds the thread or the item in which a turn's answer is posted, from outside that turn."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""What detached runs add to a node: no runner stays without its row, and none beside a new turn."""
+"""Cleans up after agent programs that run detached from the node, so that none runs unwatched.
+
+A *runner* is the process that keeps such a program alive. It is ended if its run has no stored row,
+or before a new turn uses its checkout.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
-"""Finds the pointers of submodules that a commit of all changes must leave alone.
+"""Keeps a commit of all changes from setting a submodule back by accident.
 
-It asks in the sandbox: the node's own git would first remove the turn's filters and hooks.
+A submodule's *pointer* is the commit that the repository records for it. A merge may move the
+pointer and leave the files, and `git add --all` would then undo that. This asks git in the sandbox:
+the node's own git would first remove the turn's filters and hooks.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Puts the node's line about the work beside an answer, and sends unpushed work back once."""
+"""Adds to an agent's answer the node's own line about what was committed and pushed.
+
+If the turn has left work unpushed, its answer first goes back to the agent, once.
+"""
 
 from __future__ import annotations
 

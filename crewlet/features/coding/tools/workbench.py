@@ -1,4 +1,4 @@
-"""Makes the calls of one turn in its checkout."""
+"""Carries out a model's tool calls in its checkout, one at a time: read, edit, run and push."""
 
 from __future__ import annotations
 

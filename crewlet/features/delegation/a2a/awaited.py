@@ -1,4 +1,7 @@
-"""Finds the requests to people that a chat or a task waits on, also through colleagues."""
+"""Finds the open requests to people that keep a chat or a task from its answer.
+
+The request may be a colleague's, whom the seat has asked. So it follows those questions too.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Reads which messages still wait for a turn of an asked seat."""
+"""Reads which messages still wait in the inbox of a seat that was asked a question.
+
+A question that only waits for a busy colleague is not lost, and should not expire.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keeps a question from its turn once its asker was told that no answer will come."""
+"""Drops a colleague's question before its turn, if its asker no longer waits for the answer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""A turn's lessons: what people teach in it, what it reads, and `remember` and `forget`."""
+"""Gives a turn its seat's lessons, and stores new ones from it.
+
+A lesson is a rule that a seat reads in all its conversations. A person teaches one with a line
+`remember:`, and a model has the tools `remember` and `forget`.
+"""
 
 from __future__ import annotations
 

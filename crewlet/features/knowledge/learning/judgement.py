@@ -1,4 +1,7 @@
-"""The request of a reflection, and the checks of its answer. No I/O."""
+"""Builds the request that asks a model for a finished turn's lesson, and checks the answer.
+
+No I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A row of `seat memory`."""
+"""`MemoryNote` is one row of `crewlet seat memory`: a note that a seat has stored."""
 
 from __future__ import annotations
 

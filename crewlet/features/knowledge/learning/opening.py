@@ -1,4 +1,7 @@
-"""Joins what a turn is shown at its start into one message, and publishes what that was."""
+"""Joins the lessons, skills and pages that a turn is shown at its start into one message.
+
+Each feature adds its part. An event records what the turn was shown.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Decides whether a finished turn is worth a reflection, and what that may read. No I/O."""
+"""Decides whether a finished turn is worth asking a model for a lesson. No I/O.
+
+It is if the turn has a *signal*, such as a person's correction or a failure. Only the evidence for
+that signal goes into the request.
+"""
 
 from __future__ import annotations
 

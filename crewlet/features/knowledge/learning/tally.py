@@ -1,4 +1,4 @@
-"""A seat's counts by week, and its requests for reflection today."""
+"""Stores each seat's weekly statistics of learning, and how many reflections it made today."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Describes one text by the pieces that it shares with another. Stored rows depend on the rules."""
+"""Encodes one version of a page as a delta: the pieces that it shares with another version.
+
+Stored rows depend on these rules.
+"""
 
 from __future__ import annotations
 

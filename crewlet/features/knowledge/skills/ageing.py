@@ -1,4 +1,4 @@
-"""Counts a seat's loads of each skill, and ages those without any."""
+"""Counts how often a seat loads each skill, and marks those that it has long left unused."""
 
 from __future__ import annotations
 

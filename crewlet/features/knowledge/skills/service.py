@@ -1,4 +1,4 @@
-"""The parts of skills that need the pages."""
+"""Builds the parts of the skills feature that need the pages, which are slow to import."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""One data node's search by meaning with one model: its embedder, and its copy of the vectors."""
+"""Finds pages and items that are close in meaning to a query, by comparing their vectors.
+
+Each data node has a copy of the vectors, and an embedder for the query. After a failure, searches
+use words alone until a probe succeeds.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Brings the vectors log up to the pages and work items. It embeds only new windows."""
+"""Computes the vectors of new and changed pages and items, for the search by meaning.
+
+A text is embedded in pieces (*windows*), and only new ones cost a request.
+"""
 
 from __future__ import annotations
 

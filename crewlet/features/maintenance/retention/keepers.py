@@ -1,4 +1,8 @@
-"""Gives each of a node's replicas its keeper, and runs the singleton `worker:trim`."""
+"""Starts the upkeep of a node's state logs: a keeper for each copy, and the trim.
+
+Each copy's `LogKeeper` checks it and reports its position. One node of the fleet trims the logs, as
+the singleton `worker:trim`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A feature's own alarm, for work that has kept failing for some time."""
+"""`Lasting` lets a feature raise an alarm once some work of its own has kept failing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Says which seats have lost their rights, and which requests that leaves waiting. No I/O."""
+"""Finds the human seats whose person has lost their rights, and warns of their open requests.
+
+Such a seat can no longer approve anything, so those requests would wait. No I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Stores when the default first withheld tools from a seat, so that the inbox says it once."""
+"""Stores when a seat's turn for an outsider was first denied tools, so people are told once."""
 
 from __future__ import annotations
 

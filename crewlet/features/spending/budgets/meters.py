@@ -1,4 +1,4 @@
-"""Announces the state of the budgets on a tick, and at once when one turns work away."""
+"""Publishes how much of each budget is used: periodically, and when one refuses a call."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Answers a question on an item for a script that knows only its notice."""
+"""Lets `crewlet run answer` answer a question that an agent has asked on an item.
+
+Such a question is a comment and no run. A script that got its notice need not know that.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Reads items for the rules, and applies them to waiting messages and open requests."""
+"""Skips a seat's waiting messages, and ends its requests, if their item no longer needs them.
+
+It reads each item as it is now, because a person may have closed it since the message was sent.
+rules.py decides.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""What the board adds to a node. Its other modules need the tracker, and load on first use."""
+"""Adds to a node the hooks that skip or stop a model's work on a closed or reassigned item.
+
+The other modules of this folder need the tracker, and are imported on first use.
+"""
 
 from __future__ import annotations
 

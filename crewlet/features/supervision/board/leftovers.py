@@ -1,4 +1,7 @@
-"""Deals with what stopped work leaves behind: open calls in its log, and edits in its checkout."""
+"""Cleans up after stopped work on an item: ends its open tool calls, and commits its edits.
+
+Otherwise the conversation's next turn would make those calls. Nothing is pushed.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Reads the results of closed parts for the turn of their parent, and waits for late ones."""
+"""Collects the results of an item's closed parts, for the agent that has the whole item.
+
+It waits for late ones: an agent often closes a part first, and explains in its answer afterwards.
+"""
 
 from __future__ import annotations
 

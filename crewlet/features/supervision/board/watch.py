@@ -1,4 +1,7 @@
-"""Watches the item of one turn: passes on what people write, and stops work that has ended."""
+"""Watches an item while a turn works on it: passes on new comments, and stops needless work.
+
+If a person closes or reassigns the item, the turn ends.
+"""
 
 from __future__ import annotations
 

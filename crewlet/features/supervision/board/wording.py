@@ -1,4 +1,7 @@
-"""Writes what a model reads about decisions on its item. No I/O."""
+"""Writes the texts that tell a model what has changed on its item, and how its parts ended.
+
+No I/O.
+"""
 
 from __future__ import annotations
 

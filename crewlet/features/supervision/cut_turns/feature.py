@@ -1,4 +1,4 @@
-"""What a turn gets when it runs again after its node's death."""
+"""Adds the hooks that restore a person's stop or notes when a turn runs again after a crash."""
 
 from __future__ import annotations
 

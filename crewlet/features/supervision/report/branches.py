@@ -1,4 +1,7 @@
-"""Names the passed branches that nothing will offer or merge (checks/leftovers.py finds them)."""
+"""Lists for the report the branches that have passed their check and that nothing will merge.
+
+landing/checks/leftovers.py finds them.
+"""
 
 from __future__ import annotations
 

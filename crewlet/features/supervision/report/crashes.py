@@ -1,4 +1,4 @@
-"""Finds the starts of nodes that had not stopped. No I/O."""
+"""Finds the crashes of nodes for the report: each start that follows no clean stop. No I/O."""
 
 from __future__ import annotations
 

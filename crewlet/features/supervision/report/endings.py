@@ -1,4 +1,7 @@
-"""Decides whether a turn has ended badly, and words the row for a seat's such tasks. No I/O."""
+"""Decides whether a turn outside an item has ended badly, and words that for the report.
+
+It may have given up, failed its check, left work unpushed or reached a limit. No I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Says what the node's records show of a closed item. No I/O."""
+"""Describes a closed item for the report: its check, its merge, and how often it went back.
+
+It uses the node's own records, and not what a model has said. No I/O.
+"""
 
 from __future__ import annotations
 

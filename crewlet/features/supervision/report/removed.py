@@ -1,4 +1,7 @@
-"""The rows for what a removed seat has left. Its requests cannot be answered. No I/O."""
+"""Builds the report's rows for seats that were removed while they still held work. No I/O.
+
+The requests of such a seat cannot be answered, and its items need a new assignee.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The row that says, once for each seat, that its outsiders' turns lack tools. No I/O."""
+"""Builds the report's notice that a seat's turns for outsiders were denied some tools. No I/O.
+
+It appears once for each seat.
+"""
 
 from __future__ import annotations
 

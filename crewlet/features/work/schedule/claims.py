@@ -1,7 +1,8 @@
-"""Claims that make each fire happen once in the fleet. The node that creates one must publish.
+"""Makes each due time of a schedule (a *fire*) send its task once in the whole fleet.
 
-A claim is `done` once its task and its event are stored. If a node dies before that, the next
-scheduler finishes the claim with the same ids, so nothing is duplicated.
+A node first stores a *claim* on the fire, and the one that creates it must publish. A claim is
+`done` once its task and its event are stored. If a node dies before that, the next scheduler
+finishes the claim with the same ids, so nothing is duplicated.
 """
 
 from __future__ import annotations

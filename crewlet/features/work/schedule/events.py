@@ -1,4 +1,7 @@
-"""Builds the events of a fire. Ids, trace and time derive from its claim, so retries match."""
+"""Builds the task and the log event for one due time of a schedule (a *fire*).
+
+Ids, trace and time derive from the fire's stored claim, so a retry publishes only duplicates.
+"""
 
 from __future__ import annotations
 

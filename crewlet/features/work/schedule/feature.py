@@ -1,4 +1,4 @@
-"""What schedules add to a node: the scheduler, steps of their turns, and the verbs."""
+"""What schedules add to a node: the scheduler, hooks for their turns, and the verbs."""
 
 from __future__ import annotations
 

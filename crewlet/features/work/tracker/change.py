@@ -1,4 +1,7 @@
-"""What one record did to one item: the source of its history rows and of its wake."""
+"""`Change` collects what one write did to one item, field by field.
+
+The item's history rows, and the message that wakes its seats, are both made from it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Lets another feature decide when a seat's item counts as finished."""
+"""`StateGate` lets another feature take over an agent's change of an item's state.
+
+With a check, an agent's `done` is only a claim, and the node sets the state after the work has
+passed. Through this interface the tracker allows that without importing the checks.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Decides which additions to a goal may change the task of its parts. No I/O."""
+"""Decides which comments and edits on a goal may change the task of its parts. No I/O.
+
+A goal is an item that is split into parts. "Thanks!" and a yes change nothing; all else by a person
+may.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""An item's priority as the head start of its conversation in a seat's inbox."""
+"""Lets a seat work on urgent items first: turns each item's priority into a head start.
+
+The seat's inbox treats the item's messages as if they had come that much earlier.
+"""
 
 from __future__ import annotations
 

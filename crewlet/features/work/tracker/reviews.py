@@ -1,4 +1,8 @@
-"""A review is the node's question with two options. This finds its comments in a thread. No I/O."""
+"""Finds a reviewing agent's request and verdict among an item's comments. No I/O.
+
+The node asks for a review with a question that has two options, and the reviewer's choice is the
+verdict.
+"""
 
 from __future__ import annotations
 

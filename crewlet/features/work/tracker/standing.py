@@ -1,4 +1,8 @@
-"""What decides whether a seat may work on an item now: its state, and who has changed it."""
+"""Reads the facts that decide whether a seat may work on an item now.
+
+They are its state, its assignee, and who has last changed them. It also refuses a model's write
+that would undo a person's decision.
+"""
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 

@@ -1,4 +1,7 @@
-"""The position on a log up to which wakes are published: one row of the coordination store."""
+"""Stores how far the changes of the tracker or the pages have been announced to seats.
+
+One node publishes these *wakes*. Its successor goes on from this position, and shuts it out.
+"""
 
 from __future__ import annotations
 

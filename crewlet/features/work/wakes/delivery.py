@@ -1,4 +1,7 @@
-"""Turns the stored wakes of a record into a delivery for the router. No I/O."""
+"""Turns a change of an item or a page into a delivery for the router, like a webhook. No I/O.
+
+The router then wakes the seats that the change concerns.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Publishes the wakes of one log on `notifications.inbound`, in the log's order.
+"""Announces each change of the tracker or the pages to the router, in the order of their log.
 
-A delivery's id derives from its record's position, and so does the id of each notification. If a
-successor publishes a record again, the ledger therefore gives it no second turn.
+The router wakes the seats that it concerns. A delivery's id derives from its record's position, and
+so does the id of each notification. So if another node publishes a record again after a crash, it
+starts no second turn.
 """
 
 from __future__ import annotations

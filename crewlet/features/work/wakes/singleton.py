@@ -1,4 +1,8 @@
-"""The singleton `worker:wakes`: a feed for each log, and the tasks of the domains."""
+"""Runs on one node of the fleet, and announces the changes of the tracker and the pages.
+
+It is the singleton `worker:wakes`. It has one feed (feed.py) for each log, and runs the tasks that
+features add beside them.
+"""
 
 from __future__ import annotations
 

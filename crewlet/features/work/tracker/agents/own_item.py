@@ -1,4 +1,7 @@
-"""Keeps the tools of a turn to the item with a stranger's words, and to its parts."""
+"""Limits a turn's tracker tools to its own item and that item's parts, if a stranger wrote it.
+
+Otherwise the stranger's text could make the agent read or change any other item.
+"""
 
 from __future__ import annotations
 

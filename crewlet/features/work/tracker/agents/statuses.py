@@ -1,4 +1,7 @@
-"""What the tracker's tools need to know beyond its rows: what moves an open item now."""
+"""The interface through which the tracker's tools learn what each open item waits for.
+
+The tracker's rows do not say that. The feature that knows turns, requests and merges provides it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Finds the spend on items that no `agent_turn_completed` includes. No I/O."""
+"""Finds what a turn had spent on an item before its node was killed. No I/O.
+
+An item's cost is added from `agent_turn_completed`, which such an attempt never publishes.
+"""
 
 from __future__ import annotations
 

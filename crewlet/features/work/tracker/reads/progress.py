@@ -1,4 +1,7 @@
-"""The reads behind the chase and the report: what holds up open items, and which were closed."""
+"""Reads what holds up each open item, and which items were closed since a given time.
+
+The report and the search for stalled items use it.
+"""
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 

@@ -1,4 +1,7 @@
-"""The tracker's reads, and the scope that each is about."""
+"""Declares each read of the tracker as a `Question` of its state log.
+
+Each names its *scope*: the projects or items whose records can change its answer.
+"""
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 

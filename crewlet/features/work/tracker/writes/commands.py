@@ -1,4 +1,7 @@
-"""The tracker's writes: each turns checked arguments into one record with its scope and bases.
+"""The tracker's writes: each turns checked arguments into one record for its state log.
+
+A record's *scope* names what it may change, and its *bases* the versions that its writer saw. If
+one has changed meanwhile, the write is decided again.
 
 A change of state must have the items that wait for it in its scope. So a new link rests on both of
 its ends: if it lands first, the change of state loses the race and is decided again.

@@ -1,6 +1,7 @@
-"""Completes the stored wakes of a record from the tracker's rows and the company file.
+"""Applies the newer rules about which seats a change wakes, just before the wake is published.
 
-Nodes of every release must store the same wakes, so newer rules apply when a wake is published.
+Nodes of every release must store the same wakes for a record, so these rules cannot run when it is
+applied. They read the tracker's rows and the company file.
 """
 
 from __future__ import annotations

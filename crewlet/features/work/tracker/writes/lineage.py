@@ -1,4 +1,8 @@
-"""What passes from one item to others: an outsider's mark, and the drop of a goal."""
+"""Passes facts from one item to related ones: an outsider's origin, and the drop of a goal.
+
+An item that is filed for an outsider's text is marked as theirs. A person who drops a goal is told
+of its open parts.
+"""
 
 from __future__ import annotations
 
